@@ -9,7 +9,7 @@ from prometheus_client.metrics_core import Metric as Family
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.timings import ResponseTimes, Step, StepTimes
 from aggregator.operator_intake import OTHERS, OperatorTraffic
-from aggregator.sending_order import SendFor
+from aggregator.sending.sending_order import SendFor
 from hourglass.chain.calls import Call, CheckPhaseTimeout, Receipt, SubmitPhaseResult, SubmitTaskResult
 from hourglass.chain.tasks.port import CacheNonSigners
 from hourglass.chain.transactions.pricing import TransactionCause

@@ -16,42 +16,42 @@ from functools import partial
 
 import structlog
 
-from aggregator.account_balance import AccountBalance
-from aggregator.api import serve_status
+from aggregator.api.public_streams import serve_public_streams
+from aggregator.api.server import serve_status
+from aggregator.api.stream_readers import StreamReaders
+from aggregator.api.table_routes import TableRoutes
 from aggregator.approvals import Approvals
 from aggregator.attempt.terms import AttemptContext
 from aggregator.config import AggregatorConfig
 from aggregator.console.node_data import ConsoleData
 from aggregator.console.routes import Console
-from aggregator.equivocations import EvidenceStore
 from aggregator.event_dispatcher import EventDispatcher
+from aggregator.evidence.equivocations import EvidenceStore
+from aggregator.evidence.round_conflicts import CommittedAt, RoundConflicts
 from aggregator.extension import Extension, ExtensionFactory, Job, NodeCore
-from aggregator.gas_cover import GasCover
 from aggregator.leader_rotation import LeaderRotation
 from aggregator.metrics import COMMON, AggregatorMetrics
-from aggregator.non_signer_proofs import GasCosts, NonSignerProofs
-from aggregator.public_streams import serve_public_streams
 from aggregator.responses import ResponseHandler, ResponseRouter
-from aggregator.round_conflicts import CommittedAt, RoundConflicts
-from aggregator.sending_order import SendingOrder
+from aggregator.sending.account_balance import AccountBalance
+from aggregator.sending.gas_cover import GasCover
+from aggregator.sending.non_signer_proofs import GasCosts, NonSignerProofs
+from aggregator.sending.sending_order import SendingOrder
+from aggregator.sending.sponsorship import Initiators
 from aggregator.session_driver import SessionDependencies
 from aggregator.signals import Signal
 from aggregator.sources.phases import PhaseSource
 from aggregator.sources.tasks import TaskResultSender, TaskSource
-from aggregator.sponsorship import Initiators
-from aggregator.status_report import NodeReport
-from aggregator.stream_history import RETENTION_S
-from aggregator.stream_readers import StreamReaders
-from aggregator.stream_tables import StreamTables
-from aggregator.streams import SequenceNumberReader, Streams
+from aggregator.status.status_report import NodeReport
+from aggregator.streams.history import RETENTION_S
+from aggregator.streams.latest import SequenceNumberReader, Streams
+from aggregator.streams.tables import StreamTables
 from aggregator.supervision import supervise
-from aggregator.table_needs import list_running_needs
-from aggregator.table_outlook import TableOutlook
-from aggregator.table_routes import TableRoutes
-from aggregator.ticking_streams import TickingStreams
+from aggregator.tables.needs import list_running_needs
+from aggregator.tables.outlook import TableOutlook
 from aggregator.tracing import AggregatorSpans
 from aggregator.work.phases import PhaseWork
 from aggregator.work.speculation import SpeculativeExecutor
+from aggregator.work.ticking_streams import TickingStreams
 from aggregator.work.timeouts import TimeoutWork
 from hourglass.bls.signatures import default_backend
 from hourglass.bus.connect_retries import wait_for_streams

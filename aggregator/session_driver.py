@@ -50,10 +50,10 @@ from aggregator.attempt.stream_monitor import StreamMonitor
 from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.timings import ResponseTimes, Step, StepTimes
 from aggregator.change_signal import ChangeSignal
-from aggregator.equivocations import EvidenceStore
+from aggregator.evidence.equivocations import EvidenceStore
 from aggregator.metrics import AggregatorMetrics
-from aggregator.non_signer_proofs import GasCosts, NonSignerProofs
-from aggregator.streams import Streams
+from aggregator.sending.non_signer_proofs import GasCosts, NonSignerProofs
+from aggregator.streams.latest import Streams
 from aggregator.tracing import AggregatorSpans, AttemptSpans, Published
 from hourglass.bls.curve import Backend
 from hourglass.bus.port import Bus

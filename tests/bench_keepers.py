@@ -9,7 +9,7 @@ from unittest.mock import AsyncMock, patch
 from earlier_templates import write_guarded_upkeep_project
 
 from aggregator.leader_rotation import LeaderRotation
-from aggregator.streams import ProvenStreamValue
+from aggregator.streams.latest import ProvenStreamValue
 from hourglass import Consumer, Workflow
 from hourglass.certificate.certification import decode_certificate
 from hourglass.chain.calls import Call, Receipt

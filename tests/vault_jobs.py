@@ -21,7 +21,7 @@ from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.terms import AttemptContext
 from aggregator.leader_rotation import LeaderRotation, TimingConfig
 from aggregator.session_driver import SessionDependencies
-from aggregator.ticking_streams import TickingStreams
+from aggregator.work.ticking_streams import TickingStreams
 from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.digests import phase_message_hash

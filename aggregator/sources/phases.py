@@ -8,10 +8,10 @@ from typing import Any
 from aggregator.attempt.alarm_backoff import find_alarm_backoff
 from aggregator.attempt.terms import AttemptContext
 from aggregator.leader_rotation import LeaderRotation
+from aggregator.sending.sponsorship import Initiators, SponsorshipResolver
 from aggregator.sources.chain_cache import ChainCache
 from aggregator.sources.port import OpenWork
 from aggregator.sources.stream_hints import REFILL_INTERVAL_S, Hint, StreamHints, list_stored_hints
-from aggregator.sponsorship import Initiators, SponsorshipResolver
 from hourglass.bus.port import Bus
 from hourglass.certificate.digests import inputs_hash
 from hourglass.certificate.slots import ObservationSlot, phase_slot

@@ -16,7 +16,7 @@ from e2e import test_templates
 from integration.cli import test_change_account
 
 from aggregator.leader_rotation import LeaderRotation
-from aggregator.streams import ProvenStreamValue
+from aggregator.streams.latest import ProvenStreamValue
 from hourglass import Consumer, moved_by
 from hourglass.certificate.digests import expiring_report_id, message_hash, report_id
 from hourglass.certificate.report_expiry import next_expiry

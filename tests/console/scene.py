@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from waiting import TIMEOUT_S, eventually
 
-from aggregator.api import serve_status
+from aggregator.api.server import serve_status
 from aggregator.approvals import Approvals
 from aggregator.config import ConsoleConfig
 from aggregator.console.node_data import ConsoleData

@@ -14,7 +14,7 @@ from shared_chain import evm
 
 from aggregator.config import AggregatorConfig
 from aggregator.leader_rotation import LeaderRotation
-from aggregator.streams import ProvenStreamValue
+from aggregator.streams.latest import ProvenStreamValue
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.contracts.builds import Build
 from hourglass.chain.contracts.create2 import deploy_if_missing

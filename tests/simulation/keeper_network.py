@@ -14,7 +14,7 @@ from agent.handlers import Handlers
 from agent.node_io import Connections
 from agent.signer.signer import OperatorKeys, Signer
 from aggregator import node as aggregator_node
-from aggregator.stream_report import stream_metrics
+from aggregator.status.stream_report import stream_metrics
 from hourglass import Context, Found, Workflow, found
 from hourglass.bls.signatures import default_backend
 from hourglass.certificate.digests import definition_hash

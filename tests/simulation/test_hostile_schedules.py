@@ -9,8 +9,8 @@ import pytest
 from simulation.keeper_network import Run, keeper, simulate
 
 from aggregator import node as aggregator_node
-from aggregator.stream_tables import StreamTables
-from aggregator.table_outlook import TableOutlook
+from aggregator.streams.tables import StreamTables
+from aggregator.tables.outlook import TableOutlook
 from hourglass.chain.calls import RegisterWorkflow
 from hourglass.extensions.fees.earlier.meter import StreamRate
 from hourglass.extensions.schedules.contracts.budget import Funding

@@ -10,7 +10,7 @@ from simulation.test_replay import running
 from waiting import eventually, on_virtual_time
 
 from aggregator.attempt.tree_recovery import TreeRecovery
-from aggregator.streams import Streams
+from aggregator.streams.latest import Streams
 from hourglass import Context, Workflow
 from hourglass.certificate import keyed_reduction
 from hourglass.cli.executions.recorder import record

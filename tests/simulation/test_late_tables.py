@@ -18,7 +18,7 @@ from simulation.timed_network import (
 )
 
 from aggregator import node as aggregator_node
-from aggregator.table_outlook import POLL_INTERVAL_S
+from aggregator.tables.outlook import POLL_INTERVAL_S
 from hourglass import Consumer, Context, Workflow, moved_by
 from hourglass.chain.calls import CallContract, RegisterWorkflow
 from hourglass.chain.encoding.codec import load_contract

@@ -7,7 +7,7 @@ import pytest
 from simulation.keeper_network import CONSUMER, QUORUM, Run, keeper, now, simulate
 
 from agent.duty import Duty
-from aggregator.phases_at_risk import open_phase_metrics
+from aggregator.status.phases_at_risk import open_phase_metrics
 from hourglass import Context, Workflow, at_block, at_time, found, result_above, stake_weighted_median
 from hourglass.testing.fakes.journal import MemoryJournal
 

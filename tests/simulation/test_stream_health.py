@@ -19,7 +19,7 @@ from aggregator.console.node_data import ConsoleData
 from aggregator.console.pages import Pages
 from aggregator.metrics import MAX_OPERATOR_LABELS, MAX_WORKFLOW_LABELS
 from aggregator.node import AggregatorNode
-from aggregator.stream_report import MAX_WARNINGS, stream_metrics, stream_warnings
+from aggregator.status.stream_report import MAX_WARNINGS, stream_metrics, stream_warnings
 from hourglass import Context, Workflow
 from hourglass.chain.calls import CancelExecution
 from hourglass.cli.doctor.results import Grade, compute_grade

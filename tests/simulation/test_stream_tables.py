@@ -3,7 +3,7 @@
 import asyncio
 from collections import defaultdict
 
-from aggregator.stream_tables import CHECK_INTERVAL_S
+from aggregator.streams.tables import CHECK_INTERVAL_S
 from hourglass.certificate.table_rule import TableFacts
 from hourglass.chain.calls import CancelExecution, ExecuteWorkflow
 from hourglass.chain.tables.acceptance import TableId

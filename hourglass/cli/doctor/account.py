@@ -2,8 +2,8 @@
 
 from collections.abc import AsyncIterator
 
-from aggregator.account_balance import find_payment_error
 from aggregator.config import AggregatorConfig
+from aggregator.sending.account_balance import find_payment_error
 from hourglass.chain.calls import FeeQuote
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig

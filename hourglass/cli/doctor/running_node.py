@@ -9,8 +9,8 @@ from agent.config import SignerConfig
 from agent.self_check.missed_ticks import AgentStream, describe_missed_ticks
 from aggregator.config import AggregatorConfig
 from aggregator.console.access import ConsoleAccess
+from aggregator.status.stream_report import MAX_WARNINGS
 from aggregator.status_types import StreamStatus
-from aggregator.stream_report import MAX_WARNINGS
 from hourglass.cli.doctor.resources import NodeResources, Settings
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, passes, warns
 from hourglass.errors import ConfigError

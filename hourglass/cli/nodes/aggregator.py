@@ -8,11 +8,11 @@ from typing import Annotated
 
 import typer
 
+from aggregator.api.table_routes import TableRoutes
 from aggregator.config import AggregatorConfig
 from aggregator.extension import ExtensionFactory
 from aggregator.node import AggregatorNode, Contracts
 from aggregator.node import run as run_aggregator
-from aggregator.table_routes import TableRoutes
 from hourglass.bus.nats import NatsBus
 from hourglass.chain.calls import SigningAccount
 from hourglass.chain.client import EvmChain

@@ -14,7 +14,7 @@ from agent.handlers import Handlers
 from agent.node_io import Connections
 from agent.signer.signer import OperatorKeys, Signer
 from aggregator import node as aggregator_node
-from aggregator.streams import ProvenStreamValue, StreamKey, Streams
+from aggregator.streams.latest import ProvenStreamValue, StreamKey, Streams
 from hourglass.bls.signatures import default_backend
 from hourglass.certificate.digests import definition_hash
 from hourglass.chain.calls import Account, ExecuteWorkflow, RegisterWorkflow

@@ -12,7 +12,7 @@ from aggregator.console.delivery_notes import DeliveryNote
 from aggregator.extension import Extension, Job, NodeCore
 from aggregator.leader_rotation import DELIVERY_RETRY_POLICY
 from aggregator.responses import ResponseHandler
-from aggregator.sending_order import SendingOrder
+from aggregator.sending.sending_order import SendingOrder
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.calls import Call
 from hourglass.chain.client import EvmChain

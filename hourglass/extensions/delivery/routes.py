@@ -10,7 +10,7 @@ from http import HTTPStatus
 
 from aiohttp import web
 
-from aggregator.api import parse_execution_id
+from aggregator.api.server import parse_execution_id
 from hourglass.errors import ConfigError, HourglassError
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments
 from hourglass.extensions.delivery.jobs.reports import ReportWork

@@ -2,7 +2,7 @@
 
 from typing import Protocol
 
-from aggregator.sponsorship import SponsorshipResolver, read_bool_with_timeout
+from aggregator.sending.sponsorship import SponsorshipResolver, read_bool_with_timeout
 from hourglass.chain.calls import Call
 from hourglass.chain.encoding.codec import SELECTOR_BYTES
 from hourglass.chain.transactions.pricing import TransactionCause

@@ -9,7 +9,7 @@ from aggregator.attempt.session import PhaseSession
 from aggregator.extension import Job
 from aggregator.leader_rotation import LeaderRotation
 from aggregator.session_driver import SendCall, SessionDependencies
-from aggregator.ticking_streams import TickingStreams
+from aggregator.work.ticking_streams import TickingStreams
 from hourglass.chain.port import Chain
 from hourglass.extensions.fees.attendance import Attendance
 from hourglass.extensions.fees.corrections import CorrectionWork

@@ -12,7 +12,7 @@ import structlog
 
 from aggregator.attempt.session import PhaseSession
 from aggregator.session_driver import SendCall
-from aggregator.ticking_streams import TickingStreams
+from aggregator.work.ticking_streams import TickingStreams
 from hourglass.chain.events.watcher import HeadAdvanced
 from hourglass.chain.fees.recounts import Charge, StreamId
 from hourglass.errors import RevertedError

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from aggregator.sponsorship import read_bool_with_timeout
+from aggregator.sending.sponsorship import read_bool_with_timeout
 from hourglass.chain.calls import Call
 from hourglass.chain.executions.authorization import Authorization
 from hourglass.chain.transactions.pricing import TransactionCause

@@ -8,7 +8,7 @@ from typing import NamedTuple
 import structlog
 
 from aggregator.sources.phases import PhaseSource
-from aggregator.table_outlook import TableNeed, needs_to_start
+from aggregator.tables.outlook import TableNeed, needs_to_start
 from hourglass.chain.loop_time import loop_time
 from hourglass.extensions.schedules.contracts.listing import rank_schedules
 from hourglass.extensions.schedules.contracts.overviews import FORECAST_ERRORS

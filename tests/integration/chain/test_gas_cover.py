@@ -9,7 +9,7 @@ from paying_at_cost import ETHER, GWEI, AtCost
 from shared_chain import SharedChain, evm
 
 from aggregator.config import AggregatorConfig
-from aggregator.gas_cover import GasCover
+from aggregator.sending.gas_cover import GasCover
 from hourglass.chain.calls import Call, CheckPhaseTimeout, ExecuteWorkflow, Receipt
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.contracts.initiators import EvmInitiators

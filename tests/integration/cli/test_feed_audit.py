@@ -15,7 +15,7 @@ from integration.cli.test_avs_slashing import OPERATORS, PHASE, QUORUM, Drill, s
 from waiting import TIMEOUT_S
 
 from aggregator.leader_rotation import LeaderRotation
-from aggregator.streams import Streams
+from aggregator.streams.latest import Streams
 from hourglass import Context, Workflow
 from hourglass.bls.signatures import default_backend
 from hourglass.certificate.stream_proofs import StreamProof, StreamSource

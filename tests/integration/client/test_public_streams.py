@@ -18,13 +18,13 @@ import samples
 from aiohttp import ClientResponse, ClientSession, TCPConnector
 from waiting import TIMEOUT_S, eventually
 
-from aggregator import stream_routes
+from aggregator.api import stream_routes
+from aggregator.api.public_streams import serve_public_streams
+from aggregator.api.stream_readers import StreamReaders
 from aggregator.config import PublicStreamsConfig
-from aggregator.public_streams import serve_public_streams
-from aggregator.stream_history import StreamAddress, StreamHistory
-from aggregator.stream_readers import StreamReaders
-from aggregator.stream_tables import StreamTables
-from aggregator.streams import ProvenStreamValue, StreamKey, Streams
+from aggregator.streams.history import StreamAddress, StreamHistory
+from aggregator.streams.latest import ProvenStreamValue, StreamKey, Streams
+from aggregator.streams.tables import StreamTables
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.certificate.table_rule import TableFacts
 from hourglass.chain.tables.acceptance import TableId

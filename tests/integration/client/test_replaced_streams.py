@@ -14,10 +14,11 @@ from aiohttp import ClientSession
 from pacing import skip_time
 from waiting import TIMEOUT_S, eventually
 
-from aggregator import stream_tables, streams
+from aggregator.api.public_streams import serve_public_streams
+from aggregator.api.stream_readers import StreamReaders
 from aggregator.config import PublicStreamsConfig
-from aggregator.public_streams import serve_public_streams
-from aggregator.stream_readers import StreamReaders
+from aggregator.streams import latest as streams
+from aggregator.streams import tables as stream_tables
 from hourglass.certificate.table_rule import TableFacts
 from hourglass.chain.tables.acceptance import TableId
 from hourglass.common.keccak import keccak

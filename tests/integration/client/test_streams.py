@@ -19,11 +19,11 @@ from typer.testing import CliRunner
 from waiting import TIMEOUT_S
 from web_server import listening
 
+from aggregator.api.stream_readers import StreamReaders
+from aggregator.api.stream_routes import StreamRoutes
 from aggregator.attempt.events import Decision
 from aggregator.attempt.terms import AttemptContext
-from aggregator.stream_readers import StreamReaders
-from aggregator.stream_routes import StreamRoutes
-from aggregator.streams import Streams
+from aggregator.streams.latest import Streams
 from hourglass.bls.signatures import sign
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.digests import certificate_digest, workflow_id

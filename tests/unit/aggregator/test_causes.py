@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from aggregator.leader_rotation import LeaderRotation
+from aggregator.sending.sponsorship import SponsorshipResolver
 from aggregator.sources.phases import PhaseSource
-from aggregator.sponsorship import SponsorshipResolver
 from hourglass import Context, Workflow
 from hourglass.chain.calls import Call, CheckPhaseTimeout
 from hourglass.chain.encoding.codec import load_contract

@@ -22,10 +22,10 @@ from aggregator.attempt.responses import MAX_ACCUSATIONS
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.timings import StepTimes
-from aggregator.equivocations import MAX_EVIDENCE_ENTRIES, EvidenceStore
+from aggregator.evidence.equivocations import MAX_EVIDENCE_ENTRIES, EvidenceStore
 from aggregator.leader_rotation import TimingConfig
 from aggregator.session_driver import SessionDependencies, SessionDriver
-from aggregator.status_report import NodeReport
+from aggregator.status.status_report import NodeReport
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.evidence import Equivocation
 from hourglass.certificate.evidence_file import decode_evidence, encode_evidence
@@ -152,14 +152,14 @@ def test_evidence_that_is_found_while_others_read_it_stops_nobody(monkeypatch: p
         accusations.add(by[2])
         return encode_evidence(one)
 
-    monkeypatch.setattr("aggregator.status_report.encode_evidence", encode_and_find)
+    monkeypatch.setattr("aggregator.status.status_report.encode_evidence", encode_and_find)
     node = NodeReport(cast(Any, SimpleNamespace(accusations=accusations)))
     assert [len(node.evidence()) for _ in range(2)] == [2, 3]
 
 
 def test_more_by_an_operator_that_was_found_out_in_a_slot_is_no_news(monkeypatch: pytest.MonkeyPatch) -> None:
     accusations, clock = EvidenceStore(), iter((10.0, 20.0, 30.0))
-    monkeypatch.setattr("aggregator.equivocations.time.time", lambda: next(clock))
+    monkeypatch.setattr("aggregator.evidence.equivocations.time.time", lambda: next(clock))
     for _ in range(2):
         accusations.add(equivocation())
     assert accusations.found_at == 10
@@ -177,7 +177,7 @@ def test_however_often_somebody_looks_each_piece_is_made_readable_once(
         encoded.append(one)
         return encode_evidence(one)
 
-    monkeypatch.setattr("aggregator.status_report.encode_evidence", encode)
+    monkeypatch.setattr("aggregator.status.status_report.encode_evidence", encode)
     accusations.add(replace(equivocation(), operator=samples.OPERATORS[4]))
     node = NodeReport(cast(Any, SimpleNamespace(accusations=accusations)))
     assert node.evidence() == node.evidence()

@@ -5,7 +5,7 @@ import samples
 from aggregator.attempt.events import AttestationReceived, RefusalReceived
 from aggregator.attempt.timings import ResponseTimes
 from aggregator.metrics import MIN_PHASE_SAMPLES
-from aggregator.phases_at_risk import is_quorum_unlikely, slowest_signing_times
+from aggregator.status.phases_at_risk import is_quorum_unlikely, slowest_signing_times
 from hourglass.workflow.identifiers import BasisPoints
 
 A = samples.OPERATORS[0]

@@ -9,7 +9,7 @@ import pytest
 from waiting import on_virtual_time
 
 from aggregator.config import AggregatorConfig
-from aggregator.gas_cover import HELD_TTL_S, MAX_TIMEOUT_DELAY_S, GasCover
+from aggregator.sending.gas_cover import HELD_TTL_S, MAX_TIMEOUT_DELAY_S, GasCover
 from aggregator.session_driver import is_deadline_near
 from hourglass.certificate.certificates import Certificate
 from hourglass.chain.calls import Batch, Call, CheckPhaseTimeout, FeeQuote, Receipt, SubmitPhaseResult

@@ -30,7 +30,7 @@ from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.timings import StepTimes
 from aggregator.leader_rotation import TimingConfig
-from aggregator.non_signer_proofs import MAX_TABLES, GasCosts, NonSignerProofs
+from aggregator.sending.non_signer_proofs import MAX_TABLES, GasCosts, NonSignerProofs
 from aggregator.session_driver import SessionDependencies, SessionDriver
 from hourglass.certificate.certification import AnyTable
 from hourglass.chain.calls import FeeQuote

@@ -19,9 +19,9 @@ from aggregator.attempt.events import (
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.snapshot import build_attempt_status
 from aggregator.attempt.terms import AttemptContext
-from aggregator.equivocations import EvidenceStore
+from aggregator.evidence.equivocations import EvidenceStore
+from aggregator.evidence.round_conflicts import MAX_BYTES_PER_OPERATOR, MAX_SUSPECTS, RoundConflicts
 from aggregator.leader_rotation import TimingConfig
-from aggregator.round_conflicts import MAX_BYTES_PER_OPERATOR, MAX_SUSPECTS, RoundConflicts
 from hourglass.certificate.evidence import Equivocation
 from hourglass.errors import RevertedError
 from hourglass.reasons import Reason

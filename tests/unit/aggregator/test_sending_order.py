@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from aggregator.sending_order import MAX_UNSPONSORED_IN_FLIGHT, MAX_YIELD_S, SendingOrder
+from aggregator.sending.sending_order import MAX_UNSPONSORED_IN_FLIGHT, MAX_YIELD_S, SendingOrder
 from hourglass.chain.calls import Call, CallContract, Receipt
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.errors import RevertedError

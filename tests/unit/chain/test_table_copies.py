@@ -16,7 +16,7 @@ from aiohttp.test_utils import TestServer
 from eth_abi.abi import encode
 from waiting import on_virtual_time
 
-from aggregator.table_routes import MISS_BURST, MISS_INTERVAL_S, RESERVED_SETS, TableRoutes
+from aggregator.api.table_routes import MISS_BURST, MISS_INTERVAL_S, RESERVED_SETS, TableRoutes
 from hourglass.bls.signatures import SecretKey, default_backend
 from hourglass.certificate.operator_table import Operator, OperatorTable
 from hourglass.chain.client import EvmChain

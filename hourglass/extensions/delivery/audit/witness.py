@@ -5,7 +5,7 @@ from contextlib import suppress
 
 from aggregator.attempt.events import Decision
 from aggregator.attempt.terms import AttemptContext
-from aggregator.streams import Streams
+from aggregator.streams.latest import Streams
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.certificate.submitted_ticks import FeedSource
 from hourglass.common.bounded_cache import BoundedCache

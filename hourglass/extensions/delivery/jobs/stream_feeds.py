@@ -26,8 +26,8 @@ import structlog
 
 from aggregator.leader_rotation import FEED_RETRY_POLICY, RetryState, WorkState
 from aggregator.session_driver import SendCall
-from aggregator.stream_tables import FeedTerms, StreamTables
-from aggregator.streams import MAX_STREAMS, ProvenStreamValue, StreamKey
+from aggregator.streams.latest import MAX_STREAMS, ProvenStreamValue, StreamKey
+from aggregator.streams.tables import FeedTerms, StreamTables
 from aggregator.work.base import Work
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.chain.calls import CallContract

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
 from aggregator.leader_rotation import FEED_RETRY_POLICY, RetryState, WorkState
-from aggregator.streams import ProvenStreamValue, StreamKey
+from aggregator.streams.latest import ProvenStreamValue, StreamKey
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.certificate.table_rule import TableLimits
 from hourglass.chain.fees.gas_reserves import is_large_move, plausible_cap_wei

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from aggregator.streams import ProvenStreamValue
+from aggregator.streams.latest import ProvenStreamValue
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.consumer_errors import error_text

@@ -10,8 +10,8 @@ from typing import Any
 
 from aggregator.leader_rotation import RetryPolicy, RetryState, retry_forever
 from aggregator.session_driver import SendCall
-from aggregator.ticking_streams import TickingStreams
 from aggregator.work.base import Work
+from aggregator.work.ticking_streams import TickingStreams
 from hourglass.chain.endpoints.shared_reads import CoalescedReads
 from hourglass.chain.port import Chain
 from hourglass.errors import ChainError

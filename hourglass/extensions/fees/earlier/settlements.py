@@ -14,8 +14,8 @@ from aggregator.attempt.events import Decision
 from aggregator.attempt.terms import AttemptContext
 from aggregator.leader_rotation import RetryState
 from aggregator.session_driver import SendCall, SessionDependencies
-from aggregator.ticking_streams import TickingStreams
 from aggregator.work.base import Work
+from aggregator.work.ticking_streams import TickingStreams
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.events.watcher import HeadAdvanced
 from hourglass.errors import ChainError, RevertedError

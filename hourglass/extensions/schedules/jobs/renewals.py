@@ -17,8 +17,8 @@ from aggregator.extension import TrustCheck
 from aggregator.leader_rotation import TOP_UP_POLL_S, RetryPolicy, RetryState
 from aggregator.session_driver import SendCall
 from aggregator.sources.phases import PhaseSource
-from aggregator.stream_tables import CHECK_INTERVAL_S, StreamTables
-from aggregator.streams import StreamKey
+from aggregator.streams.latest import StreamKey
+from aggregator.streams.tables import CHECK_INTERVAL_S, StreamTables
 from aggregator.supervision import supervise
 from aggregator.work.base import Work
 from aggregator.work.phases import OpenAttempt, PhaseWork

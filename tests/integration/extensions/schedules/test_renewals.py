@@ -21,8 +21,8 @@ from typer.testing import CliRunner
 from waiting import TIMEOUT_S, eventually
 
 from aggregator import node as aggregator_node
-from aggregator import stream_tables
 from aggregator.leader_rotation import LeaderRotation
+from aggregator.streams import tables as stream_tables
 from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.digests import certificate_digest

@@ -10,7 +10,7 @@ import pytest
 from forwarders import prove_tick
 
 from aggregator.leader_rotation import LeaderRotation, TimingConfig
-from aggregator.streams import ProvenStreamValue
+from aggregator.streams.latest import ProvenStreamValue
 from hourglass import Call, Consumer
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
 from hourglass.chain.transactions.nonces import NonceTracker

@@ -13,7 +13,7 @@ import samples
 from eth_abi import encode
 
 from aggregator.leader_rotation import LeaderRotation
-from aggregator.streams import ProvenStreamValue
+from aggregator.streams.latest import ProvenStreamValue
 from hourglass import Consumer, Context, Workflow, key_id, moved_by
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.chain.encoding.codec import load_contract

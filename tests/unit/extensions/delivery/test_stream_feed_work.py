@@ -11,8 +11,8 @@ import samples
 from stream_feeds import FeedChain
 
 from aggregator.leader_rotation import LeaderRotation
-from aggregator.stream_tables import StreamTables
-from aggregator.streams import ProvenStreamValue
+from aggregator.streams.latest import ProvenStreamValue
+from aggregator.streams.tables import StreamTables
 from hourglass import Consumer, moved_by
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.certificate.table_rule import Remedy, TableFacts

@@ -12,7 +12,7 @@ import structlog
 from aggregator.attempt.events import Decision
 from aggregator.attempt.terms import AttemptContext
 from aggregator.signals import Signal
-from aggregator.stream_tables import Origin, StreamTables
+from aggregator.streams.tables import Origin, StreamTables
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.chain.port import Chain
 from hourglass.chain.tables.acceptance import TableId

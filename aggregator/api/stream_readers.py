@@ -9,8 +9,8 @@ import time
 from collections import OrderedDict
 from functools import partial
 
-from aggregator.stream_history import RETENTION_S, StreamAddress, StreamHistory
-from aggregator.streams import ProvenStreamValue, StreamKey, Streams
+from aggregator.streams.history import RETENTION_S, StreamAddress, StreamHistory
+from aggregator.streams.latest import ProvenStreamValue, StreamKey, Streams
 from hourglass.workflow.identifiers import ChainId
 
 SLICE_S = 0.002

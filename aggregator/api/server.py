@@ -5,8 +5,8 @@ In addition to the routes that every node serves (`hourglass.monitoring.status_s
     GET  /executions/{id}            the phase attempts of an execution that this node has processed
     POST /executions/{id}/approvals  submit an approval for a waiting phase: {"phase": 2, "approval": "0x…"}
     GET  /progress?execution={id}    the last check and the problems of each open phase; needs no token
-    GET  /streams/{workflow}/…       a stream's values and proofs: `aggregator/stream_routes.py`
-    GET  /tables/{avs}/…             a copy of an operator table: `aggregator/table_routes.py`
+    GET  /streams/{workflow}/…       a stream's values and proofs: `aggregator/api/stream_routes.py`
+    GET  /tables/{avs}/…             a copy of an operator table: `aggregator/api/table_routes.py`
     GET  /evidence                   equivocation evidence, in the format that `hourglass evidence` reads
     GET  /console/                   the web console: `aggregator/console/routes.py`
 
@@ -21,11 +21,11 @@ from typing import Any, Protocol
 
 from aiohttp import web
 
+from aggregator.api.stream_readers import StreamReaders
+from aggregator.api.stream_routes import StreamRoutes
+from aggregator.api.table_routes import TableRoutes
 from aggregator.approvals import Approvals
 from aggregator.console.routes import Console
-from aggregator.stream_readers import StreamReaders
-from aggregator.stream_routes import StreamRoutes
-from aggregator.table_routes import TableRoutes
 from hourglass.chain.tables.copies import ROUTE as TABLE_ROUTE
 from hourglass.errors import ChainError, ConfigError
 from hourglass.monitoring.config import ApiConfig

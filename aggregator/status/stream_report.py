@@ -20,7 +20,7 @@ from aggregator.metrics import (
 )
 from aggregator.session_driver import SessionDriver
 from aggregator.status_types import StreamStatus
-from aggregator.stream_tables import StreamTables
+from aggregator.streams.tables import StreamTables
 from hourglass.chain.tables.acceptance import TableId
 from hourglass.common.keccak import keccak
 from hourglass.errors import HourglassError

@@ -17,8 +17,8 @@ from typing import NamedTuple
 
 from aiohttp import web
 
-from aggregator.stream_history import Retained, StreamAddress
-from aggregator.stream_readers import StreamReaders
+from aggregator.api.stream_readers import StreamReaders
+from aggregator.streams.history import Retained, StreamAddress
 from hourglass.common.keccak import keccak
 from hourglass.monitoring.status_server import RequestHandler
 from hourglass.reasons import Reason

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, NamedTuple
 
-from aggregator.sending_order import SendFor
+from aggregator.sending.sending_order import SendFor
 from hourglass.chain.calls import Call, CheckPhaseTimeout, FeeQuote, Receipt, SubmitPhaseResult
 from hourglass.chain.endpoints.shared_reads import CachedRead
 from hourglass.chain.events.past_events import BackfillBatch

@@ -9,10 +9,10 @@ from contextlib import asynccontextmanager, suppress
 
 from aiohttp import web
 
+from aggregator.api.stream_readers import StreamReaders
+from aggregator.api.stream_routes import StreamRoutes
+from aggregator.api.table_routes import TableRoutes
 from aggregator.config import PublicStreamsConfig
-from aggregator.stream_readers import StreamReaders
-from aggregator.stream_routes import StreamRoutes
-from aggregator.table_routes import TableRoutes
 from hourglass.chain.tables.copies import ROUTE as TABLE_ROUTE
 from hourglass.errors import ConfigError
 from hourglass.monitoring.status_server import MAX_CONNECTIONS, Listener, RequestHandler, serve_application

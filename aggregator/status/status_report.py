@@ -10,14 +10,12 @@ from typing import Any, Protocol
 
 from prometheus_client.metrics_core import Metric as Family
 
-from aggregator.account_balance import AccountBalance
 from aggregator.attempt.quorum_health import is_quorum_failing
 from aggregator.attempt.snapshot import build_attempt_status, iter_tick_statuses
 from aggregator.attempt.timings import Step
 from aggregator.console.delivery_notes import DeliveryNote
-from aggregator.equivocations import MAX_EVIDENCE_ENTRIES, EvidenceStore
+from aggregator.evidence.equivocations import MAX_EVIDENCE_ENTRIES, EvidenceStore
 from aggregator.extension import Extension
-from aggregator.gas_cover import GasCover
 from aggregator.leader_rotation import LeaderRotation
 from aggregator.metrics import (
     EVIDENCE,
@@ -27,16 +25,18 @@ from aggregator.metrics import (
     UNCOVERED,
     operator_traffic_metrics,
 )
-from aggregator.participation import operator_table_metrics, participation_metrics
-from aggregator.phases_at_risk import open_phase_metrics
-from aggregator.progress_report import add_delivery_problems, build_progress
 from aggregator.responses import ResponseRouter
+from aggregator.sending.account_balance import AccountBalance
+from aggregator.sending.gas_cover import GasCover
 from aggregator.session_driver import SessionDependencies, SessionDriver
 from aggregator.sources.phases import PhaseSource
+from aggregator.status.participation import operator_table_metrics, participation_metrics
+from aggregator.status.phases_at_risk import open_phase_metrics
+from aggregator.status.progress_report import add_delivery_problems, build_progress
+from aggregator.status.stream_report import stream_metrics, stream_statuses, stream_warnings
 from aggregator.status_types import AggregatorStatus, AttemptStatus, StreamStatus
-from aggregator.stream_report import stream_metrics, stream_statuses, stream_warnings
-from aggregator.streams import Streams
-from aggregator.table_outlook import TableOutlook
+from aggregator.streams.latest import Streams
+from aggregator.tables.outlook import TableOutlook
 from aggregator.work.phases import PhaseWork
 from hourglass.certificate.evidence import Equivocation
 from hourglass.certificate.evidence_file import encode_evidence

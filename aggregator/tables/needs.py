@@ -4,9 +4,9 @@ from collections.abc import Iterable, Iterator
 
 from aggregator.attempt.terms import AttemptContext
 from aggregator.sources.phases import PhaseSource
-from aggregator.stream_tables import StreamTables
-from aggregator.streams import StreamKey
-from aggregator.table_outlook import TableNeed, needs_to_start
+from aggregator.streams.latest import StreamKey
+from aggregator.streams.tables import StreamTables
+from aggregator.tables.outlook import TableNeed, needs_to_start
 from aggregator.work.phases import PhaseWork
 from hourglass.chain.tables.acceptance import TableId
 from hourglass.common.keccak import keccak

@@ -15,9 +15,9 @@ from aggregator.attempt.timings import ResponseKind, Step
 from aggregator.console.delivery_notes import DeliveryNote
 from aggregator.session_driver import SessionDriver
 from aggregator.sources.phases import PhaseSource
+from aggregator.status.stream_report import stream_statuses
 from aggregator.status_types import StreamStatus
-from aggregator.stream_report import stream_statuses
-from aggregator.streams import Streams
+from aggregator.streams.latest import Streams
 from aggregator.work.phases import PhaseWork
 from hourglass.chain.port import Block
 from hourglass.errors import HourglassError

@@ -9,7 +9,7 @@ from typing import TypeVar
 from prometheus_client.metrics_core import Metric as Family
 
 from aggregator.metrics import BALANCE, CREDITED, GAS, SPENT, UNSPONSORED_SPEND
-from aggregator.non_signer_proofs import GasCosts
+from aggregator.sending.non_signer_proofs import GasCosts
 from hourglass.chain.calls import FeeQuote
 from hourglass.chain.endpoints.shared_reads import CachedRead
 from hourglass.chain.port import Chain

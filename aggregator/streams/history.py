@@ -13,7 +13,7 @@ from itertools import count
 from operator import attrgetter
 from typing import NamedTuple
 
-from aggregator.streams import MAX_STREAMS, ProvenStreamValue, StreamKey
+from aggregator.streams.latest import MAX_STREAMS, ProvenStreamValue, StreamKey
 from hourglass.chain.tables.acceptance import TableId
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.workflow.identifiers import Address, ChainId, WorkflowId

@@ -1,0 +1,1 @@
+"""Detects operators that sign conflicting results, and stores the evidence."""

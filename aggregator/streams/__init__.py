@@ -1,0 +1,1 @@
+"""The certified values of running streams, and the tables that verify them."""

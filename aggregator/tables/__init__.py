@@ -1,0 +1,1 @@
+"""Forecasts when work will stop because an operator table is too old."""
