@@ -13,7 +13,7 @@ from real_safe import RealSafe
 from typer.testing import CliRunner
 
 from hourglass.avs.deployment import KEYS, MANAGER
-from hourglass.avs.discovery import open_deployment
+from hourglass.avs.planning.discovery import open_deployment
 from hourglass.bls.signatures import SecretKey, default_backend, sign
 from hourglass.certificate.digests import key_registration_digest
 from hourglass.chain.calls import Account

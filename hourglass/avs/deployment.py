@@ -7,7 +7,7 @@ from typing import Any
 from hourglass.avs.config import AvsChain, AvsConfig, Contracts
 from hourglass.avs.history import Grants, History
 from hourglass.avs.record import ChainRecord
-from hourglass.avs.slasher import SlashingScope
+from hourglass.avs.slashing.slasher import SlashingScope
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.create2 import SALT, compute_create2_address
 from hourglass.chain.encoding.codec import load_contract

@@ -6,12 +6,12 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
 
-from hourglass.avs.changes import Change
 from hourglass.avs.config import FeesConfig
 from hourglass.avs.default_fees import DEFAULT_FEES
 from hourglass.avs.deployment import MACHINE
-from hourglass.avs.direct import DirectSetup, plan_direct
 from hourglass.avs.networks import EigenLayerAddresses
+from hourglass.avs.planning.changes import Change
+from hourglass.avs.planning.direct import DirectSetup, plan_direct
 from hourglass.bls.signatures import SecretKey, default_backend, sign
 from hourglass.certificate.digests import key_registration_digest
 from hourglass.chain.calls import Account

@@ -11,9 +11,9 @@ from simulation.unequal_network import SET
 from waiting import on_virtual_time
 
 from hourglass import Context, Workflow, found
-from hourglass.avs.offences import Kind
-from hourglass.avs.signed_values import Claim, SignedValue
-from hourglass.avs.tick_evidence import find_tick_block, with_orphaned_block
+from hourglass.avs.slashing.offences import Kind
+from hourglass.avs.slashing.signed_values import Claim, SignedValue
+from hourglass.avs.slashing.tick_evidence import find_tick_block, with_orphaned_block
 from hourglass.errors import RefusedError
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.network import memory_network

@@ -2,8 +2,8 @@
 
 from dataclasses import dataclass
 
-from hourglass.avs.changes import Change, Note, Step
 from hourglass.avs.deployment import AvsDeployment
+from hourglass.avs.planning.changes import Change, Note, Step
 from hourglass.avs.steps import contracts, eigenlayer, fees, mistakes, ownership, slashing
 
 STEPS: tuple[Step, ...] = (

@@ -1,7 +1,7 @@
 """Steps that deploy the contracts and configure the state machine."""
 
-from hourglass.avs.changes import Change, Findings, Note, Target
 from hourglass.avs.deployment import MACHINE, AvsDeployment, Creation
+from hourglass.avs.planning.changes import Change, Findings, Note, Target
 from hourglass.chain.calls import CallContract
 from hourglass.chain.contracts.create2 import FACTORY
 from hourglass.chain.encoding.codec import load_contract

@@ -1,10 +1,10 @@
 """Steps that set up the AVS in EigenLayer: metadata, operator sets, admission and table generation."""
 
-from hourglass.avs.changes import Change, Findings, Note, Target
 from hourglass.avs.config import OperatorSetConfig
 from hourglass.avs.deployment import KEYS, MANAGER, REGISTRAR, TABLE_REGISTRY, AvsDeployment, Site
 from hourglass.avs.networks import OBSOLETE_CALCULATORS
-from hourglass.avs.probes import probe_calculator, probe_strategy
+from hourglass.avs.planning.changes import Change, Findings, Note, Target
+from hourglass.avs.planning.probes import probe_calculator, probe_strategy
 from hourglass.avs.values import CURVE_TYPES, format_shares
 from hourglass.chain.calls import CallContract
 from hourglass.chain.encoding.codec import declare_functions, load_contract

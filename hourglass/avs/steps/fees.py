@@ -1,8 +1,8 @@
 """The step that turns fees on or off, sets the prices, and replaces the vault."""
 
-from hourglass.avs.changes import Change, Findings, Note, Target
 from hourglass.avs.config import FeesConfig
 from hourglass.avs.deployment import AvsDeployment, Site
+from hourglass.avs.planning.changes import Change, Findings, Note, Target
 from hourglass.avs.steps.contracts import state_machine
 from hourglass.avs.steps.vault_swap import check_pricer, describe_removal, describe_swap
 from hourglass.chain.fees.terms import Terms

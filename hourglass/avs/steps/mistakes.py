@@ -1,8 +1,8 @@
 """Steps that flag settings that are valid, but probably not what the owner meant."""
 
-from hourglass.avs.changes import Findings, Note
 from hourglass.avs.deployment import TIMELOCK, AvsDeployment, Site
-from hourglass.avs.probes import read_share_decimals
+from hourglass.avs.planning.changes import Findings, Note
+from hourglass.avs.planning.probes import read_share_decimals
 from hourglass.avs.steps.ownership import OWNER_ROLES
 from hourglass.chain.contracts.account_code import is_contract_account
 from hourglass.common.amounts import format_units

@@ -4,8 +4,8 @@ A new AVS belongs to its timelocks from the start. For an adopted one, a former 
 timelock, which then removes the former admins.
 """
 
-from hourglass.avs.changes import Findings, Note, Target
 from hourglass.avs.deployment import PERMISSIONS, TIMELOCK, AvsDeployment, Site
+from hourglass.avs.planning.changes import Findings, Note, Target
 from hourglass.avs.steps.contracts import state_machine
 from hourglass.chain.contracts.roles import ROLES
 from hourglass.chain.encoding.codec import load_contract

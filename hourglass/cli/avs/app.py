@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from hourglass.avs.deployment import TIMELOCK, AvsDeployment
-from hourglass.avs.discovery import open_deployment
 from hourglass.avs.log_cache import LogCache
+from hourglass.avs.planning.discovery import open_deployment
 from hourglass.cli.avs.check import check
 from hourglass.cli.avs.files import DEFAULT_AVS_FILE, AvsFile, load_avs
 from hourglass.cli.avs.init import init

@@ -6,9 +6,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from hourglass.avs.changes import Change
 from hourglass.avs.deployment import AvsDeployment, Site
-from hourglass.avs.next_calls import Turn, next_turn
+from hourglass.avs.planning.changes import Change
+from hourglass.avs.planning.next_calls import Turn, next_turn
 from hourglass.avs.record import record_path
 from hourglass.avs.steps import Plan, make_plan
 from hourglass.chain.calls import SigningAccount

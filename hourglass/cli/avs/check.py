@@ -4,8 +4,8 @@ from typing import Annotated
 
 import typer
 
-from hourglass.avs.discovery import open_deployment
 from hourglass.avs.log_cache import LogCache
+from hourglass.avs.planning.discovery import open_deployment
 from hourglass.cli.avs.files import DEFAULT_AVS_FILE, AvsFile, load_avs
 from hourglass.cli.common.duration_options import duration_option
 from hourglass.cli.common.exit_codes import Exit

@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 
 from hourglass.avs.config import AvsConfig
-from hourglass.avs.invitation import Invitation
+from hourglass.avs.membership.invitation import Invitation
 from hourglass.avs.record import Record, record_path
 from hourglass.settings.loading import explain_misread_numbers, load_settings, read_raw_settings
 from hourglass.settings.usage_errors import invalid_config_error

@@ -11,8 +11,8 @@ from typer._click.core import ParameterSource
 from typer._click.globals import get_current_context
 
 from hourglass.avs.config import OperatorSetConfig
-from hourglass.avs.invitation import Invitation
-from hourglass.avs.roles import Role
+from hourglass.avs.membership.invitation import Invitation
+from hourglass.avs.membership.roles import Role
 from hourglass.cli.avs.files import load_invitation
 from hourglass.cli.common.arguments import KeyPassword, parse_address_argument
 from hourglass.cli.common.confirmation import YesOption
@@ -112,7 +112,7 @@ async def join(
     For any other role, the command sends nothing. It writes `aggregator.yaml` for an aggregator, and otherwise
     `network.yaml`.
     """
-    from hourglass.avs.joining import Choices, check_invitation
+    from hourglass.avs.membership.joining import Choices, check_invitation
     from hourglass.cli.avs.join_run import JoinRun
     from hourglass.cli.avs.operator_folder import Given, OperatorFolder
 

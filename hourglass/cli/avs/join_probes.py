@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from hourglass.avs.endpoint_needs import EndpointNeeds
+from hourglass.avs.membership.endpoint_needs import EndpointNeeds
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.server_version import UPGRADE_ADVICE, describe_outdated

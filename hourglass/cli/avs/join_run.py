@@ -9,13 +9,13 @@ from typing import Any
 from agent.config import AgentConfig
 from agent.signer.keys import open_keys, operator_address
 from hourglass.avs.config import OperatorSetConfig
-from hourglass.avs.endpoint_needs import EndpointNeeds
-from hourglass.avs.exposure import Exposure, read_exposures
-from hourglass.avs.invitation import Invitation
-from hourglass.avs.joining import Choices, Core, Joining, Wait, list_judges
+from hourglass.avs.membership.endpoint_needs import EndpointNeeds
+from hourglass.avs.membership.invitation import Invitation
+from hourglass.avs.membership.joining import Choices, Core, Joining, Wait, list_judges
+from hourglass.avs.membership.roles import Role
 from hourglass.avs.networks import BUILT_IN, stake_settings
-from hourglass.avs.roles import Role
-from hourglass.avs.slasher import SlashingScope
+from hourglass.avs.slashing.exposure import Exposure, read_exposures
+from hourglass.avs.slashing.slasher import SlashingScope
 from hourglass.bls.signatures import default_backend
 from hourglass.bus.config import BusConfig
 from hourglass.bus.node_keys import public_key

@@ -16,7 +16,7 @@ from hourglass.workflow.identifiers import Address, OperatorSetId
 
 if TYPE_CHECKING:
     from agent.config import AgentConfig
-    from hourglass.avs.leaving import Departure
+    from hourglass.avs.membership.leaving import Departure
 
 
 async def leave(
@@ -51,7 +51,7 @@ async def leave(
     needs neither the agent's signing keys nor its journal.
     """
     from agent.config import AgentConfig
-    from hourglass.avs.leaving import Leaving
+    from hourglass.avs.membership.leaving import Leaving
     from hourglass.avs.networks import stake_settings
     from hourglass.chain.client import EvmChain
     from hourglass.chain.contracts.operator_keys import open_operator_keys

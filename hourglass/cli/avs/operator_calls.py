@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from hourglass.avs.joining import OperatorCall
+from hourglass.avs.membership.joining import OperatorCall
 from hourglass.avs.networks import BUILT_IN
 from hourglass.cli.common.confirmation import require_consent
 from hourglass.cli.common.screen import print_note

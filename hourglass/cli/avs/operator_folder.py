@@ -11,7 +11,7 @@ import yaml
 
 from agent.config import AgentConfig
 from hourglass.avs.config import OperatorSetConfig
-from hourglass.avs.invitation import Invitation
+from hourglass.avs.membership.invitation import Invitation
 from hourglass.avs.networks import BUILT_IN
 from hourglass.bus.node_keys import new_seed
 from hourglass.chain.calls import Account, SigningAccount

@@ -9,9 +9,9 @@ from pydantic import ValidationError
 
 from hourglass.avs.config import AvsChain, AvsConfig, Contracts
 from hourglass.avs.deployment import AvsDeployment, Site
-from hourglass.avs.fee_contracts import list_modules
 from hourglass.avs.history import REORG_MARGIN_BLOCKS
-from hourglass.avs.invitation import InvitedBus, build_invitation
+from hourglass.avs.membership.invitation import InvitedBus, build_invitation
+from hourglass.avs.planning.fee_contracts import list_modules
 from hourglass.avs.record import ChainRecord, Record
 from hourglass.avs.steps.ownership import proposers
 from hourglass.bus.server_files import write_atomically

@@ -8,8 +8,8 @@ from urllib.parse import urlsplit
 
 import yaml
 
-from hourglass.avs.invitation import Invitation
-from hourglass.avs.roles import Role
+from hourglass.avs.membership.invitation import Invitation
+from hourglass.avs.membership.roles import Role
 from hourglass.cli.avs.operator_folder import HEADER, Given, bus_settings, save_bus_files
 from hourglass.cli.avs.outputs import SOURCE_ROLES, write_text
 from hourglass.settings.loading import read_raw_settings

@@ -4,12 +4,12 @@ from collections.abc import Mapping
 from typing import Any
 
 from aggregator.config import AggregatorConfig
-from hourglass.avs.endpoint_needs import EndpointNeeds
-from hourglass.avs.exposure import read_exposures
-from hourglass.avs.invitation import Invitation
-from hourglass.avs.joining import list_judges
-from hourglass.avs.roles import Role
-from hourglass.avs.slasher import SlashingScope
+from hourglass.avs.membership.endpoint_needs import EndpointNeeds
+from hourglass.avs.membership.invitation import Invitation
+from hourglass.avs.membership.joining import list_judges
+from hourglass.avs.membership.roles import Role
+from hourglass.avs.slashing.exposure import read_exposures
+from hourglass.avs.slashing.slasher import SlashingScope
 from hourglass.bus.node_keys import public_key
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.roles import ROLES

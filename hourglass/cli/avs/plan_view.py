@@ -5,13 +5,13 @@ from typing import Any
 
 import typer
 
-from hourglass.avs.changes import Change
-from hourglass.avs.costs import estimate_costs
 from hourglass.avs.deployment import AvsDeployment, Site
-from hourglass.avs.fee_contracts import list_modules
-from hourglass.avs.next_calls import next_turn
-from hourglass.avs.permanent import list_permanent_choices
-from hourglass.avs.preflight import check_applicable
+from hourglass.avs.planning.changes import Change
+from hourglass.avs.planning.costs import estimate_costs
+from hourglass.avs.planning.fee_contracts import list_modules
+from hourglass.avs.planning.next_calls import next_turn
+from hourglass.avs.planning.permanent import list_permanent_choices
+from hourglass.avs.planning.preflight import check_applicable
 from hourglass.avs.steps import Plan, make_plan
 from hourglass.avs.steps.vault_swap import describe_cheaper_vault
 from hourglass.cli.avs.files import describe_misread_numbers

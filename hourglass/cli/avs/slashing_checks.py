@@ -5,8 +5,8 @@ from itertools import combinations, product
 
 from hourglass.avs.config import EXECUTION_S, SLASHABLE_S
 from hourglass.avs.deployment import MANAGER, AvsDeployment, Site
-from hourglass.avs.exposure import Exposure, read_exposures
-from hourglass.avs.offences import find_excuse, kinds_acted_on
+from hourglass.avs.slashing.exposure import Exposure, read_exposures
+from hourglass.avs.slashing.offences import find_excuse, kinds_acted_on
 from hourglass.chain.contracts.safe import SAFE
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.cli.doctor.results import CheckResult, fails, passes, warns

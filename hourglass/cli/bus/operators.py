@@ -7,7 +7,7 @@ delay, and `--revoke` overrides it.
 
 from collections.abc import Collection, Mapping, Sequence
 
-from hourglass.avs.open_attempts import OpenAttempt, find_open_attempts
+from hourglass.avs.membership.open_attempts import OpenAttempt, find_open_attempts
 from hourglass.chain.client import EvmChain
 from hourglass.chain.tables.acceptance import TableId
 from hourglass.chain.tables.operator_sets import operator_set_state, require_table

@@ -5,8 +5,8 @@ from importlib import resources
 from pathlib import Path
 from typing import Any, Literal
 
-from hourglass.avs.direct import DirectSetup, plan_direct
 from hourglass.avs.networks import EigenLayerAddresses
+from hourglass.avs.planning.direct import DirectSetup, plan_direct
 from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.digests import key_registration_digest
 from hourglass.certificate.ecdsa import address_of

@@ -6,8 +6,8 @@ from collections.abc import AsyncIterator, Sequence
 from dataclasses import replace
 
 from aggregator.config import AggregatorConfig
-from hourglass.avs.endpoint_needs import EndpointNeeds
-from hourglass.avs.roles import Role
+from hourglass.avs.membership.endpoint_needs import EndpointNeeds
+from hourglass.avs.membership.roles import Role
 from hourglass.chain.config import ConnectionConfig
 from hourglass.chain.endpoints.lag_limit import LagLimit
 from hourglass.chain.endpoints.probe import ProbeResult, probe_endpoint

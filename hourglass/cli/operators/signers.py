@@ -6,11 +6,11 @@ from typing import Annotated, Any
 
 import typer
 
-from hourglass.avs.exposure import Exposure
-from hourglass.avs.offences import Kind, rule_of
-from hourglass.avs.signed_values import CertificateSearch, Claim, Findings, SignedValue
-from hourglass.avs.slasher import Slash
-from hourglass.avs.tick_evidence import find_tick_block, with_orphaned_block
+from hourglass.avs.slashing.exposure import Exposure
+from hourglass.avs.slashing.offences import Kind, rule_of
+from hourglass.avs.slashing.signed_values import CertificateSearch, Claim, Findings, SignedValue
+from hourglass.avs.slashing.slasher import Slash
+from hourglass.avs.slashing.tick_evidence import find_tick_block, with_orphaned_block
 from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.port import Block

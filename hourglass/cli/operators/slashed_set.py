@@ -5,12 +5,12 @@ from contextlib import AsyncExitStack, contextmanager
 from dataclasses import dataclass, field
 from typing import Any
 
-from hourglass.avs.exposure import Exposure, list_exposures
 from hourglass.avs.log_cache import LogCache
 from hourglass.avs.networks import stake_settings
-from hourglass.avs.payouts import Payout, read_payouts
-from hourglass.avs.slash_record import SlashRecord, first_recent_block, read_slash_record
-from hourglass.avs.slasher import Slash, SlashingScope
+from hourglass.avs.slashing.exposure import Exposure, list_exposures
+from hourglass.avs.slashing.payouts import Payout, read_payouts
+from hourglass.avs.slashing.slash_record import SlashRecord, first_recent_block, read_slash_record
+from hourglass.avs.slashing.slasher import Slash, SlashingScope
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig, EigenLayerConfig
 from hourglass.chain.contracts.slashing import Stage

@@ -5,8 +5,8 @@ from typing import Annotated, Any
 import typer
 
 from hourglass.avs.log_cache import LogCache
-from hourglass.avs.payouts import Payout
-from hourglass.avs.slash_record import SlashRecord
+from hourglass.avs.slashing.payouts import Payout
+from hourglass.avs.slashing.slash_record import SlashRecord
 from hourglass.chain.calls import CallContract
 from hourglass.chain.contracts.slashing import ExecutedSlash, Stage, read_leave_deadline
 from hourglass.cli.common.arguments import parse_operator_set

@@ -15,8 +15,6 @@ from real_safe import RealSafe
 from transactions import transact
 from waiting import eventually
 
-from hourglass.avs import costs
-from hourglass.avs.changes import Change
 from hourglass.avs.deployment import (
     MACHINE,
     MANAGER,
@@ -26,6 +24,8 @@ from hourglass.avs.deployment import (
     TIMELOCK,
     Site,
 )
+from hourglass.avs.planning import costs
+from hourglass.avs.planning.changes import Change
 from hourglass.avs.steps import make_plan
 from hourglass.avs.steps.ownership import OWNER_ROLES
 from hourglass.certificate.operator_table import OperatorTable

@@ -10,11 +10,11 @@ import pytest
 from avs_launch import Launch, changes, join, start_launch
 from typer.testing import CliRunner
 
-from hourglass.avs.changes import Change, Note, Step
 from hourglass.avs.config import NATIVE_ETHER
 from hourglass.avs.deployment import MANAGER, TABLE_REGISTRY, TIMELOCK
 from hourglass.avs.networks import OBSOLETE_CALCULATORS
-from hourglass.avs.probes import LEAVES, probe_strategy
+from hourglass.avs.planning.changes import Change, Note, Step
+from hourglass.avs.planning.probes import LEAVES, probe_strategy
 from hourglass.avs.steps import eigenlayer, mistakes
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.cli.app import app

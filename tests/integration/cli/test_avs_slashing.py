@@ -25,10 +25,10 @@ from waiting import TIMEOUT_S
 
 from hourglass import Context, Workflow, found
 from hourglass.avs.deployment import MANAGER, TIMELOCK
-from hourglass.avs.exposure import read_exposures
-from hourglass.avs.offences import describe_liability
-from hourglass.avs.payouts import read_payouts
-from hourglass.avs.slasher import ACCUSER_ROLE, ADMIN_ROLE, JUDGE, SLASHER, WAD
+from hourglass.avs.slashing.exposure import read_exposures
+from hourglass.avs.slashing.offences import describe_liability
+from hourglass.avs.slashing.payouts import read_payouts
+from hourglass.avs.slashing.slasher import ACCUSER_ROLE, ADMIN_ROLE, JUDGE, SLASHER, WAD
 from hourglass.bls.signatures import SecretKey, default_backend, sign
 from hourglass.certificate import digests
 from hourglass.certificate.certificates import certify

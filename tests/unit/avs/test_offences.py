@@ -7,7 +7,7 @@ import pytest
 from guides import ROOT
 
 from hourglass import Context, Workflow, all_of, any_of, found, not_
-from hourglass.avs.offences import (
+from hourglass.avs.slashing.offences import (
     Kind,
     Liable,
     describe_liability,

@@ -21,8 +21,8 @@ from agent.reading.chain_reads import ChainReads
 from agent.reading.other_chains import OtherChain
 from agent.reading.read_point import ReadBlock, ReadPoint
 from agent.releases.state_depth import StateDepths
-from hourglass.avs.endpoint_needs import EndpointNeeds
-from hourglass.avs.roles import Role
+from hourglass.avs.membership.endpoint_needs import EndpointNeeds
+from hourglass.avs.membership.roles import Role
 from hourglass.bus.server_version import TESTED_VERSION, describe_outdated
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig, EndpointConfig

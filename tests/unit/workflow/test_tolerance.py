@@ -23,7 +23,7 @@ from hourglass import (
     total,
     vote_counts,
 )
-from hourglass.avs.offences import Kind, find_excuse
+from hourglass.avs.slashing.offences import Kind, find_excuse
 from hourglass.cli.avs.slashing_checks import describe_keyed_forgery
 from hourglass.errors import DefinitionError
 from hourglass.operations.policies.tolerances import describe_weakening

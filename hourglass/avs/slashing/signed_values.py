@@ -9,8 +9,8 @@ from dataclasses import dataclass, replace
 from secrets import token_bytes
 from typing import Any
 
-from hourglass.avs.offences import Kind, Liable, find_excuse, kind_of_result, rule_of
-from hourglass.avs.tick_liability import choose_terms
+from hourglass.avs.slashing.offences import Kind, Liable, find_excuse, kind_of_result, rule_of
+from hourglass.avs.slashing.tick_liability import choose_terms
 from hourglass.bls.signatures import COEFFICIENT_BYTES, default_backend
 from hourglass.certificate import digests
 from hourglass.certificate.certification import AnyTable, signers_of

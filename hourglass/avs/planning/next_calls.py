@@ -4,8 +4,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import takewhile
 
-from hourglass.avs.changes import Change
 from hourglass.avs.deployment import Site
+from hourglass.avs.planning.changes import Change
 from hourglass.avs.steps.ownership import proposers
 from hourglass.chain.contracts.timelock import Timelock
 from hourglass.workflow.identifiers import Address

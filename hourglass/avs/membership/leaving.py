@@ -7,10 +7,10 @@ from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from hourglass.avs.allocations import Allocation, read_allocations
 from hourglass.avs.deployment import MANAGER, PERMISSIONS
-from hourglass.avs.joining import OperatorCall, Wait
-from hourglass.avs.open_attempts import OpenAttempt, find_open_attempts
+from hourglass.avs.membership.allocations import Allocation, read_allocations
+from hourglass.avs.membership.joining import OperatorCall, Wait
+from hourglass.avs.membership.open_attempts import OpenAttempt, find_open_attempts
 from hourglass.chain.block_time import measure_block_time_s
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain

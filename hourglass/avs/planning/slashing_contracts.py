@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from hourglass.avs.config import SLASHABLE_S, OperatorSetConfig, SlashingConfig
 from hourglass.avs.deployment import AvsDeployment, Site
-from hourglass.avs.slasher import JUDGE, SALTS, SLASHER, WAD, Powers, Slasher, Terms
+from hourglass.avs.slashing.slasher import JUDGE, SALTS, SLASHER, WAD, Powers, Slasher, Terms
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, OperatorSetId

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, replace
 
-from hourglass.avs.slasher import WAD, Powers, Slasher, SlashingScope, Terms
+from hourglass.avs.slashing.slasher import WAD, Powers, Slasher, SlashingScope, Terms
 from hourglass.chain.contracts.slashing import read_slashers
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.workflow.identifiers import Address, OperatorSetId

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from hourglass.avs.signed_values import Claim, SignedValue
+from hourglass.avs.slashing.signed_values import Claim, SignedValue
 from hourglass.chain.block_time import DatedBlock, require_block
 from hourglass.chain.events.execution_events import events_of_execution
 from hourglass.chain.port import Block, Chain

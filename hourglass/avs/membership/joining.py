@@ -10,14 +10,14 @@ from fractions import Fraction
 from functools import partial
 from typing import Any
 
-from hourglass.avs.allocations import Allocation, read_allocations
 from hourglass.avs.config import CORE_NAMES, OperatorSetConfig
 from hourglass.avs.deployment import KEYS, MANAGER, PERMISSIONS
-from hourglass.avs.exposure import Exposure
-from hourglass.avs.invitation import Invitation
+from hourglass.avs.membership.allocations import Allocation, read_allocations
+from hourglass.avs.membership.invitation import Invitation
+from hourglass.avs.membership.operator_metadata import read_metadata_uri
 from hourglass.avs.networks import BUILT_IN, STAKE_CHAIN_OF
-from hourglass.avs.offences import describe_liability
-from hourglass.avs.operator_metadata import read_metadata_uri
+from hourglass.avs.slashing.exposure import Exposure
+from hourglass.avs.slashing.offences import describe_liability
 from hourglass.avs.values import CURVE_TYPES, format_shares
 from hourglass.certificate.key_registration import KeyRegistration
 from hourglass.chain.calls import CallContract

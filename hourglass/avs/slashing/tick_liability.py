@@ -7,7 +7,7 @@ signed definition hash is bound by the feed's policy.
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from hourglass.avs.offences import Kind, find_excuse, kinds_of
+from hourglass.avs.slashing.offences import Kind, find_excuse, kinds_of
 from hourglass.certificate.submitted_ticks import SubmittedTick
 from hourglass.extensions.delivery.contracts.feed_thresholds import find_streams, lower_to_feed
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow

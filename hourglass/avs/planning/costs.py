@@ -4,10 +4,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from hourglass.avs.changes import Change
 from hourglass.avs.deployment import (
     Site,
 )
+from hourglass.avs.planning.changes import Change
 from hourglass.chain.contracts.upgrades import GAS_OF_BYTE, GAS_OF_CREATION
 from hourglass.chain.encoding.catalogue import decode_bundled_error
 from hourglass.chain.encoding.decoding import format_contract_error

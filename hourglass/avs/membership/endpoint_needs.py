@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, replace
 
-from hourglass.avs.roles import Role
+from hourglass.avs.membership.roles import Role
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig, ConnectionConfig
 from hourglass.chain.endpoints.block_ranges import FIRST_RANGE

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from hourglass.avs.slasher import SlashingScope
+from hourglass.avs.slashing.slasher import SlashingScope
 from hourglass.chain.block_time import estimate_span_start_block
 from hourglass.chain.contracts.slashing import (
     OPERATOR_SLASHED,

@@ -3,11 +3,11 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from hourglass.avs.changes import Change
 from hourglass.avs.config import AvsConfig, Contracts, FeesConfig, SourceChain
 from hourglass.avs.deployment import Site
-from hourglass.avs.discovery import find_deployment
 from hourglass.avs.networks import EigenLayerAddresses
+from hourglass.avs.planning.changes import Change
+from hourglass.avs.planning.discovery import find_deployment
 from hourglass.avs.record import Record
 from hourglass.avs.steps import make_plan
 from hourglass.chain.client import EvmChain

@@ -10,10 +10,10 @@ from contextlib import AsyncExitStack, asynccontextmanager
 
 from hourglass.avs.config import AvsChain, AvsConfig, DestinationChain
 from hourglass.avs.deployment import MACHINE, MANAGER, REGISTRAR, TIMELOCK, AvsDeployment, Site
-from hourglass.avs.fee_contracts import place_fee_vault
 from hourglass.avs.log_cache import LogCache
+from hourglass.avs.planning.fee_contracts import place_fee_vault
+from hourglass.avs.planning.slashing_contracts import place_slashing
 from hourglass.avs.record import Record
-from hourglass.avs.slashing_contracts import place_slashing
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.create2 import SALT
 from hourglass.chain.encoding.codec import load_contract

@@ -1,0 +1,1 @@
+"""How parties join and leave an AVS."""

@@ -1,0 +1,1 @@
+"""Compares an AVS file with the chains, and plans the missing calls."""
