@@ -5,7 +5,7 @@ from typing import Any
 
 import yaml
 
-from hourglass.testing.local_network import LocalNode
+from hourglass.localnet.local_network import LocalNode
 
 
 def with_account_key(settings: dict[str, Any], key: Path) -> dict[str, Any]:

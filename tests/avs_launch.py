@@ -21,9 +21,9 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.cli.app import app
 from hourglass.cli.avs.files import load_avs
 from hourglass.cli.avs.rehearse import ACCOUNTS, write_rehearsal_files
-from hourglass.testing.anvil import Anvil
-from hourglass.testing.deployment import SETUP_GAS, DeploymentScript
-from hourglass.testing.rehearsal import MORE_ACCOUNTS, STRATEGY, Rehearsal, start_rehearsal
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.deployment import SETUP_GAS, DeploymentScript
+from hourglass.localnet.rehearsal import MORE_ACCOUNTS, STRATEGY, Rehearsal, start_rehearsal
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainId, OperatorSetId
 
 EARLIER_FEES = {

@@ -7,7 +7,7 @@ from avs_launch import Launch
 
 from hourglass.avs.deployment import MANAGER
 from hourglass.keystores import encryption
-from hourglass.testing.rehearsal import STRATEGY
+from hourglass.localnet.rehearsal import STRATEGY
 
 
 def make_keystores_cheap(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -20,11 +20,11 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.sending import open_silent_payer
 from hourglass.errors import ConfigError
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.deployment import OperatorRegistration, deploy_local
+from hourglass.localnet.second_chain import start_destination_chain
 from hourglass.operations.consumer_lookup import read_consumer
 from hourglass.operations.releases.handover import StreamMover
-from hourglass.testing.anvil import Anvil
-from hourglass.testing.deployment import OperatorRegistration, deploy_local
-from hourglass.testing.second_chain import start_destination_chain
 from hourglass.workflow.identifiers import PhaseIndex
 
 SOURCE = """

@@ -20,13 +20,13 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.sending import open_silent_payer
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
+from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.operations.progress import Progress
 from hourglass.operations.releases.handover import StreamMover
 from hourglass.operations.releases.publishing import publish_project
 from hourglass.operations.releases.switching import Switch, SwitchOptions
 from hourglass.operations.running_executions import is_running, recent_starts, recent_versions
 from hourglass.operations.schedules.account import ScheduleAccount, open_schedule_account
-from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.identifiers import Address
 
 ETHER = 10**18

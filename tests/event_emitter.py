@@ -3,7 +3,7 @@
 from eth_hash.auto import keccak
 from local_network_driver import LocalNetworkDriver
 
-from hourglass.testing.deployment import DeploymentScript
+from hourglass.localnet.deployment import DeploymentScript
 from hourglass.workflow.identifiers import Address
 
 

@@ -20,11 +20,11 @@ from guides import ROOT
 from real_safe import RealSafe
 from waiting import TIMEOUT_S, eventually
 
+from hourglass.localnet.development_chain import DevelopmentChain
+from hourglass.localnet.fork_server import NodeLaunch
+from hourglass.localnet.forked_nodes import ForkedNode
+from hourglass.localnet.nats_server import find_nats_server
 from hourglass.runtime.process_group import child_process_group, stop_process
-from hourglass.testing.development_chain import DevelopmentChain
-from hourglass.testing.fork_server import NodeLaunch
-from hourglass.testing.forked_nodes import ForkedNode
-from hourglass.testing.nats_server import find_nats_server
 
 PAGE = ROOT / "docs/developers/launch.md"
 BLOCK = re.compile(r"^```(\w+)(?: title=\"Part of (\S+)\")?\n(.*?)^```$", re.MULTILINE | re.DOTALL)

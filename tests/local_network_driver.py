@@ -13,10 +13,10 @@ from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
+from hourglass.localnet.deployment import OperatorSetRef
+from hourglass.localnet.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
+from hourglass.localnet.node_processes import NodeProcess
 from hourglass.operations.network_config import NetworkConfig
-from hourglass.testing.deployment import OperatorSetRef
-from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
-from hourglass.testing.node_processes import NodeProcess
 from hourglass.workflow.identifiers import Address
 from messages.subjects import RESPONSES
 from messages.types import Attestation

@@ -14,9 +14,9 @@ from hourglass.chain.executions.results import read_phase_result
 from hourglass.chain.port import PhaseView
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.aggregator_reports import fetch_phase_reports
+from hourglass.localnet.development_chain import PUBLISH_S
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.project.workflow_files import load_workflow
-from hourglass.testing.development_chain import PUBLISH_S
 from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex

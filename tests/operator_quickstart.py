@@ -16,7 +16,7 @@ from launch_guide import BATCH_FILE, Reader, Terminal
 from real_safe import RealSafe
 from web_server import listening
 
-from hourglass.testing.nats_server import free_port
+from hourglass.localnet.nats_server import free_port
 
 PAGE = "docs/operators.md"
 OPERATOR = "operator-5"

@@ -7,7 +7,7 @@ from typing import Any, TypeVar
 import pytest
 from waiting import eventually
 
-from hourglass.testing.development_chain import DevelopmentChain
+from hourglass.localnet.development_chain import DevelopmentChain
 
 T = TypeVar("T")
 

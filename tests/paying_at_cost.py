@@ -9,8 +9,8 @@ from hourglass.chain.contracts.create2 import compute_create2_address, deploy_if
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.localnet.deployment import LOCAL_FEES
 from hourglass.testing.chain_under_test import ChainUnderTest
-from hourglass.testing.deployment import LOCAL_FEES
 from hourglass.workflow.identifiers import Address
 
 ETHER, GWEI = 10**18, 10**9

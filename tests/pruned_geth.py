@@ -18,10 +18,10 @@ from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.endpoints.http import open_rpc
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.errors import ChainError
+from hourglass.localnet.deployment import ECDSA_TABLE
+from hourglass.localnet.nats_server import free_port
+from hourglass.localnet.rehearsal import BN254_TABLES
 from hourglass.runtime.process_group import child_process_group, stop_process
-from hourglass.testing.deployment import ECDSA_TABLE
-from hourglass.testing.nats_server import free_port
-from hourglass.testing.rehearsal import BN254_TABLES
 from hourglass.workflow.identifiers import Address
 
 GETH = Path(__file__).parents[1] / ".setup" / "geth"

@@ -22,8 +22,8 @@ from hourglass.chain.contracts.create2 import FACTORY, SALT
 from hourglass.chain.encoding.codec import Contract
 from hourglass.chain.transactions.storage_costs import read_storage_prices
 from hourglass.common.keccak import keccak
-from hourglass.testing.anvil import Anvil
-from hourglass.testing.development_chain import DevelopmentChain
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 
 ARTIFACTS = (

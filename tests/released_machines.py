@@ -2,8 +2,8 @@
 
 from hourglass.chain.contracts.builds import builds_of
 from hourglass.chain.encoding.codec import Contract
-from hourglass.testing.deployment import SETUP_GAS, Deployment, DeploymentScript
-from hourglass.testing.development_chain import DevelopmentChain
+from hourglass.localnet.deployment import SETUP_GAS, Deployment, DeploymentScript
+from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.workflow.identifiers import Address
 
 RELEASES = {"0.3.0": "570094b", "0.4.0": "babd88a9", "0.5.0": "f1ac5e8d"}

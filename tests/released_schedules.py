@@ -5,8 +5,8 @@ import pytest
 from hourglass.avs import deployment
 from hourglass.chain.contracts.builds import Build
 from hourglass.chain.encoding.codec import Contract, load_contract
-from hourglass.testing.deployment import DeploymentScript
-from hourglass.testing.development_chain import DevelopmentChain
+from hourglass.localnet.deployment import DeploymentScript
+from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.workflow.identifiers import Address
 
 FIRST = Build("Schedules", "babd88a9")

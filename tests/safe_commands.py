@@ -12,8 +12,8 @@ from typer.testing import CliRunner, Result
 
 from hourglass.chain.calls import Account
 from hourglass.cli.app import app
+from hourglass.localnet.deployment import DeploymentScript
 from hourglass.operations.safe_mode import DEFAULT_SAFE_FOLDER
-from hourglass.testing.deployment import DeploymentScript
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 
 DELAY_S = 3_600

@@ -19,7 +19,7 @@ from hourglass.bus.port import Delivery
 from hourglass.bus.secured_bus import BusChanges, BusMember, write_bus_config
 from hourglass.bus.server_files import server_folder
 from hourglass.bus.topology import Leaf, Server, Topology
-from hourglass.testing.nats_server import NatsServer, free_port
+from hourglass.localnet.nats_server import NatsServer, free_port
 from hourglass.workflow.identifiers import Address, OperatorSetId
 from messages.node_permissions import StreamRights, agent_access, aggregator_access, observer_access
 from messages.subjects import (

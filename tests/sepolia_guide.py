@@ -31,9 +31,9 @@ from hourglass.chain.transactions.account import load_account
 from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.common.keccak import keccak
-from hourglass.testing.anvil import Anvil
-from hourglass.testing.nats_server import free_port
-from hourglass.testing.rehearsal import BN254_TABLES, Rehearsal, start_rehearsal
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.nats_server import free_port
+from hourglass.localnet.rehearsal import BN254_TABLES, Rehearsal, start_rehearsal
 from hourglass.workflow.identifiers import Address
 
 PAGE = ROOT / "docs/developers/sepolia.md"

@@ -5,7 +5,7 @@ from typing import Any
 
 import yaml
 
-from hourglass.testing.node_processes import NodeProcess
+from hourglass.localnet.node_processes import NodeProcess
 
 MOVED = ("operator", "journal")
 SECRETS = ("file", "keystore", "password_file")

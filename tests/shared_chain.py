@@ -10,15 +10,15 @@ from typing import Any
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.endpoints.http import open_rpc
-from hourglass.testing.anvil import Anvil
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.deployment import Deployment, deploy_local
+from hourglass.localnet.development_chain import RPC_TIMEOUT_S, DevelopmentChain
 from hourglass.testing.chain_under_test import (
     THIRD_PARTY,
     ChainUnderTest,
     open_anvil_chain,
     operator_registrations,
 )
-from hourglass.testing.deployment import Deployment, deploy_local
-from hourglass.testing.development_chain import RPC_TIMEOUT_S, DevelopmentChain
 
 MOST_BLOCKS = 200
 """Anvil remembers what accounts held at its latest 500 blocks, also those that it has gone back from. A test may mine

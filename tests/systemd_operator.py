@@ -19,9 +19,9 @@ from systemd_machine import Machine, manual_commands
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
+from hourglass.localnet.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
+from hourglass.localnet.nats_server import free_port
 from hourglass.monitoring.status_client import fetch_readiness
-from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
-from hourglass.testing.nats_server import free_port
 
 SIGNER, AGENT, AGGREGATOR = UNITS = "hourglass-signer", "hourglass-agent", "hourglass-aggregator"
 AGENT_SETTINGS = "/etc/hourglass/agent.yaml"

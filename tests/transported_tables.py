@@ -8,8 +8,8 @@ from hourglass.bls.signatures import SecretKey, default_backend
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.testing.anvil import Anvil
-from hourglass.testing.deployment import LOCAL_AVS, DeploymentScript
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.deployment import LOCAL_AVS, DeploymentScript
 from hourglass.workflow.identifiers import Address, OperatorSetId, ReferenceTimestamp
 
 SET = OperatorSetId(LOCAL_AVS, 1)

@@ -13,7 +13,7 @@ from hourglass.certificate.operator_table import OperatorTable
 from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.errors import RefusedError
-from hourglass.testing.anvil import Anvil
+from hourglass.localnet.anvil import Anvil
 from hourglass.workflow.identifiers import BasisPoints, StakeWeight
 
 Outcome = tuple[StakeWeight, ...] | str

@@ -22,14 +22,14 @@ from hourglass.chain.config import ChainConfig
 from hourglass.chain.contracts.registration import register
 from hourglass.chain.port import Chain, PhaseView
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.testing.deployment import (
+from hourglass.localnet.deployment import (
     LOCAL_AVS,
     Deployment,
     OperatorRegistration,
     emit_log,
     republish_operator_table,
 )
-from hourglass.testing.development_chain import DevelopmentChain
+from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.rules import StateMachineSettings

@@ -40,6 +40,8 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.extensions.delivery.contracts.consumers import set_consumers
 from hourglass.extensions.schedules.contracts.calls import build_create_call
 from hourglass.extensions.schedules.contracts.port import Occurrence, SpendingLimits, StartRejection
+from hourglass.localnet.default_stakes import scale_stakes
+from hourglass.localnet.node_files import new_account, operator_keys
 from hourglass.testing.consumers import (
     ConsumerCallback,
     build_mock_consumers,
@@ -47,7 +49,6 @@ from hourglass.testing.consumers import (
     noting_consumer_errors,
 )
 from hourglass.testing.contract_answers import MockContracts, build_mock_contracts
-from hourglass.testing.default_stakes import scale_stakes
 from hourglass.testing.failing_handlers import Listener, waiting
 from hourglass.testing.fakes.bus import Faults, MemoryHub
 from hourglass.testing.fakes.chain.calls import mock_approval
@@ -63,7 +64,6 @@ from hourglass.testing.memory_nodes import POLL_S, start_agent, start_aggregator
 from hourglass.testing.memory_settings import operator_table_rows
 from hourglass.testing.mock_chains import ChainSpecs, MockChain, build_mock_chains
 from hourglass.testing.mock_http import MockHttp, MockSecret, mock_egress
-from hourglass.testing.node_files import new_account, operator_keys
 from hourglass.testing.phase_waits import parse_status, wait_for_status
 from hourglass.workflow.authoring.authored_phase import Phase
 from hourglass.workflow.authoring.workflow import Workflow

@@ -21,8 +21,8 @@ from hourglass.chain.encoding.codec import SELECTOR_BYTES
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.extensions.delivery.contracts.consumer_errors import error_text
-from hourglass.testing.anvil import Anvil
-from hourglass.testing.development_chain import PUBLISH_S
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.development_chain import PUBLISH_S
 from hourglass.workflow.encoding.abi import AbiType, parse_type
 from hourglass.workflow.encoding.abi_signatures import FunctionLike
 from hourglass.workflow.encoding.abi_signatures import parse_function_signature as parsed

@@ -18,9 +18,9 @@ from hourglass.chain.calls import Call, ExecuteWorkflow, Receipt, RegisterWorkfl
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.testing.anvil import Anvil
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.deployment import Deployment, OperatorRegistration, deploy_local
 from hourglass.testing.chain_under_test import ONE_PHASE, SET, THIRD_PARTY
-from hourglass.testing.deployment import Deployment, OperatorRegistration, deploy_local
 from hourglass.workflow.execution.events import WorkflowExecutionStarted, WorkflowRegistered
 from hourglass.workflow.identifiers import (
     Address,

@@ -22,8 +22,8 @@ from hourglass.chain.fees import gas_deposits
 from hourglass.chain.fees.pools import AbsenceReport, Pools, PoolTable
 from hourglass.chain.fees.recounts import Recounts, StreamId
 from hourglass.extensions.schedules.contracts.renewals import Renewals
+from hourglass.localnet.deployment import republish_operator_table
 from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, ROUND_0, SET, build_phase_definition
-from hourglass.testing.deployment import republish_operator_table
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.encoding import abi
 from hourglass.workflow.encoding.value_codecs import INT

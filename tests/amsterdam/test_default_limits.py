@@ -34,8 +34,9 @@ from hourglass.extensions.delivery.contracts.remote_deliveries import EvmRemoteD
 from hourglass.extensions.delivery.contracts.reports import EvmReports
 from hourglass.extensions.delivery.contracts.reports_port import DeliverReport
 from hourglass.extensions.delivery.jobs.stream_feeds import StreamFeedWork
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.deployment import deploy_local
 from hourglass.operations.feeds.consumers import STARTER_GAS
-from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import (
     FIRST,
     ONE_PHASE,
@@ -44,7 +45,6 @@ from hourglass.testing.chain_under_test import (
     open_anvil_chain,
     operator_registrations,
 )
-from hourglass.testing.deployment import deploy_local
 from hourglass.workflow.definition import DEFAULT_CONSUMER_GAS
 from hourglass.workflow.identifiers import Address, OperatorSetId
 from hourglass.workflow.streams.latest import StreamValue

@@ -12,7 +12,8 @@ from hourglass.chain.calls import Call, CheckPhaseTimeout, ExecuteWorkflow, Rece
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.chain.transactions.plan import TransactionPlan
-from hourglass.testing.anvil import Anvil
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.deployment import Deployment, deploy_local
 from hourglass.testing.chain_under_test import (
     FIRST,
     THIRD_PARTY,
@@ -23,7 +24,6 @@ from hourglass.testing.chain_under_test import (
     open_anvil_chain,
     operator_registrations,
 )
-from hourglass.testing.deployment import Deployment, deploy_local
 from hourglass.workflow.definition import FailurePolicy, WorkflowDefinition
 from hourglass.workflow.execution.events import WorkflowExecutionStarted, WorkflowRegistered
 from hourglass.workflow.identifiers import Address, WorkflowId

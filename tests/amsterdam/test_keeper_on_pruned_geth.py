@@ -23,8 +23,8 @@ from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.cli.avs.init import Draft
 from hourglass.cli.avs.outputs import write_text
 from hourglass.common.keccak import keccak
-from hourglass.testing.nats_server import free_port
-from hourglass.testing.rehearsal import BN254_TABLES, STRATEGY
+from hourglass.localnet.nats_server import free_port
+from hourglass.localnet.rehearsal import BN254_TABLES, STRATEGY
 
 pytestmark = [pytest.mark.soak, pytest.mark.network]
 

@@ -15,9 +15,9 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.common.keccak import keccak
-from hourglass.testing.anvil import Anvil
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.deployment import DEPLOY_GAS, LOCAL_AVS, SETUP_GAS, DeploymentScript
 from hourglass.testing.chain_under_test import build_phase_definition
-from hourglass.testing.deployment import DEPLOY_GAS, LOCAL_AVS, SETUP_GAS, DeploymentScript
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution.events import PhaseStarted, WorkflowExecutionStarted, WorkflowRegistered
 from hourglass.workflow.identifiers import Address, PhaseIndex

@@ -9,9 +9,9 @@ from safe_commands import SafeUser
 
 from hourglass.chain.contracts.create2 import FACTORY
 from hourglass.chain.gas_limits import GAS_CAP, MAX_SIMULATION_GAS
-from hourglass.testing.anvil import Anvil
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.deployment import DeploymentScript, deploy_local
 from hourglass.testing.chain_under_test import THIRD_PARTY, operator_registrations
-from hourglass.testing.deployment import DeploymentScript, deploy_local
 
 pytestmark = [pytest.mark.timeout(300)]
 

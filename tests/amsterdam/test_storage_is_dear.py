@@ -16,11 +16,11 @@ from hourglass.chain.transactions.storage_costs import StoragePrices, read_stora
 from hourglass.devtools.bench import gas as bench_gas
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.measured_gas import DELIVER, SET_CONSUMER
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.deployment import deploy_local
 from hourglass.operations.review.network_checks import PlannedRegistration
 from hourglass.reasons import Reason
-from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import THIRD_PARTY, build_phase_definition, operator_registrations
-from hourglass.testing.deployment import deploy_local
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.review.definition_warnings import Severity
 

@@ -16,7 +16,7 @@ from hourglass.bls.signatures import SecretKey, default_backend, sign
 from hourglass.certificate.digests import key_registration_digest
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.rpc import RpcRefusedError
-from hourglass.testing.anvil import Anvil
+from hourglass.localnet.anvil import Anvil
 from hourglass.workflow.identifiers import Address, ChainId, OperatorSetId
 
 DATA = Path(__file__).parent / "data"

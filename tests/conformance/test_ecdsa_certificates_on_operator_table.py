@@ -15,7 +15,7 @@ from vectors import load, raw
 
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.rpc import RpcRefusedError
-from hourglass.testing.anvil import Anvil
+from hourglass.localnet.anvil import Anvil
 from hourglass.workflow.identifiers import Address
 
 TABLE = load_contract("EcdsaOperatorTable")

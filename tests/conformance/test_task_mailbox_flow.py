@@ -16,7 +16,7 @@ from hourglass.certificate.operator_table import CurveType, Operator, OperatorTa
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.tasks.values import TaskStatus
-from hourglass.testing.anvil import Anvil
+from hourglass.localnet.anvil import Anvil
 from hourglass.workflow.identifiers import (
     Address,
     MessageHash,

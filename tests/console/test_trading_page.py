@@ -22,12 +22,12 @@ from waiting import TIMEOUT_S, eventually
 from hourglass.cli.common.network import load_network
 from hourglass.cli.local.declared_schedules import start_declared_schedules
 from hourglass.cli.local.project import LocalProject
+from hourglass.localnet.development_chain import DevelopmentChain
+from hourglass.localnet.local_network import NetworkPlan, OperatorPlan, start_local
+from hourglass.localnet.nats_server import free_port
 from hourglass.operations.project.templates import write_project
 from hourglass.project.fresh_imports import fresh_imports
 from hourglass.project.workflow_files import load_workflow
-from hourglass.testing.development_chain import DevelopmentChain
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
-from hourglass.testing.nats_server import free_port
 
 pytestmark = [pytest.mark.network, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(400)]
 PACKAGES = Path(__file__).parents[2] / "clients" / "typescript" / "node_modules"

@@ -17,8 +17,8 @@ from network_driver import NetworkDriver
 from system_tools import UnavailableError, unavailable
 
 from hourglass.chain.client import EvmChain
+from hourglass.localnet.anvil import DEFAULT_CHAIN_ID
 from hourglass.operations.network_config import NetworkConfig
-from hourglass.testing.anvil import DEFAULT_CHAIN_ID
 
 NO_HISTORY = 3
 """How deploy/build-images ends without it."""

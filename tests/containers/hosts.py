@@ -20,14 +20,14 @@ from testcontainers.core.network import Network
 from waiting import TIMEOUT_S, eventually_blocking
 
 from hourglass.bus.topology import MONITOR_PORT, Server
-from hourglass.reasons import Reason
-from hourglass.testing.development_chain import DevelopmentChain
-from hourglass.testing.remote_network import (
+from hourglass.localnet.development_chain import DevelopmentChain
+from hourglass.localnet.remote_network import (
     RemoteNetwork,
     RemoteNetworkPlan,
     chown_recursively,
     write_network,
 )
+from hourglass.reasons import Reason
 
 HERE = Path(__file__).parent
 EXAMPLES, WORKFLOWS = HERE.parents[1] / "examples", HERE / "workflows"

@@ -13,7 +13,7 @@ from containers.hosts import HOSTS_TIMEOUT_S
 from waiting import TIMEOUT_S, eventually_blocking
 from wheel_samples import locked, write_wheel
 
-from hourglass.testing.nats_server import free_port
+from hourglass.localnet.nats_server import free_port
 
 pytestmark = [pytest.mark.containers, pytest.mark.timeout(400)]
 

@@ -26,7 +26,7 @@ from secured_bus import secured_bus
 from hourglass.bus.secured_bus import BusMember
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
-from hourglass.testing.remote_network import chown_recursively
+from hourglass.localnet.remote_network import chown_recursively
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address, ExecutionId, OperatorSetId
 from messages.node_permissions import StreamRights, agent_access, aggregator_access

@@ -9,9 +9,9 @@ from local_network_driver import PACE, WEIGHTS, WORKFLOWS, LocalNetworkDriver, S
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
-from hourglass.testing.deployment import OperatorSetRef
-from hourglass.testing.handler_access import HandlerAccess
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
+from hourglass.localnet.deployment import OperatorSetRef
+from hourglass.localnet.handler_access import HandlerAccess
+from hourglass.localnet.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.testing.price_feed import PRICE_HOSTS
 
 

@@ -30,9 +30,9 @@ from hourglass.client import Client
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.extensions.delivery.contracts.stream_feed import build_update_call, read_feed
+from hourglass.localnet.local_network import NetworkPlan, OperatorPlan, start_local, temporary_folder
+from hourglass.localnet.nats_server import free_port
 from hourglass.project.workflow_files import load_workflow
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local, temporary_folder
-from hourglass.testing.nats_server import free_port
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address, ExecutionId
 

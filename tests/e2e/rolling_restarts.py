@@ -31,8 +31,7 @@ from hourglass.bus.secured_bus import BusMember
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.signals import run_until_signal
-from hourglass.reasons import Reason
-from hourglass.testing.local_network import (
+from hourglass.localnet.local_network import (
     LocalNetwork,
     LocalNode,
     NetworkPlan,
@@ -40,6 +39,7 @@ from hourglass.testing.local_network import (
     start_local,
     temporary_folder,
 )
+from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
 from messages.node_permissions import StreamRights, agent_access, aggregator_access
 from messages.subjects import (

@@ -17,8 +17,8 @@ from hourglass.cli.common.sending import open_silent_payer
 from hourglass.cli.workflow.executing import start_execution
 from hourglass.devtools.bench.network import WEIGHTS
 from hourglass.devtools.bench.phase import WORKFLOW
+from hourglass.localnet.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 from hourglass.project.workflow_files import load_workflow
-from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId
 

@@ -13,8 +13,8 @@ from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
+from hourglass.localnet.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.monitoring.status_client import fetch_status
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.execution.state import ExecutionStatus
 

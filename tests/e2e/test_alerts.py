@@ -13,7 +13,7 @@ from webhook_receiver import TOKEN, Pager, open_pager
 from aggregator.metrics import MIN_PHASE_SAMPLES
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
-from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
+from hourglass.localnet.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 
 pytestmark = pytest.mark.network
 

@@ -22,15 +22,15 @@ from network_driver import NetworkDriver
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
-from hourglass.runtime.process_group import child_process_group
-from hourglass.testing.local_network import (
+from hourglass.localnet.local_network import (
     LocalNetwork,
     LocalNode,
     NetworkPlan,
     OperatorPlan,
     start_local,
 )
-from hourglass.testing.node_processes import STOP_TIMEOUT_S
+from hourglass.localnet.node_processes import STOP_TIMEOUT_S
+from hourglass.runtime.process_group import child_process_group
 from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.phases import PhaseType
 

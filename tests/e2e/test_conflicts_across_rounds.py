@@ -19,10 +19,10 @@ from hourglass.bls.signatures import default_backend
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
 from hourglass.certificate.slots import Slot
+from hourglass.localnet.deployment import republish_operator_table
+from hourglass.localnet.local_network import LocalNode
 from hourglass.settings.loading import load_settings
-from hourglass.testing.deployment import republish_operator_table
 from hourglass.testing.fakes.journal import MemoryJournal
-from hourglass.testing.local_network import LocalNode
 from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex, Round, Tick

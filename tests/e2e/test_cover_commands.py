@@ -21,8 +21,8 @@ from hourglass.extensions.insurance.contract import (
     EvmCover,
     started_execution_id,
 )
+from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.operations.progress import Progress
-from hourglass.testing.development_chain import DevelopmentChain
 
 pytestmark = pytest.mark.network
 

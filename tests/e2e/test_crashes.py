@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from local_network_driver import Start, Witnessing
 
-from hourglass.testing.node_processes import NodeProcess
+from hourglass.localnet.node_processes import NodeProcess
 from hourglass.workflow.execution.state import ExecutionStatus
 
 pytestmark = pytest.mark.network

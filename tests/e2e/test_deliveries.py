@@ -23,10 +23,10 @@ from hourglass.cli.app import app
 from hourglass.cli.common.network import load_network
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.port import Delivered
+from hourglass.localnet.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.monitoring.status_client import build_request, fetch_records
 from hourglass.project.workflow_files import load_workflow
 from hourglass.runtime.http_fetch import fetch
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex

@@ -14,11 +14,11 @@ from forked import hourglass_program
 from waiting import eventually_blocking
 
 from hourglass.common.keccak import keccak
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.deployment import emit_log
 from hourglass.project.contract_addresses import FORK_CHAIN, placeholder_address, read_addresses
 from hourglass.reasons import Reason
 from hourglass.runtime.process_group import child_process_group, stop_process
-from hourglass.testing.anvil import Anvil
-from hourglass.testing.deployment import emit_log
 from hourglass.testing.story import calldata
 from hourglass.workflow.identifiers import Address
 

@@ -29,10 +29,10 @@ from waiting import eventually
 
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.testing.anvil import Anvil
-from hourglass.testing.deployment import DeploymentScript
-from hourglass.testing.nats_server import free_port
-from hourglass.testing.task_mailbox import TaskTerms
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.deployment import DeploymentScript
+from hourglass.localnet.nats_server import free_port
+from hourglass.localnet.task_mailbox import TaskTerms
 from hourglass.workflow.identifiers import Address
 
 pytestmark = [

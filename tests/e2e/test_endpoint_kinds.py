@@ -9,7 +9,7 @@ from local_network_driver import WORKFLOWS, LocalNetworkDriver
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
+from hourglass.localnet.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.execution.state import ExecutionStatus
 
 pytestmark = pytest.mark.network

@@ -17,7 +17,7 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.extensions.delivery.audit.tick_record import AFTER_START_S
 from hourglass.extensions.delivery.contracts.stream_feed import build_update_call
 from hourglass.keystores.bn254 import read_keystore
-from hourglass.testing.nats_server import free_port
+from hourglass.localnet.nats_server import free_port
 from hourglass.workflow.identifiers import Address
 
 pytestmark = [pytest.mark.network, pytest.mark.timeout(600)]

@@ -16,9 +16,9 @@ from hourglass.chain.tasks.mailbox import EvmTaskMailbox, open_mailbox
 from hourglass.chain.tasks.values import TaskHash, TaskStatus, TaskView
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
-from hourglass.testing.nats_server import free_port
-from hourglass.testing.task_mailbox import TaskTerms, create_task
+from hourglass.localnet.local_network import NetworkPlan, OperatorPlan, start_local
+from hourglass.localnet.nats_server import free_port
+from hourglass.localnet.task_mailbox import TaskTerms, create_task
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import BasisPoints, ExecutionId, OperatorSetId
 

@@ -23,9 +23,9 @@ from hourglass.cli.common.network import load_network
 from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.extensions.delivery.contracts.stream_feed import read_feed
+from hourglass.localnet.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.reasons import Reason
 from hourglass.runtime.http_fetch import Request, fetch
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.execution.aggregator_order import submission_order
 from hourglass.workflow.identifiers import Address, ExecutionId
 

@@ -13,8 +13,8 @@ from waiting import TIMEOUT_S
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
-from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
-from hourglass.testing.nats_server import free_port
+from hourglass.localnet.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
+from hourglass.localnet.nats_server import free_port
 from hourglass.workflow.execution.state import ExecutionStatus
 
 pytestmark = pytest.mark.network

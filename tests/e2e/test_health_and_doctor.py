@@ -27,20 +27,20 @@ from hourglass.cli.common.network import load_network
 from hourglass.cli.common.settings_models import NodeType, load_settings_model
 from hourglass.cli.doctor.checks import run_checks
 from hourglass.cli.doctor.results import CheckStatus, compute_grade
-from hourglass.monitoring.status_client import fetch_readiness
-from hourglass.reasons import Reason
-from hourglass.runtime.http_fetch import Request, fetch
-from hourglass.testing.anvil import Anvil
-from hourglass.testing.deployment import DeploymentScript, replace_key
-from hourglass.testing.local_network import (
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.deployment import DeploymentScript, replace_key
+from hourglass.localnet.local_network import (
     LocalNetwork,
     LocalNode,
     NetworkPlan,
     OperatorPlan,
     start_local,
 )
-from hourglass.testing.nats_server import HOSTS, authorize_nodes, free_port
-from hourglass.testing.node_files import NodeFolder, OperatorSecrets
+from hourglass.localnet.nats_server import HOSTS, authorize_nodes, free_port
+from hourglass.localnet.node_files import NodeFolder, OperatorSecrets
+from hourglass.monitoring.status_client import fetch_readiness
+from hourglass.reasons import Reason
+from hourglass.runtime.http_fetch import Request, fetch
 from hourglass.workflow.identifiers import Address
 
 pytestmark = [pytest.mark.network, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(300)]

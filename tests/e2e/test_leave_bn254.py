@@ -22,8 +22,8 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.errors import RevertedError
-from hourglass.testing.deployment import ECDSA_TABLE, PUBLISH_GAS_PER_OPERATOR, SETUP_GAS, DeploymentScript
-from hourglass.testing.local_network import LocalNode, NetworkPlan, OperatorPlan, start_local
+from hourglass.localnet.deployment import ECDSA_TABLE, PUBLISH_GAS_PER_OPERATOR, SETUP_GAS, DeploymentScript
+from hourglass.localnet.local_network import LocalNode, NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import ChainTime, ExecutionId
 

@@ -20,10 +20,10 @@ from hourglass.chain.contracts.registration import register
 from hourglass.chain.contracts.releases import open_releases
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.sending import open_silent_payer
+from hourglass.localnet.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 from hourglass.monitoring.status_client import fetch_status
 from hourglass.releases.bundle import Bundle
 from hourglass.runtime.http_fetch import Request, fetch
-from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId

@@ -19,8 +19,8 @@ from hourglass.chain.tasks.mailbox import open_mailbox
 from hourglass.chain.tasks.values import TaskStatus
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
-from hourglass.testing.task_mailbox import TaskTerms, create_task
+from hourglass.localnet.local_network import NetworkPlan, OperatorPlan, start_local
+from hourglass.localnet.task_mailbox import TaskTerms, create_task
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId
 from hourglass.workflow.streams.series import decode_series

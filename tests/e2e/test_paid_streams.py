@@ -29,8 +29,8 @@ from hourglass.cli.common.network import load_network
 from hourglass.errors import ConfigError
 from hourglass.extensions.fees.earlier.deployment import vault_deployment
 from hourglass.extensions.fees.earlier.meter import Period, StreamId, StreamMeter, StreamRate
-from hourglass.testing.development_chain import PUBLISH_S
-from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
+from hourglass.localnet.development_chain import PUBLISH_S
+from hourglass.localnet.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.identifiers import (
     ZERO_ADDRESS,
     Address,

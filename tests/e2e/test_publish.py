@@ -25,8 +25,8 @@ from hourglass.client import Client
 from hourglass.client.execution import Execution
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.stream_feed import read_feed
+from hourglass.localnet.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.project.workflow_files import load_workflow
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.encoding import abi
 from hourglass.workflow.execution.state import ExecutionStatus

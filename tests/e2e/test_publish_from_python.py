@@ -13,8 +13,8 @@ from waiting import TIMEOUT_S
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
 from hourglass.extensions.schedules.contracts.client import open_schedules
+from hourglass.localnet.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.operations.project.templates import write_project
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 
 pytestmark = [pytest.mark.network, pytest.mark.timeout(5 * TIMEOUT_S)]
 

@@ -15,8 +15,8 @@ from commands import run
 from e2e.test_publish import accepting, author_on
 from e2e.test_update import unpack
 
+from hourglass.localnet.local_network import LocalNode, OperatorPlan
 from hourglass.runtime.process_group import child_process_group
-from hourglass.testing.local_network import LocalNode, OperatorPlan
 
 pytestmark = [pytest.mark.network, pytest.mark.timeout(600)]
 

@@ -10,7 +10,7 @@ from local_network_driver import LocalNetworkDriver
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
+from hourglass.localnet.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.encoding.value_codecs import INTS
 from hourglass.workflow.execution.state import ExecutionStatus
 

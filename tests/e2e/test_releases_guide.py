@@ -13,7 +13,7 @@ from e2e.test_tutorial import Terminal, wait_for_output
 from guides import blocks
 from waiting import TIMEOUT_S, eventually_blocking
 
-from hourglass.testing.development_chain import DevelopmentChain
+from hourglass.localnet.development_chain import DevelopmentChain
 
 WRITE = "docs/developers/write-a-workflow.md"
 TEST = "docs/developers/test-a-workflow.md"

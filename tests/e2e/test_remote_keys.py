@@ -13,8 +13,8 @@ from local_network_driver import Start, Witnessing
 from web3signer_server import Web3Signer
 
 from hourglass.keystores.bn254 import read_keystore
-from hourglass.testing.local_network import LocalNode
-from hourglass.testing.node_processes import NodeProcess
+from hourglass.localnet.local_network import LocalNode
+from hourglass.localnet.node_processes import NodeProcess
 from hourglass.workflow.execution.state import ExecutionStatus
 
 pytestmark = pytest.mark.network

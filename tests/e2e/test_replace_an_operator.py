@@ -21,9 +21,9 @@ from hourglass.bus.node_keys import public_key
 from hourglass.chain.client import EvmChain
 from hourglass.cli.app import app
 from hourglass.cli.common.network import load_network
-from hourglass.testing import deployment
-from hourglass.testing.deployment import PUBLISH_GAS_PER_OPERATOR, SETUP_GAS, TABLE, DeploymentScript
-from hourglass.testing.local_network import LocalNode, NetworkPlan, OperatorPlan, start_local
+from hourglass.localnet import deployment
+from hourglass.localnet.deployment import PUBLISH_GAS_PER_OPERATOR, SETUP_GAS, TABLE, DeploymentScript
+from hourglass.localnet.local_network import LocalNode, NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.identifiers import ExecutionId
 from messages.subjects import agent_consumer_name
 
@@ -114,7 +114,7 @@ async def test_replacing_one_of_three_equal_operators_stalls_neither_stream(
         keys.append(registrations[3].key(1))
         return await deployment.deploy_local(anvil, registrations[:3], *args, **options)
 
-    monkeypatch.setattr("hourglass.testing.local_network.deploy_local", deploy_without_newcomer)
+    monkeypatch.setattr("hourglass.localnet.local_network.deploy_local", deploy_without_newcomer)
     (tmp_path / "workflow.py").write_text(WORKFLOW, "utf-8")
     spec = f"{tmp_path / 'workflow.py'}:ticker"
     operators = tuple(OperatorPlan(f"operator-{number}", 1, (spec,)) for number in range(1, 5))

@@ -22,9 +22,9 @@ from hourglass.extensions.schedules.contracts.client import EvmSchedules, Spendi
 from hourglass.extensions.schedules.contracts.port import EventSchedule, Occurrence, StartOccurrence
 from hourglass.extensions.schedules.contracts.status_reader import diagnose_schedule
 from hourglass.extensions.schedules.jobs.payments import MAX_UNPAID_STARTS
+from hourglass.localnet.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.authoring.triggers import chain_event
 from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.execution.events import WorkflowExecutionStarted

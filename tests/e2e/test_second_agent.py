@@ -11,10 +11,10 @@ from local_network_driver import LocalNetworkDriver
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
+from hourglass.localnet.local_network import NetworkPlan, OperatorPlan, start_local
+from hourglass.localnet.nats_server import free_port
+from hourglass.localnet.node_processes import NodeProcess
 from hourglass.monitoring.probe import check_node
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
-from hourglass.testing.nats_server import free_port
-from hourglass.testing.node_processes import NodeProcess
 from hourglass.workflow.execution.state import ExecutionStatus
 
 pytestmark = pytest.mark.network

@@ -32,13 +32,13 @@ from hourglass.extensions.delivery.contracts.remote_deliveries import (
 )
 from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.extensions.delivery.status_client import fetch_remote_deliveries, fetch_report
+from hourglass.localnet.local_network import NetworkPlan, OperatorPlan, start_local
+from hourglass.localnet.second_chain import SecondChain
 from hourglass.operations.payer import Payer, ReportingSender
 from hourglass.operations.registration import register
 from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
 from hourglass.runtime.http_fetch import Request, fetch
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
-from hourglass.testing.second_chain import SecondChain
 from hourglass.workflow.definition import UNTIL_FINALIZED
 from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus

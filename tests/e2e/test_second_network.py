@@ -12,8 +12,8 @@ from commands import run
 from waiting import TIMEOUT_S, eventually
 
 from hourglass.cli.local.dev import network_plan, serve_example_prices
+from hourglass.localnet.local_network import LocalNetwork, start_local
 from hourglass.project.contract_addresses import LOCAL_CHAIN, write_addresses
-from hourglass.testing.local_network import LocalNetwork, start_local
 from hourglass.workflow.identifiers import Address
 
 pytestmark = pytest.mark.network

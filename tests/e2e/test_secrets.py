@@ -21,8 +21,8 @@ from waiting import TIMEOUT_S
 from hourglass.bls.signatures import default_backend
 from hourglass.errors import ConfigError
 from hourglass.keystores.bn254 import read_keystore
+from hourglass.localnet.node_processes import NodeProcess
 from hourglass.monitoring.probe import check_node
-from hourglass.testing.node_processes import NodeProcess
 from hourglass.workflow.execution.state import ExecutionStatus
 
 pytestmark = pytest.mark.network

@@ -12,10 +12,10 @@ from local_network_driver import Start
 
 from agent.config import AgentConfig
 from hourglass.errors import ConfigError
+from hourglass.localnet.nats_server import free_port
+from hourglass.localnet.node_processes import NodeProcess
 from hourglass.project.contract_addresses import CHAIN
 from hourglass.settings.variables import PREFIX, variable_name
-from hourglass.testing.nats_server import free_port
-from hourglass.testing.node_processes import NodeProcess
 from hourglass.workflow.execution.state import ExecutionStatus
 
 pytestmark = pytest.mark.network

@@ -9,7 +9,7 @@ import pytest
 from local_network_driver import LocalNetworkDriver, Start, Witnessing
 from served_signer import move_keys_out
 
-from hourglass.testing.node_processes import NodeProcess
+from hourglass.localnet.node_processes import NodeProcess
 from hourglass.workflow.execution.state import ExecutionStatus
 
 pytestmark = pytest.mark.network

@@ -19,11 +19,11 @@ from hourglass.cli.common.network import load_network
 from hourglass.cli.common.sending import open_silent_payer
 from hourglass.cli.local.dev import network_plan, serve_example_prices
 from hourglass.cli.local.project import LocalProject
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.local_network import LocalNetwork, start_local
 from hourglass.monitoring.status_client import fetch_phases
 from hourglass.project.contract_addresses import read_addresses
 from hourglass.project.workflow_files import load_workflow
-from hourglass.testing.anvil import Anvil
-from hourglass.testing.local_network import LocalNetwork, start_local
 from hourglass.testing.story import LocalChain
 from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex

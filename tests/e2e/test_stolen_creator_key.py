@@ -21,9 +21,9 @@ from hourglass.cli.app import app
 from hourglass.cli.common.network import load_network
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.extensions.delivery.status_client import fetch_deliveries, fetch_remote_deliveries
+from hourglass.localnet.local_network import NetworkPlan, OperatorPlan, start_local
+from hourglass.localnet.node_files import new_account
 from hourglass.reasons import Reason
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
-from hourglass.testing.node_files import new_account
 from hourglass.workflow.identifiers import Address, ExecutionId
 
 pytestmark = [pytest.mark.network, pytest.mark.timeout(600)]

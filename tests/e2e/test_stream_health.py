@@ -14,9 +14,9 @@ from webhook_receiver import TOKEN, open_pager
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
+from hourglass.localnet.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
+from hourglass.localnet.nats_server import free_port
 from hourglass.monitoring.status_client import fetch_status
-from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
-from hourglass.testing.nats_server import free_port
 
 pytestmark = pytest.mark.network
 

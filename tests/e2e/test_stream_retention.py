@@ -15,8 +15,8 @@ from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
-from hourglass.testing.node_files import new_account
+from hourglass.localnet.local_network import NetworkPlan, OperatorPlan, start_local
+from hourglass.localnet.node_files import new_account
 from messages.retention import MIN_TTL_S, SHARE_BYTES
 from messages.subjects import PHASES, STREAMS
 

@@ -21,9 +21,9 @@ from hourglass.cli.local.declared_schedules import start_declared_schedules
 from hourglass.common.keccak import keccak
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits
 from hourglass.extensions.schedules.contracts.port import Occurrence
+from hourglass.localnet.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.project.workflow_files import load_workflow
-from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.authoring.triggers import chain_event
 from hourglass.workflow.execution.events import PhaseCompleted
 from hourglass.workflow.execution.state import PhaseStatus

@@ -28,8 +28,8 @@ from hourglass.chain.calls import Account, ExecuteWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
+from hourglass.localnet.nats_server import find_nats_server
 from hourglass.runtime.process_group import child_process_group
-from hourglass.testing.nats_server import find_nats_server
 from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId, WorkflowId

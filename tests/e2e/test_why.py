@@ -10,7 +10,7 @@ import commands
 import pytest
 from local_network_driver import LocalNetworkDriver, Start
 
-from hourglass.testing.nats_server import authorize_nodes
+from hourglass.localnet.nats_server import authorize_nodes
 
 pytestmark = pytest.mark.network
 

@@ -8,7 +8,7 @@ import os
 import struct
 import sys
 
-MODULES = {"hourglass": "hourglass.cli", "fork-server": "hourglass.testing.fork_server"}
+MODULES = {"hourglass": "hourglass.cli", "fork-server": "hourglass.localnet.fork_server"}
 
 folder, name = os.path.split(os.path.realpath(sys.argv[0]))
 umask = os.umask(0)

@@ -20,7 +20,7 @@ PRELOADED_PACKAGES = tuple(
     f"hourglass.{name}" for name in ("avs", "chain", "extensions", "operations", "records", "releases")
 )
 PRELOADED_MODULES = (
-    "hourglass.testing.local_network",
+    "hourglass.localnet.local_network",
     "hourglass.testing.story",
     "eth_account",
     "rich.console",
@@ -31,12 +31,12 @@ PRELOADED_MODULES = (
 )
 STARTUP_VARIABLES = ("PYTHON", "LANG", "LC_", "TZ", "LD_", "SSL_")
 """The prefixes of variables that the interpreter or a library reads only once."""
-FORK_SERVER = "hourglass.testing.fork_server"
+FORK_SERVER = "hourglass.localnet.fork_server"
 
 
 def preload(folder: Path) -> None:
     import_module(FORK_SERVER).preload_libraries()
-    import_module("hourglass.testing.forked_nodes").FORK_SERVER_COMMAND = (str(folder / "fork-server"),)
+    import_module("hourglass.localnet.forked_nodes").FORK_SERVER_COMMAND = (str(folder / "fork-server"),)
     for module in PRELOADED_MODULES:
         import_module(module)
     for package in PRELOADED_PACKAGES:

@@ -24,8 +24,8 @@ from hourglass.chain.tasks.mailbox import EvmTaskMailbox, open_mailbox
 from hourglass.chain.tasks.values import TaskHash, TaskStatus
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
-from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
-from hourglass.testing.task_mailbox import TaskTerms, create_task
+from hourglass.localnet.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
+from hourglass.localnet.task_mailbox import TaskTerms, create_task
 from hourglass.workflow.identifiers import ExecutionId, OperatorSetId
 from messages.subjects import PHASES, RESPONSES, STREAMS, agent_consumer_name, aggregator_consumer_name
 

@@ -12,7 +12,7 @@ from threading import Thread
 from typing import Any
 
 from hourglass.bus.port import ConsumerState, StoredMessage, subject_matches_any
-from hourglass.testing.anvil import Anvil
+from hourglass.localnet.anvil import Anvil
 
 DATA = Path(__file__).parent / "data"
 

@@ -17,9 +17,9 @@ import asyncio
 import sys
 from pathlib import Path
 
-from hourglass.testing.anvil import Anvil
-from hourglass.testing.nats_server import NatsServer
-from hourglass.testing.node_processes import NodeProcess
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.nats_server import NatsServer
+from hourglass.localnet.node_processes import NodeProcess
 
 WORKFLOW = "examples/price_agreement/workflow.py:oracle"
 HERE = Path(__file__).parent

@@ -21,7 +21,7 @@ from hourglass.bls.signatures import LocalBlsSigner, default_backend
 from hourglass.certificate.digests import definition_hash
 from hourglass.chain.calls import ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.testing.anvil import Anvil
+from hourglass.localnet.anvil import Anvil
 from hourglass.testing.direct_performer import DirectPerformer
 from hourglass.testing.fakes.bus import Faults, MemoryBus, MemoryHub
 from hourglass.testing.memory_settings import agent_settings, aggregator_settings

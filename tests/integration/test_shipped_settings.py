@@ -39,6 +39,8 @@ from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.execution_numbers import read_execution_count
 from hourglass.extensions.delivery.contracts.stream_feed import build_update_call
+from hourglass.localnet.deployment import Deployment
+from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.operations.project.resolved import ResolvedProject
 from hourglass.operations.project.settings import load_project
 from hourglass.operations.project.templates import ARTIFACTS, templates, write_project
@@ -53,8 +55,6 @@ from hourglass.testing.chain_under_test import (
     build_submission,
     open_anvil_chain,
 )
-from hourglass.testing.deployment import Deployment
-from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.testing.story import calldata
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.encoding import abi

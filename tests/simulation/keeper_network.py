@@ -26,6 +26,7 @@ from hourglass.devtools.simulator.consumers import set_consumer_call
 from hourglass.extensions.registry import aggregator_extensions
 from hourglass.extensions.schedules.contracts.calls import build_create_call
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
+from hourglass.localnet.node_files import new_account, operator_keys
 from hourglass.monitoring.alerts.alert_group import AlertGroup
 from hourglass.monitoring.alerts.expressions import MetricHistory
 from hourglass.monitoring.alerts.rules import RULES
@@ -47,7 +48,6 @@ from hourglass.testing.memory_settings import (
     memory_chain_settings,
     operator_table_rows,
 )
-from hourglass.testing.node_files import new_account, operator_keys
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.execution.aggregator_order import round_leader
 from hourglass.workflow.execution.state import ExecutionState

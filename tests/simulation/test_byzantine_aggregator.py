@@ -26,8 +26,8 @@ from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.ticks import CertifiedTick, TickScope
 from hourglass.chain.calls import Account
 from hourglass.devtools.bench.distant_network import BLOCK_S, DistantNetwork
+from hourglass.localnet.node_files import new_account, operator_keys
 from hourglass.testing.fakes.bus import MemoryBus
-from hourglass.testing.node_files import new_account, operator_keys
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import Address

@@ -12,9 +12,9 @@ from waiting import on_virtual_time
 from agent.signer.signer import OperatorKeys
 from hourglass import Context, Workflow, stake_weighted_median
 from hourglass.chain.calls import Account
+from hourglass.localnet.node_files import operator_keys
 from hourglass.reasons import Reason
 from hourglass.testing.network import memory_network
-from hourglass.testing.node_files import operator_keys
 from hourglass.workflow.identifiers import OperatorSetId
 from messages.types import Proposal
 

@@ -15,6 +15,7 @@ from waiting import on_virtual_time
 from hourglass import Context, Workflow
 from hourglass.cli.executions.recorder import record
 from hourglass.devtools.bench.distant_network import BLOCK_S
+from hourglass.localnet.node_files import new_account
 from hourglass.operations.project.templates import TEMPLATES
 from hourglass.project.workflow_files import load_file
 from hourglass.replay.findings import ReplayVerdict
@@ -22,7 +23,6 @@ from hourglass.replay.new_code import rerun
 from hourglass.testing.fakes.bus import MemoryBus
 from hourglass.testing.handlers import agreed, context_for
 from hourglass.testing.network import memory_network
-from hourglass.testing.node_files import new_account
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.streams.decimals import scale_items
 

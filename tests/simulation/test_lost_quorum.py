@@ -21,6 +21,7 @@ from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.schedules.contracts.port import StartRejection
 from hourglass.extensions.schedules.jobs.renewals import RenewalWork
 from hourglass.extensions.schedules.metrics import schedule_metric_families
+from hourglass.localnet.node_files import new_account, operator_keys
 from hourglass.reasons import Reason
 from hourglass.records.stream_health import describe_problems
 from hourglass.testing.contract_answers import build_mock_contracts
@@ -29,7 +30,6 @@ from hourglass.testing.fakes.chain.renewals import MemoryRenewals
 from hourglass.testing.fakes.chain.schedule_state import RENEWALS, renewal_account_address
 from hourglass.testing.fakes.chain.table_facts import read_memory_table
 from hourglass.testing.memory_settings import operator_table_rows
-from hourglass.testing.node_files import new_account, operator_keys
 from hourglass.workflow.identifiers import OperatorSetId
 
 

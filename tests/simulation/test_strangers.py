@@ -11,11 +11,11 @@ from aggregator.config import AggregatorConfig
 from hourglass import Context, Workflow
 from hourglass.chain.calls import Account, ExecuteWorkflow
 from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.localnet.node_files import new_account
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.ledger import BASE_FEE_WEI, GAS_USED
 from hourglass.testing.memory_nodes import FAST_TIMING_CONFIG
 from hourglass.testing.network import memory_network
-from hourglass.testing.node_files import new_account
 from hourglass.workflow.execution.state import ExecutionStatus
 
 ECHO = Workflow("echo")

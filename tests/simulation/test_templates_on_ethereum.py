@@ -31,6 +31,7 @@ from hourglass.devtools.bench.distant_network import BLOCK_S, DistantChain
 from hourglass.devtools.bench.long_chain import LongLedger
 from hourglass.extensions.delivery.contracts.consumers import set_consumers
 from hourglass.extensions.registry import aggregator_extensions
+from hourglass.localnet.node_files import new_account, operator_keys
 from hourglass.operations.project.templates import TEMPLATES
 from hourglass.project.workflow_files import load_file, load_workflow
 from hourglass.testing.consumers import build_mock_consumers, deploy_forwarders
@@ -51,7 +52,6 @@ from hourglass.testing.memory_settings import (
     operator_table_rows,
 )
 from hourglass.testing.mock_http import mock_egress
-from hourglass.testing.node_files import new_account, operator_keys
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.authoring.authored_phase import Phase
 from hourglass.workflow.definition import is_stream_metadata

@@ -11,9 +11,9 @@ from hourglass import Context, Workflow, stake_weighted_median
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.localnet.node_files import new_account
 from hourglass.testing.fakes.bus import MemoryBus
 from hourglass.testing.network import ADMIN, memory_network
-from hourglass.testing.node_files import new_account
 from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.starting_event import StartingEvent, encode_event_payload
 

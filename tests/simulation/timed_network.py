@@ -34,6 +34,7 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.common.keccak import keccak
 from hourglass.devtools.bench.distant_network import DistantBus, DistantChain
 from hourglass.devtools.bench.long_chain import LongLedger
+from hourglass.localnet.node_files import operator_keys
 from hourglass.operations.connection import Connection
 from hourglass.operations.streaming import verified_proofs
 from hourglass.records.sources import Sources
@@ -49,7 +50,6 @@ from hourglass.testing.memory_settings import (
     memory_chain_settings,
     operator_table_rows,
 )
-from hourglass.testing.node_files import operator_keys
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.execution.state import ExecutionStatus

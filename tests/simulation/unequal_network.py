@@ -14,10 +14,10 @@ from hourglass.chain.calls import Account, ExecuteWorkflow, RegisterWorkflow
 from hourglass.devtools.bench.distant_network import BLOCK_S, Distances, DistantBus, DistantNetwork
 from hourglass.devtools.bench.long_chain import LongLedger
 from hourglass.devtools.bench.memory import AcceptAllBackend
+from hourglass.localnet.node_files import new_account, operator_keys
 from hourglass.testing.fakes.bus import Link
 from hourglass.testing.fakes.chain.rules import StateMachineSettings
 from hourglass.testing.memory_settings import operator_table_rows
-from hourglass.testing.node_files import new_account, operator_keys
 from hourglass.workflow.execution.aggregator_order import round_leader
 from hourglass.workflow.identifiers import Address, ChainId, OperatorSetId, Round, Tick
 from messages.subjects import PHASES, RESPONSES, subject_of

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from hourglass.testing import forked_nodes
+from hourglass.localnet import forked_nodes
 from tiers import Tier, tier_of
 
 ALLOWED_BY = {

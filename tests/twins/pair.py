@@ -20,9 +20,9 @@ from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.port import Block
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.errors import RevertedError
-from hourglass.testing.anvil import Anvil
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.deployment import Deployment, deploy_local
 from hourglass.testing.chain_under_test import MEMBERS, THIRD_PARTY, operator_registrations, operator_rows
-from hourglass.testing.deployment import Deployment, deploy_local
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.ledger import Ledger, MinedBlock
 from hourglass.testing.fakes.chain.logs import raw_log

@@ -6,8 +6,8 @@ import pytest
 
 from agent.performers.python import PythonPerformer
 from hourglass.errors import ConfigError, HandlerError
+from hourglass.localnet.node_processes import startup_error
 from hourglass.reasons import Reason
-from hourglass.testing.node_processes import startup_error
 from hourglass.workflow.encoding.value_codecs import BOOL, INTS
 
 

@@ -13,7 +13,7 @@ from hourglass.cli.common.signals import run_until_signal
 from hourglass.settings.usage_errors import invalid_config_error
 
 if TYPE_CHECKING:
-    from hourglass.testing.rehearsal import Rehearsal
+    from hourglass.localnet.rehearsal import Rehearsal
 
 ACCOUNTS = ("deployer", "owner", "guardian", "aggregator", *(f"operator-{number}" for number in range(1, 6)))
 """The names of anvil's accounts, after the first, which transports the tables."""
@@ -49,9 +49,9 @@ def rehearse(
 
 async def _run(folder: Path, block_s: float) -> None:
     from hourglass.cli.common.missing_sandbox import waive_missing_sandbox
-    from hourglass.testing.bls_installation import install_missing_bls_library
-    from hourglass.testing.full_node import serve_full_node
-    from hourglass.testing.rehearsal import start_rehearsal
+    from hourglass.localnet.bls_installation import install_missing_bls_library
+    from hourglass.localnet.full_node import serve_full_node
+    from hourglass.localnet.rehearsal import start_rehearsal
 
     await asyncio.to_thread(install_missing_bls_library)
     await waive_missing_sandbox()
@@ -75,8 +75,8 @@ async def _run(folder: Path, block_s: float) -> None:
 async def write_rehearsal_files(folder: Path, rehearsal: "Rehearsal") -> Draft:
     """Write each party's key, and the AVS file, to an absolute folder. Return the file's values. Raises ConfigError."""
     from hourglass.cli.avs.outputs import write_text
-    from hourglass.testing.nats_server import free_port
-    from hourglass.testing.rehearsal import MORE_ACCOUNTS, STRATEGY
+    from hourglass.localnet.nats_server import free_port
+    from hourglass.localnet.rehearsal import MORE_ACCOUNTS, STRATEGY
 
     accounts = dict(zip(ACCOUNTS, rehearsal.chains[0].accounts[1:], strict=True)) | MORE_ACCOUNTS
     for name, account in accounts.items():

@@ -8,7 +8,7 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.devkit.context import DevkitContext, ProjectSettings
 from hourglass.cli.devkit.wallet import Wallet
-from hourglass.testing.task_mailbox import MAILBOX, TaskTerms
+from hourglass.localnet.task_mailbox import MAILBOX, TaskTerms
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BasisPoints
 
 HOOK = "FlatFeeHook"

@@ -14,10 +14,10 @@ from hourglass.cli.devkit.context import TASK_MAILBOX, DevkitContext, DevkitOper
 from hourglass.cli.devkit.keystores import find_keystore
 from hourglass.cli.devkit.network import RUN_FOLDER, chain_settings, write_network
 from hourglass.cli.devkit.wallet import parse_private_key
+from hourglass.localnet.nats_server import NatsServer
+from hourglass.localnet.node_processes import NodeProcess
 from hourglass.secrets.files import write_secret
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.testing.nats_server import NatsServer
-from hourglass.testing.node_processes import NodeProcess
 from hourglass.workflow.identifiers import Address
 
 HASH_DIGITS = 8

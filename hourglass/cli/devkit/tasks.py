@@ -10,8 +10,8 @@ from hourglass.cli.common.screen import print_note
 from hourglass.cli.devkit.context import TASK_MAILBOX, DevkitContext, ProjectSettings
 from hourglass.cli.devkit.mailbox import GET_TASK_CONFIG
 from hourglass.cli.devkit.wallet import Wallet
+from hourglass.localnet.task_mailbox import MAILBOX
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.testing.task_mailbox import MAILBOX
 from hourglass.workflow.identifiers import Address
 
 POLL_S = 0.5

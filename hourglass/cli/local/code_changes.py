@@ -23,7 +23,7 @@ from hourglass.cli.local.handler_output import read_new_log_records
 from hourglass.errors import HourglassError
 
 if TYPE_CHECKING:
-    from hourglass.testing.local_network import LocalNetwork, LocalNode
+    from hourglass.localnet.local_network import LocalNetwork, LocalNode
     from hourglass.workflow.authoring.workflow import Workflow
     from hourglass.workflow.identifiers import Address
 

@@ -21,10 +21,10 @@ from hourglass.operations.project.resolved import ResolvedProject
 from hourglass.operations.project.settings import load_project
 
 if TYPE_CHECKING:
-    from hourglass.testing.anvil import Anvil
-    from hourglass.testing.deployment import Deployment
-    from hourglass.testing.development_chain import DevelopmentChain
-    from hourglass.testing.local_network import LocalNetwork
+    from hourglass.localnet.anvil import Anvil
+    from hourglass.localnet.deployment import Deployment
+    from hourglass.localnet.development_chain import DevelopmentChain
+    from hourglass.localnet.local_network import LocalNetwork
 
 POLL_S = 0.05
 

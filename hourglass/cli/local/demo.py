@@ -27,18 +27,18 @@ from hourglass.cli.local.dev import (
     serve_example_prices,
 )
 from hourglass.cli.local.project import LocalProject
+from hourglass.localnet.forked_nodes import preload
 from hourglass.operations.project.templates import complete_template_name, templates, write_project
 from hourglass.project.workflow_files import load_workflow
 from hourglass.records.event_log import EventLog
 from hourglass.records.phase_rows import phase_rows
-from hourglass.testing.forked_nodes import preload
 from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId
 from hourglass.workflow.streams.series import sends_calls
 
 if TYPE_CHECKING:
+    from hourglass.localnet.local_network import LocalNetwork, NetworkPlan
     from hourglass.operations.network_config import NetworkConfig
-    from hourglass.testing.local_network import LocalNetwork, NetworkPlan
     from hourglass.workflow.authoring.workflow import Workflow
 
 PRICES_CENTS = tuple(499_500 + 120 * step for step in range(13))
@@ -81,7 +81,7 @@ async def _run_demo(template: str) -> None:
         out.print(f"{ast.get_docstring(code)}\n", style="bold")
         # Import after the first output, because the import takes almost a second.
         from agent.performers.probe import find_missing_sandbox
-        from hourglass.testing.local_network import start_local
+        from hourglass.localnet.local_network import start_local
 
         if cause := await find_missing_sandbox():
             message = f"Warning: this system has no sandbox, so handlers run with your permissions. {cause}\n"

@@ -24,16 +24,16 @@ from hourglass.cli.local.handler_output import print_handler_output
 from hourglass.cli.local.payload_use import reads_payload
 from hourglass.cli.local.preview import call_in_child
 from hourglass.cli.local.project import LocalProject
+from hourglass.localnet.forked_nodes import preload
 from hourglass.project.contract_addresses import FORK_CHAIN
 from hourglass.project.workflow_files import load_workflow
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
-from hourglass.testing.forked_nodes import preload
 
 if TYPE_CHECKING:
+    from hourglass.localnet.deployment import OperatorSetRef
+    from hourglass.localnet.local_network import LocalNetwork, NetworkPlan
     from hourglass.operations.project.outlines import Outlines
     from hourglass.operations.project.settings import ProjectConfig
-    from hourglass.testing.deployment import OperatorSetRef
-    from hourglass.testing.local_network import LocalNetwork, NetworkPlan
     from hourglass.workflow.authoring.workflow import Workflow
     from hourglass.workflow.handler.permissions import Permissions
 
@@ -272,8 +272,8 @@ async def _run_dev_network(
     project: LocalProject | None,
     fork: ForkOptions | None,
 ) -> None:
-    from hourglass.testing.local_network import start_local
-    from hourglass.testing.server_exits import supervise
+    from hourglass.localnet.local_network import start_local
+    from hourglass.localnet.server_exits import supervise
 
     folder = None if project is None else project.folder
     async with serve_example_prices() as feed_url, open_fork(fork, folder, _warn) as upstream:
@@ -462,9 +462,9 @@ def network_plan(
     An operator has the same stake in every operator set, unless `stakes` overrides the stakes of that set. The
     default stakes are scaled up to meet `required_stake`.
     """
-    from hourglass.testing.default_stakes import scale_stakes
-    from hourglass.testing.handler_access import HandlerAccess
-    from hourglass.testing.local_network import NetworkPlan, OperatorPlan
+    from hourglass.localnet.default_stakes import scale_stakes
+    from hourglass.localnet.handler_access import HandlerAccess
+    from hourglass.localnet.local_network import NetworkPlan, OperatorPlan
     from hourglass.testing.price_feed import PRICE_HOSTS
 
     sets = operator_sets_of(workflows) if sets is None else sets

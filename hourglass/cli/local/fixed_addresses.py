@@ -11,6 +11,8 @@ from pathlib import Path
 
 from hourglass.chain.contracts.create2 import FACTORY, SALT, compute_create2_address
 from hourglass.cli.local.contracts import read_local_references, resolve_locally
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.deployment import Deployment
 from hourglass.operations.project.artifacts import compiled_contract
 from hourglass.operations.project.contracts import creation_code
 from hourglass.operations.project.mocks import constructing_at
@@ -19,8 +21,6 @@ from hourglass.operations.project.policies import policy_code, with_project_refe
 from hourglass.project.contract_addresses import ADDRESSES, LOCAL_CHAIN, placeholder_address, read_addresses
 from hourglass.project.foundry_output import foundry_output
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.testing.anvil import Anvil
-from hourglass.testing.deployment import Deployment
 from hourglass.workflow.identifiers import Address
 
 

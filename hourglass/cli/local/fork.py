@@ -23,8 +23,8 @@ from hourglass.secrets.settings import secrets_in_urls
 from hourglass.settings.usage_errors import invalid_config_error
 
 if TYPE_CHECKING:
+    from hourglass.localnet.forked_chain import Upstream
     from hourglass.operations.project.settings import ProjectConfig
-    from hourglass.testing.forked_chain import Upstream
     from hourglass.workflow.identifiers import Address
 
 FORK_URL = "HOURGLASS_FORK_URL"
@@ -68,8 +68,8 @@ async def open_fork(
     if options is None:
         yield None
         return
+    from hourglass.localnet.forked_chain import open_upstream
     from hourglass.operations.project.settings import load_project
-    from hourglass.testing.forked_chain import open_upstream
 
     async with open_upstream(options.url, options.block, warn) as upstream:
         if folder is None:

@@ -12,8 +12,8 @@ from hourglass.workflow.handler.declarations import is_secret_name
 from hourglass.workflow.handler.permissions import Permissions, overlap
 
 if TYPE_CHECKING:
+    from hourglass.localnet.local_network import NetworkPlan
     from hourglass.operations.project.dev_settings import DevConfig
-    from hourglass.testing.local_network import NetworkPlan
 
 PRICE_FEED_URL = "PRICE_FEED_URL"
 """The name of the environment variable that holds the URL of the mock price source. Sandboxed handlers do not get it.

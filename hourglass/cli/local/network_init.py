@@ -16,7 +16,7 @@ from hourglass.cli.common.screen import out
 from hourglass.cli.local.dev import WEIGHTS, operator_sets_of
 
 if TYPE_CHECKING:
-    from hourglass.testing.remote_network import RemoteNetworkPlan
+    from hourglass.localnet.remote_network import RemoteNetworkPlan
 
 
 app = typer.Typer()
@@ -79,8 +79,8 @@ def init(
     file for other commands. Use the generated keys only for development: on a production network, operators create
     their own keys.
     """
+    from hourglass.localnet.remote_network import RemoteNetworkPlan, chown_recursively
     from hourglass.operations.releases.package_index import find_index
-    from hourglass.testing.remote_network import RemoteNetworkPlan, chown_recursively
 
     folder = folder.resolve()
     if (folder / "user" / "network.yaml").exists():
@@ -129,9 +129,9 @@ def _print_start_commands(folder: Path, operators: int, aggregators: int) -> Non
 
 
 async def _write_network_files(plan: "RemoteNetworkPlan", folder: Path) -> None:
-    from hourglass.testing.deployment import local_operator_set_id
-    from hourglass.testing.development_chain import DevelopmentChain
-    from hourglass.testing.remote_network import BUS, OBSERVER, write_network
+    from hourglass.localnet.deployment import local_operator_set_id
+    from hourglass.localnet.development_chain import DevelopmentChain
+    from hourglass.localnet.remote_network import BUS, OBSERVER, write_network
 
     async with DevelopmentChain.connect(plan.rpc_url) as chain:
         network = await await_with_progress(

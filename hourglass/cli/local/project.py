@@ -15,11 +15,11 @@ from hourglass.project.workflow_files import describe_import_error, load_file
 from hourglass.reasons import Reason
 
 if TYPE_CHECKING:
+    from hourglass.localnet.local_network import LocalNetwork
     from hourglass.operations.declared.feed import DeclaredFeed
     from hourglass.operations.payer import Payer
     from hourglass.operations.project.call_names import CallNames
     from hourglass.operations.project.outlines import Outlines
-    from hourglass.testing.local_network import LocalNetwork
     from hourglass.workflow.authoring.workflow import Workflow
     from hourglass.workflow.identifiers import Address
 

@@ -17,6 +17,7 @@ from hourglass.cli.local.fixed_addresses import compile_if_changed, deploy_at_kn
 from hourglass.cli.local.handler_access import with_access, with_sandbox
 from hourglass.cli.local.project import LocalProject
 from hourglass.client.execution import Execution
+from hourglass.localnet.local_network import POLL_INTERVAL_S, LocalNetwork, start_local
 from hourglass.operations.connection import Connection
 from hourglass.operations.payer import Payer, ReportingSender
 from hourglass.operations.project.settings import load_project
@@ -24,7 +25,6 @@ from hourglass.operations.starting import start
 from hourglass.project.workflow_files import load_workflow
 from hourglass.records.sources import Sources
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
-from hourglass.testing.local_network import POLL_INTERVAL_S, LocalNetwork, start_local
 from hourglass.testing.mock_http import MockHttp
 from hourglass.testing.mock_server import serve_mock
 from hourglass.testing.story import LocalChain

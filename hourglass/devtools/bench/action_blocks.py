@@ -19,10 +19,10 @@ from hourglass.cli.local.project_network import start_project_network
 from hourglass.devtools.bench.gas_meter import FIRST_PHASE
 from hourglass.devtools.bench.monthly_gas import open_auction
 from hourglass.devtools.bench.template_service import cover_consumer
+from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.operations.project.templates import write_project
 from hourglass.project.contract_addresses import placeholder_address
 from hourglass.project.workflow_files import load_workflow
-from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.testing.story import LocalChain
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.execution.events import WorkflowExecutionStarted

@@ -10,8 +10,8 @@ from hourglass.devtools.bench.gas_meter import GasMeter
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.consumers import build_set_consumer_call
 from hourglass.extensions.delivery.contracts.port import DeliverResult, DeliveryArguments
-from hourglass.testing.deployment import DEPLOY_GAS, DeploymentScript
-from hourglass.testing.development_chain import DevelopmentChain
+from hourglass.localnet.deployment import DEPLOY_GAS, DeploymentScript
+from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, PhaseIndex, WorkflowId

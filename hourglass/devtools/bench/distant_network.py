@@ -22,6 +22,7 @@ from hourglass.chain.tables.acceptance import TableCheck
 from hourglass.devtools.bench.long_chain import CountingChain, LongLedger
 from hourglass.devtools.bench.memory import AcceptAllBackend
 from hourglass.errors import ChainError
+from hourglass.localnet.node_files import new_account, operator_keys
 from hourglass.reasons import Reason
 from hourglass.testing.direct_performer import DirectPerformer
 from hourglass.testing.fakes.bus import Link, MemoryBus, MemoryHub
@@ -34,7 +35,6 @@ from hourglass.testing.memory_settings import (
     memory_chain_settings,
     operator_table_rows,
 )
-from hourglass.testing.node_files import new_account, operator_keys
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.handler.context import Context
 from hourglass.workflow.identifiers import Address, ChainId, OperatorSetId

@@ -21,8 +21,8 @@ from hourglass.cli.workflow.executing import start_execution
 from hourglass.devtools.bench.endpoint_proxy import EndpointProxy, endpoint_proxy
 from hourglass.devtools.bench.network import start_bench_network, wait_for_execution_end
 from hourglass.devtools.bench.phase import WARM_UP
+from hourglass.localnet.local_network import LocalNetwork
 from hourglass.operations.payer import Payer
-from hourglass.testing.local_network import LocalNetwork
 from hourglass.workflow.execution.aggregator_order import submission_order
 from hourglass.workflow.identifiers import Address, PhaseIndex
 from messages.subjects import PHASES

@@ -14,10 +14,8 @@ from hourglass.devtools.bench.gas_meter import ETHER, KEYS, MAJOR_OPERATOR_COUNT
 from hourglass.devtools.bench.keyed_gas import measure_keyed_feed
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits
 from hourglass.extensions.schedules.contracts.port import Occurrence, StartOccurrence
-from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.testing.anvil import Anvil
-from hourglass.testing.chain_under_test import SET
-from hourglass.testing.deployment import (
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.deployment import (
     DEPLOY_GAS,
     SETUP_GAS,
     Deployment,
@@ -25,7 +23,9 @@ from hourglass.testing.deployment import (
     OperatorRegistration,
     deploy_local,
 )
-from hourglass.testing.development_chain import DevelopmentChain
+from hourglass.localnet.development_chain import DevelopmentChain
+from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.testing.chain_under_test import SET
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 from hourglass.workflow.schedules.terms import build_schedule
 

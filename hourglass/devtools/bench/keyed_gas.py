@@ -21,8 +21,8 @@ from hourglass.extensions.delivery.contracts.trust_policy import (
     PolicyRules,
     policy_creation_code,
 )
-from hourglass.testing.deployment import DEPLOY_GAS, Deployment, DeploymentScript
-from hourglass.testing.development_chain import DevelopmentChain
+from hourglass.localnet.deployment import DEPLOY_GAS, Deployment, DeploymentScript
+from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, Attempt, ChainTime, Tick
 from hourglass.workflow.streams.keyed.tree import KeyedTree

@@ -36,6 +36,7 @@ from hourglass.devtools.bench.console import steps
 from hourglass.devtools.bench.long_chain import LongLedger
 from hourglass.devtools.simulator.cached_pairings import CachingBackend
 from hourglass.extensions.registry import aggregator_extensions
+from hourglass.localnet.node_files import new_account, operator_keys
 from hourglass.testing.direct_performer import DirectPerformer
 from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.testing.fakes.chain.chain import MemoryChain
@@ -48,7 +49,6 @@ from hourglass.testing.memory_settings import (
     memory_chain_settings,
     operator_table_rows,
 )
-from hourglass.testing.node_files import new_account, operator_keys
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.execution.events import LoggedEvent, WorkflowCompleted

@@ -41,19 +41,19 @@ from hourglass.devtools.bench.template_service import DEPOSIT_WEI, FEES, create_
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.jobs import forecasts
 from hourglass.extensions.schedules.jobs.starts import LIST_REFRESH_S
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.deployment import LOCAL_AVS, OperatorRegistration, deploy_local
+from hourglass.localnet.local_network import temporary_folder
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.payer import Payer, ReportingSender
 from hourglass.operations.project.contracts import deploy_contracts
 from hourglass.operations.project.templates import write_project
 from hourglass.operations.registration import register
 from hourglass.project.workflow_files import load_workflow
-from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import KEYS, SET
-from hourglass.testing.deployment import LOCAL_AVS, OperatorRegistration, deploy_local
 from hourglass.testing.direct_performer import DirectPerformer
 from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.testing.fakes.journal import MemoryJournal
-from hourglass.testing.local_network import temporary_folder
 from hourglass.testing.memory_settings import agent_settings, aggregator_settings
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.authoring.workflow import Workflow

@@ -26,8 +26,8 @@ from hourglass.devtools.bench.network import start_bench_network
 from hourglass.devtools.bench.overhead import cpu_ms
 from hourglass.devtools.bench.stream import sync_chain_clock
 from hourglass.devtools.bench.throughput import send
+from hourglass.localnet.local_network import LocalNetwork, LocalNode
 from hourglass.operations.payer import Payer
-from hourglass.testing.local_network import LocalNetwork, LocalNode
 from hourglass.workflow.identifiers import WorkflowId
 from messages.subjects import STREAMS
 

@@ -10,15 +10,15 @@ from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.sending import open_silent_payer
 from hourglass.client.execution import view_if_ended
-from hourglass.operations.payer import Payer
-from hourglass.project.workflow_files import load_workflow
-from hourglass.testing.local_network import (
+from hourglass.localnet.local_network import (
     LocalNetwork,
     NetworkPlan,
     OperatorPlan,
     start_local,
     temporary_folder,
 )
+from hourglass.operations.payer import Payer
+from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.identifiers import ExecutionId
 
 PrepareHook = Callable[[LocalNetwork], Awaitable[None]]

@@ -19,8 +19,8 @@ from aiohttp import web
 from hourglass.cli.workflow.executing import start_execution
 from hourglass.devtools.bench.network import start_bench_network
 from hourglass.devtools.bench.phase import WARM_UP, WORKFLOW, fetch_step_times
+from hourglass.localnet.local_network import LocalNetwork
 from hourglass.operations.payer import Payer
-from hourglass.testing.local_network import LocalNetwork
 
 SCRAPE_INTERVAL_S = 15.0
 """A typical scrape interval. Prometheus defaults to one minute."""

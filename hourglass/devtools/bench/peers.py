@@ -28,8 +28,8 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.tasks.as_phase import as_phase_started, build_task_phase_definition
 from hourglass.chain.tasks.values import TaskCreated, TaskHash
 from hourglass.devtools.bench.certify import OperatorSetFixture, generate_operators
-from hourglass.testing.anvil import Anvil
-from hourglass.testing.deployment import DeploymentScript
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.deployment import DeploymentScript
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BasisPoints, ChainId, ChainTime, Digest, Round
 from messages.types import Attestation
 

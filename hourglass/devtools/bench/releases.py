@@ -18,12 +18,12 @@ from hourglass.cli.common.progress import update_progress
 from hourglass.cli.common.sending import open_silent_payer
 from hourglass.devtools.bench.network import WEIGHTS
 from hourglass.errors import ConfigError
+from hourglass.localnet.local_network import NetworkPlan, OperatorPlan, start_local, temporary_folder
 from hourglass.operations.payer import Payer
 from hourglass.operations.releases.publishing import publish_project
 from hourglass.operations.releases.switching import SwitchOptions
 from hourglass.reasons import Reason
 from hourglass.releases.limits import MIB
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local, temporary_folder
 
 WORKFLOW = """\
 from hourglass import Context, Workflow

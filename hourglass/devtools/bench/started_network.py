@@ -10,15 +10,18 @@ older version also has.
 import asyncio
 import json
 import sys
+from importlib import import_module
+from importlib.util import find_spec
 
 
 async def main(spec: str, operators: int, aggregators: int) -> None:
     """Start the network, print its description, and wait until standard input is closed."""
-    from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
-
+    # Up to 0.7.0, local networks were part of the test kit.
+    package = "hourglass.localnet" if find_spec("hourglass.localnet") else "hourglass.testing"
+    local = import_module(f"{package}.local_network")
     weights = (400, 250, 150, 120, 80)
-    plans = tuple(OperatorPlan(f"operator-{n + 1}", weights[n], (spec,)) for n in range(operators))
-    async with start_local(NetworkPlan(plans, aggregators=aggregators)) as network:
+    plans = tuple(local.OperatorPlan(f"operator-{n + 1}", weights[n], (spec,)) for n in range(operators))
+    async with local.start_local(local.NetworkPlan(plans, aggregators=aggregators)) as network:
         server = network.nats.process
         started = {
             "rpc_url": network.anvil.rpc_url,

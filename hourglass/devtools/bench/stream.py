@@ -21,15 +21,15 @@ from hourglass.devtools.bench import stream_memory, stream_readers
 from hourglass.devtools.bench.network import start_bench_network
 from hourglass.devtools.bench.overhead import cpu_ms
 from hourglass.extensions.delivery.contracts.stream_feed import build_update_call
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.local_network import LocalNetwork
+from hourglass.localnet.nats_server import free_port
 from hourglass.operations.connection import Connection
 from hourglass.operations.feeds.verifiers import find_verifier
 from hourglass.operations.payer import Payer
 from hourglass.operations.streaming import verified_proofs
 from hourglass.records.sources import Sources
 from hourglass.runtime.http_fetch import Request, fetch
-from hourglass.testing.anvil import Anvil
-from hourglass.testing.local_network import LocalNetwork
-from hourglass.testing.nats_server import free_port
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, PhaseIndex
 from hourglass.workflow.streams.keyed.keys import parse_chosen_keys

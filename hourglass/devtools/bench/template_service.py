@@ -46,6 +46,13 @@ from hourglass.extensions.fees.calls import PayOut
 from hourglass.extensions.fees.payout_rule import Verdict, judge_payout
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits
 from hourglass.extensions.schedules.contracts.port import Occurrence, StartOccurrence
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.deployment import (
+    Deployment,
+    OperatorRegistration,
+    deploy_local,
+    republish_operator_table,
+)
 from hourglass.operations.declared.feed import with_feeds
 from hourglass.operations.gas_deposits import DEFAULT_MAX_GAS
 from hourglass.operations.network_config import NetworkConfig
@@ -55,14 +62,7 @@ from hourglass.operations.project.templates import write_project
 from hourglass.operations.schedules.account import open_schedule_account
 from hourglass.operations.schedules.creating import ScheduleCreator, WorkflowStartRules
 from hourglass.project.workflow_files import load_file, load_workflow
-from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import KEYS, SET, WEIGHTS
-from hourglass.testing.deployment import (
-    Deployment,
-    OperatorRegistration,
-    deploy_local,
-    republish_operator_table,
-)
 from hourglass.testing.handlers import context_for
 from hourglass.testing.story import LocalChain
 from hourglass.workflow.authoring.action_streams import complete_value

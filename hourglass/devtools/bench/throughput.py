@@ -29,10 +29,10 @@ from hourglass.chain.endpoints.rpc import RpcConnection
 from hourglass.chain.loop_time import loop_time
 from hourglass.devtools.bench.overhead import cpu_ms
 from hourglass.errors import ChainError
+from hourglass.localnet.local_network import temporary_folder
 from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.testing.local_network import temporary_folder
 from hourglass.workflow.identifiers import Digest, WorkflowId
 
 MACHINE = load_contract("WorkflowStateMachine")

@@ -32,15 +32,15 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.signals import run_until_signal
-from hourglass.settings.loading import load_settings
-from hourglass.testing.local_network import (
+from hourglass.localnet.local_network import (
     LocalNetwork,
     NetworkPlan,
     OperatorPlan,
     start_local,
     temporary_folder,
 )
-from hourglass.testing.nats_server import free_port
+from hourglass.localnet.nats_server import free_port
+from hourglass.settings.loading import load_settings
 from hourglass.workflow.identifiers import ExecutionId, WorkflowId
 
 WORKFLOW = """\

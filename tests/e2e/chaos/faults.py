@@ -14,7 +14,7 @@ from e2e.chaos.stage import Kept, Stage, Wired, port_of
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.nats_client import Error as NatsError
 from hourglass.bus.permissions import is_consumer_name_for
-from hourglass.testing.anvil import Anvil
+from hourglass.localnet.anvil import Anvil
 from messages.subjects import PHASES, RESPONSES, STREAMS
 
 DELAY_S = 0.5

@@ -17,15 +17,15 @@ from faulty_endpoint import FaultyEndpoint, faulty_endpoint
 from served_signer import move_keys_out
 
 from hourglass.errors import ConfigError
-from hourglass.testing.local_network import (
+from hourglass.localnet.local_network import (
     LocalNetwork,
     LocalNode,
     NetworkPlan,
     OperatorPlan,
     start_local,
 )
-from hourglass.testing.nats_server import free_port
-from hourglass.testing.node_processes import NodeProcess
+from hourglass.localnet.nats_server import free_port
+from hourglass.localnet.node_processes import NodeProcess
 
 STORY = f"{Path(__file__).with_name('story.py')}:story"
 WEIGHTS = (300, 250, 200, 150, 100)

@@ -13,7 +13,7 @@ from typing import Any
 
 import yaml
 
-from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
+from hourglass.localnet.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 
 STAKES = (400, 300, 300)
 MOVED = ("operator", "operator_key", "journal", "operator_sets")

@@ -8,7 +8,7 @@ prints the network's folder, and serves until standard input ends.
 import asyncio
 import sys
 
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
+from hourglass.localnet.local_network import NetworkPlan, OperatorPlan, start_local
 
 
 async def main(workflow: str) -> None:

@@ -27,8 +27,8 @@ from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.insurance.contract import EvmCover, creation_code
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits
+from hourglass.localnet.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 from hourglass.project.workflow_files import load_workflow
-from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.authoring.triggers import chain_event
 from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.execution.events import WorkflowExecutionStarted

@@ -20,8 +20,8 @@ from agent.performers.config import PerformerConfig
 from agent.performers.grpc import MAX_MESSAGE_BYTES, MAX_RETRIES, GrpcPerformer
 from agent.performers.port import PerformerCall, Reduction
 from hourglass.errors import ConfigError, HandlerError
+from hourglass.localnet.nats_server import free_port
 from hourglass.reasons import Reason
-from hourglass.testing.nats_server import free_port
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex, StakeWeight, Tick
 from hourglass.workflow.phase_payload import MAGIC
 from hourglass.workflow.phases import PhaseType

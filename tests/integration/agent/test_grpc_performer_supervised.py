@@ -19,8 +19,8 @@ from agent.performers.config import PerformerConfig
 from agent.performers.grpc import GrpcPerformer
 from agent.performers.restarts import open_launcher, supervise_performer
 from hourglass.errors import HandlerError
+from hourglass.localnet.nats_server import free_port
 from hourglass.reasons import Reason
-from hourglass.testing.nats_server import free_port
 from hourglass.workflow.identifiers import Address
 
 pytestmark = pytest.mark.processes

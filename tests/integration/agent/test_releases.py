@@ -63,6 +63,7 @@ from hourglass.cli.doctor.releases import _check_directory
 from hourglass.cli.doctor.results import CheckStatus
 from hourglass.cli.nodes import agent_releases
 from hourglass.errors import ChainError, ConfigError, HandlerError, RefusedError, ReleaseError
+from hourglass.localnet.full_node import PRUNED
 from hourglass.monitoring.alerts.alert_group import AlertGroup
 from hourglass.monitoring.alerts.expressions import MetricHistory
 from hourglass.monitoring.alerts.rules import RULES
@@ -77,7 +78,6 @@ from hourglass.runtime import work_budget
 from hourglass.runtime.address_guard import AddressGuard
 from hourglass.secrets.known import KNOWN, Secret
 from hourglass.testing.fakes.store import MemoryStore
-from hourglass.testing.full_node import PRUNED
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainId, ChainTime, OperatorSetId
 from messages.releases import ReleaseStatus, decode_release_state, is_creator_barred
 from messages.subjects import serves_definition

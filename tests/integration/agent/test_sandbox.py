@@ -52,8 +52,8 @@ from hourglass.cli.doctor.results import CheckStatus
 from hourglass.cli.doctor.sandbox import check_sandbox
 from hourglass.cli.local.handler_access import with_sandbox
 from hourglass.errors import ChainError, ConfigError, HandlerError
+from hourglass.localnet.local_network import NetworkPlan, OperatorPlan
 from hourglass.reasons import Reason
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan
 from hourglass.workflow.handler.chain_reads import ChainReader, ChainReadError, ChainSource
 from hourglass.workflow.identifiers import Address, Attempt, BlockNumber, ChainTime, PhaseIndex, Tick
 from hourglass.workflow.phases import PhaseType

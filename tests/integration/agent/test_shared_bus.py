@@ -17,8 +17,8 @@ from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.port import Delivery
 from hourglass.bus.secured_bus import BusMember
+from hourglass.localnet.nats_server import NatsServer
 from hourglass.operations.releases.readiness import read_agent_notes
-from hourglass.testing.nats_server import NatsServer
 from hourglass.workflow.identifiers import Address, OperatorSetId
 from messages.node_permissions import StreamRights, agent_users, aggregator_access
 from messages.subjects import PHASES, STREAMS, agent_consumer_name, requests_filter, set_token

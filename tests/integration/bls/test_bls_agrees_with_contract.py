@@ -18,8 +18,8 @@ from hourglass.bls.curve import (
 )
 from hourglass.bls.signatures import SecretKey, sign, verify
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.testing.anvil import Anvil
-from hourglass.testing.deployment import deploy_local
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.deployment import deploy_local
 
 pytestmark = pytest.mark.processes
 

@@ -11,7 +11,7 @@ from system_tools import unavailable
 
 from hourglass.common import mcl_wasm_package
 from hourglass.common.mcl_wasm_package import MODULE_FILE, find_module, install_command, read_module
-from hourglass.testing import bls_installation
+from hourglass.localnet import bls_installation
 
 pytestmark = pytest.mark.processes
 

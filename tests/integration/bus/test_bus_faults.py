@@ -26,8 +26,8 @@ from hourglass.bus.nats_connection import HEARTBEAT_TIMEOUT_S
 from hourglass.bus.node_health import inspect_server
 from hourglass.bus.port import Delivery, StreamSpec
 from hourglass.errors import BusError
+from hourglass.localnet.nats_server import NatsServer, free_port
 from hourglass.reasons import Reason
-from hourglass.testing.nats_server import NatsServer, free_port
 
 pytestmark = pytest.mark.processes
 

@@ -17,9 +17,9 @@ from hourglass.bus.nats import NatsBus
 from hourglass.bus.nats_client import strip_credentials
 from hourglass.bus.port import Bus, ConsumerState, Delivery, StreamReader, StreamSpec, subject_matches
 from hourglass.errors import BusError
+from hourglass.localnet.nats_server import NatsServer
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
-from hourglass.testing.nats_server import NatsServer
 
 STREAM = StreamSpec("WORK", ("work.>",), 3_600, 1 << 26, 65_536)
 TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"

@@ -34,8 +34,8 @@ from hourglass.bus.nats import NatsBus
 from hourglass.bus.server_files import server_folder
 from hourglass.bus.topology import Server, Topology
 from hourglass.errors import BusError
+from hourglass.localnet.nats_server import NatsServer, free_port
 from hourglass.reasons import Reason
-from hourglass.testing.nats_server import NatsServer, free_port
 from messages.subjects import STREAMS, agent_consumer_name, aggregator_consumer_name
 
 pytestmark = pytest.mark.processes

@@ -14,7 +14,7 @@ from waiting import TIMEOUT_S
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.port import StreamSpec
-from hourglass.testing.nats_server import NatsServer
+from hourglass.localnet.nats_server import NatsServer
 
 WORK = StreamSpec("WORK", ("work.>",), 3_600, 2**20, 2**16)
 UNLIMITED = {"subs": -1, "data": -1, "payload": -1, "conn": -1, "leaf": -1, "imports": -1, "exports": -1}

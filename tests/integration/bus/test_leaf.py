@@ -31,8 +31,8 @@ from hourglass.bus.node_health import find_denied_subjects
 from hourglass.bus.secured_bus import BusMember
 from hourglass.bus.topology import Server, Topology
 from hourglass.errors import BusError
+from hourglass.localnet.nats_server import free_port
 from hourglass.reasons import Reason
-from hourglass.testing.nats_server import free_port
 from messages.subjects import STREAMS, agent_consumer_name, aggregator_consumer_name
 
 pytestmark = pytest.mark.processes

@@ -31,9 +31,9 @@ from hourglass.bus.nats import NatsBus
 from hourglass.bus.port import Delivery
 from hourglass.bus.stream_repair import MAJORITY_GRACE_S, STUCK_S
 from hourglass.errors import BusError
+from hourglass.localnet.nats_server import NatsServer
 from hourglass.monitoring.probe import check_node
 from hourglass.reasons import Reason
-from hourglass.testing.nats_server import NatsServer
 from hourglass.workflow.identifiers import Address
 from messages.subjects import STREAMS, aggregator_consumer_name
 

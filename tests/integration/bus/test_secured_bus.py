@@ -42,8 +42,8 @@ from hourglass.bus.permissions import (
 from hourglass.bus.secured_bus import BusMember
 from hourglass.bus.topology import Server, Topology
 from hourglass.errors import BusError
+from hourglass.localnet.nats_server import NatsServer, free_port
 from hourglass.reasons import Reason
-from hourglass.testing.nats_server import NatsServer, free_port
 from messages.subjects import STREAMS, agent_consumer_name, aggregator_consumer_name
 from messages.wire import MAX_MESSAGE_BYTES, MAX_RESPONSE_BYTES
 

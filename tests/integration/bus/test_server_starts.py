@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from hourglass.testing.nats_server import NatsServer
+from hourglass.localnet.nats_server import NatsServer
 
 MOODY = """#!{python}
 import re, socket, struct, sys, time

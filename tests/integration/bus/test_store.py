@@ -41,8 +41,8 @@ from hourglass.bus.permissions import stream_create_subject, stream_delete_subje
 from hourglass.bus.secured_bus import BusMember
 from hourglass.bus.topology import Server, Topology
 from hourglass.errors import BusError, RefusedError
+from hourglass.localnet.nats_server import NatsServer, free_port
 from hourglass.reasons import Reason
-from hourglass.testing.nats_server import NatsServer, free_port
 from hourglass.workflow.identifiers import Address
 from messages.node_permissions import (
     author_access,

@@ -26,7 +26,7 @@ from hourglass.bus.nats import NatsBus
 from hourglass.bus.permissions import stream_create_subject, stream_update_subject
 from hourglass.cli.doctor.bus import check_bus_server
 from hourglass.cli.doctor.results import CheckStatus
-from hourglass.testing.nats_server import NatsServer
+from hourglass.localnet.nats_server import NatsServer
 from hourglass.workflow.streams.series import MAX_TICKS
 from messages.subjects import (
     MAX_RESPONSES_PER_SUBJECT,

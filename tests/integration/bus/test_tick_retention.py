@@ -15,7 +15,7 @@ from hourglass.bus.nats import NatsBus
 from hourglass.bus.permissions import stream_create_subject
 from hourglass.cli.doctor.bus import check_bus_server
 from hourglass.cli.doctor.results import CheckResult, CheckStatus
-from hourglass.testing.nats_server import NatsServer
+from hourglass.localnet.nats_server import NatsServer
 from hourglass.workflow.identifiers import Address
 from messages.subjects import PHASES, RESPONSES, STREAMS
 

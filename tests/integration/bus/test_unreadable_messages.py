@@ -17,7 +17,7 @@ from secured_bus import (
 
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
-from hourglass.testing.nats_server import NatsServer
+from hourglass.localnet.nats_server import NatsServer
 from messages.subjects import STREAMS, aggregator_consumer_name
 
 pytestmark = pytest.mark.processes

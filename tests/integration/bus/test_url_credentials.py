@@ -8,8 +8,8 @@ from pydantic import ValidationError
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
 from hourglass.errors import BusError
+from hourglass.localnet.nats_server import NatsServer
 from hourglass.reasons import Reason
-from hourglass.testing.nats_server import NatsServer
 
 USERS = """authorization {users: [
   {user: agent, password: "tq4#Lm/8x"}, {user: "a@b.example", password: "p@ss,é"}, {user: earlier, password: "50%25off"}

@@ -45,7 +45,7 @@ from hourglass.bls.signatures import sign
 from hourglass.certificate.certificates import Certificate, NonSignerWitness
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.testing.deployment import LOCAL_AVS, OperatorRegistration, deploy_local
+from hourglass.localnet.deployment import LOCAL_AVS, OperatorRegistration, deploy_local
 from hourglass.workflow.identifiers import (
     Address,
     BasisPoints,

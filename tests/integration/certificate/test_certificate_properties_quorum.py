@@ -25,9 +25,9 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.port import PhaseView
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.testing.anvil import Anvil
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.deployment import LOCAL_AVS, OperatorRegistration, deploy_local
 from hourglass.testing.chain_under_test import build_phase_definition
-from hourglass.testing.deployment import LOCAL_AVS, OperatorRegistration, deploy_local
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution.events import WorkflowExecutionStarted, WorkflowRegistered
 from hourglass.workflow.identifiers import (

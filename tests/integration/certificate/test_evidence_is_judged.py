@@ -25,9 +25,9 @@ from hourglass.chain.contracts.equivocation_judge import Judge
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import RevertedError
+from hourglass.localnet.deployment import SETUP_GAS, Deployment, DeploymentScript, republish_operator_table
+from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.testing.chain_under_test import KEYS, MAIN_SET_ID, ONE_PHASE, OPERATORS
-from hourglass.testing.deployment import SETUP_GAS, Deployment, DeploymentScript, republish_operator_table
-from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.execution.events import WorkflowExecutionStarted, WorkflowRegistered
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, ReferenceTimestamp, Round, Tick
 

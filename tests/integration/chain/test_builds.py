@@ -11,8 +11,8 @@ from hourglass.chain.contracts.builds import Build, builds_of, find_earlier_depl
 from hourglass.chain.contracts.create2 import compute_create2_address, deploy_if_missing
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.localnet.deployment import Deployment
 from hourglass.testing.chain_under_test import MAIN_SET_ID, open_anvil_chain
-from hourglass.testing.deployment import Deployment
 from hourglass.workflow.identifiers import Address
 
 

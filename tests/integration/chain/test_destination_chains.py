@@ -27,8 +27,8 @@ from hourglass.cli.doctor.resources import NodeResources, OpenedResource
 from hourglass.cli.doctor.results import CheckResult, CheckStatus
 from hourglass.errors import ChainError, HourglassError
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
+from hourglass.localnet.anvil import Anvil
 from hourglass.reasons import Reason
-from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import ONE_PHASE
 from hourglass.testing.memory_settings import agent_settings, aggregator_settings
 from hourglass.workflow.execution.events import WorkflowRegistered

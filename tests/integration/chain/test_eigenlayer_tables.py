@@ -17,8 +17,8 @@ from hourglass.chain.tables.eigenlayer import CORE_CONTRACTS, MAINNET, SEPOLIA
 from hourglass.chain.tables.operator_sets import operator_set_state, require_valid_tables
 from hourglass.chain.tables.roots import root_is_disabled
 from hourglass.errors import ChainError, ConfigError, RevertedError
+from hourglass.localnet.anvil import Anvil
 from hourglass.reasons import Reason
-from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import ONE_PHASE
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, ChainTime, MessageHash, ReferenceTimestamp, WorkflowId

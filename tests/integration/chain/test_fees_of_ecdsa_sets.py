@@ -15,12 +15,12 @@ from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import RevertedError
 from hourglass.extensions.fees.earlier.vault import EarlierVault
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.deployment import LOCAL_FEES, OperatorRegistration, deploy_local
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.pay.earnings import find_pending_shares, send_payout
 from hourglass.operations.payer import Payer, ReportingSender
-from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import FIRST, SET, THIRD_PARTY, build_phase_definition
-from hourglass.testing.deployment import LOCAL_FEES, OperatorRegistration, deploy_local
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, BlockNumber, Round, Tick

@@ -18,11 +18,11 @@ from hourglass.chain.config import ChainConfig
 from hourglass.chain.transactions.encoding import compute_create_address
 from hourglass.chain.transactions.storage_costs import StoragePrices
 from hourglass.errors import ChainError, ConfigError
+from hourglass.localnet import deployment
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.deployment import DeploymentScript, OperatorRegistration, deploy_local
 from hourglass.reasons import Reason
-from hourglass.testing import deployment
-from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import THIRD_PARTY, operator_registrations
-from hourglass.testing.deployment import DeploymentScript, OperatorRegistration, deploy_local
 from hourglass.workflow.identifiers import Address, OperatorSetId, ReferenceTimestamp
 
 pytestmark = pytest.mark.processes

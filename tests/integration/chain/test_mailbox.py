@@ -26,10 +26,10 @@ from hourglass.chain.tasks.open_tasks import TaskIndex
 from hourglass.chain.tasks.values import TaskHash, TaskStatus, TaskVerified
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import ChainError, RevertedError
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.deployment import OperatorRegistration, deploy_local
+from hourglass.localnet.task_mailbox import TaskTerms, create_task, deploy_mailbox
 from hourglass.reasons import Reason
-from hourglass.testing.anvil import Anvil
-from hourglass.testing.deployment import OperatorRegistration, deploy_local
-from hourglass.testing.task_mailbox import TaskTerms, create_task, deploy_mailbox
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime
 
 pytestmark = pytest.mark.processes

@@ -19,6 +19,7 @@ from hourglass.chain.config import ChainConfig
 from hourglass.chain.events.watcher import HeadAdvanced, Reorged, watch
 from hourglass.chain.transactions.nonces import NonceTracker
 from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.testing.chain_under_test import (
     FIRST,
     ONE_PHASE,
@@ -26,7 +27,6 @@ from hourglass.testing.chain_under_test import (
     build_phase_definition,
     build_submission,
 )
-from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution.events import LoggedEvent, WorkflowExecutionStarted, WorkflowRegistered
 from hourglass.workflow.execution.history import History

@@ -26,10 +26,10 @@ from hourglass.chain.config import ChainConfig
 from hourglass.chain.transactions.nonces import NonceTracker
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import ChainError, RevertedError
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.reasons import Reason
-from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, THIRD_PARTY, build_submission
-from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.execution.events import WorkflowExecutionStarted, WorkflowRegistered
 from hourglass.workflow.identifiers import ExecutionId, WorkflowId
 

@@ -20,10 +20,10 @@ from hourglass.cli.common.settings_models import NodeType, load_settings_model
 from hourglass.cli.doctor.checks import run_checks
 from hourglass.cli.doctor.results import CheckStatus
 from hourglass.errors import ChainError, ConfigError
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.reasons import Reason
-from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import MAIN_SET_ID
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.identifiers import ChainId, ReferenceTimestamp
 
 SETTING = "`chain.eigenlayer.rpc_url`"

@@ -14,8 +14,8 @@ from hourglass.chain.contracts.roles import ROLES
 from hourglass.chain.contracts.upgrades import VERSIONS
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.errors import ConfigError, RevertedError
+from hourglass.localnet.deployment import DeploymentScript
 from hourglass.testing.chain_under_test import FIRST, SECOND, TWO_PHASES, ChainUnderTest, open_anvil_chain
-from hourglass.testing.deployment import DeploymentScript
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address
 

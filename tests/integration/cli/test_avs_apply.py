@@ -37,9 +37,9 @@ from hourglass.cli.avs.applying import Applier
 from hourglass.cli.avs.files import load_invitation
 from hourglass.cli.common.network import load_network
 from hourglass.errors import ChainError, ConfigError
+from hourglass.localnet.deployment import DeploymentScript
+from hourglass.localnet.rehearsal import STRATEGY
 from hourglass.operations.safe import simulation
-from hourglass.testing.deployment import DeploymentScript
-from hourglass.testing.rehearsal import STRATEGY
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, OperatorSetId
 
 pytestmark = pytest.mark.processes

@@ -15,10 +15,10 @@ from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import Account
 from hourglass.chain.tables import operator_sets
 from hourglass.errors import ConfigError
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.rehearsal import STRATEGY
+from hourglass.localnet.state_history import RECENT_BLOCKS
 from hourglass.reasons import Reason
-from hourglass.testing.anvil import Anvil
-from hourglass.testing.rehearsal import STRATEGY
-from hourglass.testing.state_history import RECENT_BLOCKS
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 
 BLOCKS_PER_DAY = 86_400

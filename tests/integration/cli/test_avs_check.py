@@ -28,7 +28,7 @@ from hourglass.cli.avs.stake_checks import (
     grade_expiry,
     grade_value,
 )
-from hourglass.testing.deployment import SETUP_GAS, DeploymentScript
+from hourglass.localnet.deployment import SETUP_GAS, DeploymentScript
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainId
 from hourglass.workflow.review.timing_warnings import MIN_CONFIRMATIONS
 

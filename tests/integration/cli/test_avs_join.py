@@ -31,8 +31,8 @@ from hourglass.avs.membership.operator_metadata import METADATA_TOPIC
 from hourglass.avs.networks import BASE, BUILT_IN
 from hourglass.cli.app import app
 from hourglass.errors import ConfigError
+from hourglass.localnet.rehearsal import STRATEGY
 from hourglass.settings.loading import load_settings
-from hourglass.testing.rehearsal import STRATEGY
 from hourglass.workflow.encoding.abi import encode
 from hourglass.workflow.identifiers import Address
 

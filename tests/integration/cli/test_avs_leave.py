@@ -32,8 +32,8 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
 from hourglass.cli.common.network import load_network
 from hourglass.errors import ConfigError
+from hourglass.localnet.rehearsal import STRATEGY
 from hourglass.settings.loading import load_settings
-from hourglass.testing.rehearsal import STRATEGY
 from hourglass.workflow.identifiers import Address, OperatorSetId
 
 pytestmark = pytest.mark.processes

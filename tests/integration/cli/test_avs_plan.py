@@ -19,8 +19,8 @@ from hourglass.avs.steps import eigenlayer, mistakes
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.cli.app import app
 from hourglass.errors import ConfigError
-from hourglass.testing.deployment import DeploymentScript
-from hourglass.testing.rehearsal import Rehearsal
+from hourglass.localnet.deployment import DeploymentScript
+from hourglass.localnet.rehearsal import Rehearsal
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 
 pytestmark = pytest.mark.processes

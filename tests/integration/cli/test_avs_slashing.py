@@ -48,8 +48,8 @@ from hourglass.cli.avs.files import load_avs
 from hourglass.cli.common.network import load_network
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ChainError, ConfigError, RefusedError, RevertedError
+from hourglass.localnet.rehearsal import STRATEGY
 from hourglass.testing.fakes.chain.report_rules import REPORT_ABI
-from hourglass.testing.rehearsal import STRATEGY
 from hourglass.workflow.encoding.abi import encode
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, OperatorSetId
 from hourglass.workflow.reducers.basic import stake_weighted_median

@@ -18,11 +18,11 @@ from hourglass.cli.app import app
 from hourglass.cli.bus import operators
 from hourglass.cli.executions.own_advice import without_self_reference
 from hourglass.errors import ChainError, ConfigError
+from hourglass.localnet.anvil import Anvil
 from hourglass.reasons import Reason
 from hourglass.records.departures import REPLACE_ADVICE
 from hourglass.records.sources import Sources
 from hourglass.records.verdict import Verdict, add_stream_health
-from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import build_phase_definition
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution.events import WorkflowExecutionStarted

@@ -25,6 +25,8 @@ from hourglass.cli.app import app
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.stream_feed import build_update_call, read_feed
+from hourglass.localnet.deployment import Deployment
+from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.operations.feeds.stream_feeds import choose_table_age, expiry_warning
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (
@@ -36,8 +38,6 @@ from hourglass.testing.chain_under_test import (
     build_phase_definition,
     open_anvil_chain,
 )
-from hourglass.testing.deployment import Deployment
-from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address, Attempt, ChainTime, Round, Tick
 from hourglass.workflow.phases import PhaseType

@@ -21,6 +21,8 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.cli.app import app
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.errors import ConfigError
+from hourglass.localnet.deployment import DeploymentScript
+from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.testing.chain_under_test import (
     FIRST,
     SECOND,
@@ -29,8 +31,6 @@ from hourglass.testing.chain_under_test import (
     ChainUnderTest,
     open_anvil_chain,
 )
-from hourglass.testing.deployment import DeploymentScript
-from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address
 

@@ -22,9 +22,9 @@ from hourglass.cli.doctor import handlers, sandbox
 from hourglass.cli.doctor.checks import run_checks
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, Grade, compute_grade
 from hourglass.devtools.bench.endpoint_proxy import endpoint_proxy
+from hourglass.localnet.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
-from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(300)]
 

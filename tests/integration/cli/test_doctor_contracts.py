@@ -30,8 +30,10 @@ from hourglass.cli.doctor.released_contracts import LOST_EVENTS
 from hourglass.cli.doctor.results import CheckStatus
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.consumers import build_set_consumer_call
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.deployment import Deployment
+from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.project.contract_addresses import write_addresses
-from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import (
     FIRST,
     MAIN_SET_ID,
@@ -40,8 +42,6 @@ from hourglass.testing.chain_under_test import (
     ChainUnderTest,
     open_anvil_chain,
 )
-from hourglass.testing.deployment import Deployment
-from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.identifiers import Address
 

@@ -20,9 +20,9 @@ from hourglass.cli.common.network import load_network
 from hourglass.cli.doctor.contracts import check_contracts
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.stream_feed import build_update_call, read_table_limits
+from hourglass.localnet.rehearsal import STRATEGY
 from hourglass.operations.feeds import stream_feeds
 from hourglass.reasons import Reason
-from hourglass.testing.rehearsal import STRATEGY
 from hourglass.workflow.identifiers import Address, WorkflowId
 from hourglass.workflow.streams.latest import StreamFormat, StreamValue
 

@@ -21,9 +21,9 @@ from hourglass.chain.calls import Account
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ConfigError
-from hourglass.testing.anvil import Anvil
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.deployment import DeploymentScript
 from hourglass.testing.chain_under_test import TWO_PHASES
-from hourglass.testing.deployment import DeploymentScript
 from hourglass.workflow.identifiers import Address
 
 NEWCOMER = str(Address(b"\x61" * 20))

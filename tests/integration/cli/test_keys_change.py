@@ -16,8 +16,8 @@ from hourglass.bls.signatures import SecretKey
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.output import Format
 from hourglass.cli.keys.rotation import rotate_key
-from hourglass.testing.anvil import Anvil
-from hourglass.testing.deployment import SETUP_GAS, DeploymentScript
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.deployment import SETUP_GAS, DeploymentScript
 
 pytestmark = pytest.mark.processes
 

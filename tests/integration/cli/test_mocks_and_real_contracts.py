@@ -22,6 +22,8 @@ from hourglass.cli.local.project import LocalProject
 from hourglass.client.progress import ClientProgress
 from hourglass.errors import ChainError, ConfigError
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
+from hourglass.localnet.deployment import Deployment
+from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.operations.network_config import network_of
 from hourglass.operations.payer import ReportingSender
 from hourglass.operations.project.changes import changed_contracts, review_contracts
@@ -39,8 +41,6 @@ from hourglass.project.contract_addresses import (
 )
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import ONE_PHASE
-from hourglass.testing.deployment import Deployment
-from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.identifiers import Address
 
 REAL, OWNER, TOKEN = (Address(bytes([number]) * 20) for number in (0x7A, 0x7B, 0x7C))

@@ -12,7 +12,7 @@ import pytest
 from commands import run
 from waiting import eventually
 
-from hourglass.testing.anvil import Anvil
+from hourglass.localnet.anvil import Anvil
 
 ORACLE = Path(__file__).parents[3] / "examples" / "price_oracle" / "workflow.py"
 GREETING = """

@@ -15,8 +15,8 @@ from hourglass.cli.app import app
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.extensions.delivery.contracts.reports_port import RemoteLimits
-from hourglass.testing.anvil import Anvil
-from hourglass.testing.deployment import Deployment
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.deployment import Deployment
 
 PRICES, OWN_SET = "prices", "1"
 KEEPER = "0x70997970C51812dc3A010C7d01b50e0d17dc79C8"

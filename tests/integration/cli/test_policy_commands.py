@@ -19,10 +19,10 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.client import Client
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.trust_policy import definition_tuple
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.deployment import OperatorRegistration, deploy_local
+from hourglass.localnet.second_chain import start_destination_chain
 from hourglass.project.workflow_files import load_workflow
-from hourglass.testing.anvil import Anvil
-from hourglass.testing.deployment import OperatorRegistration, deploy_local
-from hourglass.testing.second_chain import start_destination_chain
 from hourglass.workflow.identifiers import Address, BasisPoints
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.reducers.tolerance import with_tolerance

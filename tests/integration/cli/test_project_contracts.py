@@ -15,6 +15,9 @@ from hourglass.cli.local.contracts import deploy_locally
 from hourglass.client.progress import ClientProgress
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.deployment import OperatorRegistration, deploy_local
+from hourglass.localnet.second_chain import start_destination_chain
 from hourglass.operations.feeds.consumers import ConsumerDeployer
 from hourglass.operations.feeds.site import Site
 from hourglass.operations.feeds.unguarded import is_unguarded_consumer
@@ -23,9 +26,6 @@ from hourglass.operations.payer import Payer, ReportingSender
 from hourglass.operations.project.contracts import deploy_contracts
 from hourglass.operations.project.templates import write_project
 from hourglass.project.contract_addresses import contract_address, read_addresses, write_addresses
-from hourglass.testing.anvil import Anvil
-from hourglass.testing.deployment import OperatorRegistration, deploy_local
-from hourglass.testing.second_chain import start_destination_chain
 from hourglass.workflow.identifiers import Address
 
 CHAIN_ID = 17_000

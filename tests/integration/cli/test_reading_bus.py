@@ -10,8 +10,8 @@ from waiting import TIMEOUT_S
 from hourglass.bus.port import StreamReader
 from hourglass.cli.common.node_network import AgentNetwork
 from hourglass.cli.common.open_records import read_from_bus
+from hourglass.localnet.nats_server import NatsServer
 from hourglass.operations.network_config import NetworkConfig
-from hourglass.testing.nats_server import NatsServer
 from messages.subjects import PHASES
 
 CHAIN = {"rpc_url": CLOSED_URL, "chain_id": 1, "state_machine": "0x" + "11" * 20}

@@ -33,6 +33,7 @@ from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.extensions.insurance.contract import SECOND_VERSION, EvmCover
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules
+from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.operations.cancelling import cancel
 from hourglass.operations.payer import Payer
 from hourglass.operations.registration import register
@@ -43,7 +44,6 @@ from hourglass.operations.releases.switching import Switch, SwitchOptions, switc
 from hourglass.operations.running_executions import is_running, recent_starts, recent_versions
 from hourglass.operations.schedules.account import open_schedule_account
 from hourglass.operations.starting import start
-from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.workflow.identifiers import Address, ChainId, ExecutionId, PhaseIndex
 from hourglass.workflow.release import release_of, with_release

@@ -16,10 +16,10 @@ from hourglass.chain.config import ChainConfig
 from hourglass.chain.contracts.safe import GUARD_SLOT, MULTI_SEND_ADDRESSES
 from hourglass.errors import ChainError, ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
+from hourglass.localnet.deployment import DeploymentScript
 from hourglass.operations.project.templates import write_project
 from hourglass.operations.safe.fork import Fork
 from hourglass.project.contract_addresses import read_addresses
-from hourglass.testing.deployment import DeploymentScript
 from hourglass.workflow.identifiers import Address, PhaseIndex
 
 SOURCE = """

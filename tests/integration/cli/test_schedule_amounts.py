@@ -14,8 +14,8 @@ from hourglass.chain.contracts.builds import Build
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.cli.app import app
 from hourglass.errors import ConfigError
-from hourglass.testing.deployment import Deployment
-from hourglass.testing.development_chain import DevelopmentChain
+from hourglass.localnet.deployment import Deployment
+from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.workflow.identifiers import Address
 
 DESK = """

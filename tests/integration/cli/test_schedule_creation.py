@@ -21,9 +21,9 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
+from hourglass.localnet.deployment import Deployment
+from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.testing.chain_under_test import open_anvil_chain
-from hourglass.testing.deployment import Deployment
-from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.identifiers import Address
 
 WORKFLOW = """

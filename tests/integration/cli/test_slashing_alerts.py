@@ -33,10 +33,10 @@ from hourglass.chain.port import ChainLog
 from hourglass.chain.reading.event_reader import EventReader
 from hourglass.cli.app import app
 from hourglass.errors import ChainError
+from hourglass.localnet.nats_server import NatsServer
+from hourglass.localnet.rehearsal import STRATEGY
 from hourglass.monitoring.metrics import Metric
 from hourglass.reasons import Reason
-from hourglass.testing.nats_server import NatsServer
-from hourglass.testing.rehearsal import STRATEGY
 from hourglass.workflow.encoding.abi import encode
 from hourglass.workflow.identifiers import Address
 

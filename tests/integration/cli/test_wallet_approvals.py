@@ -20,9 +20,9 @@ from hourglass import approved_by, contract_approval
 from hourglass.certificate.ecdsa import address_of
 from hourglass.cli.app import app
 from hourglass.errors import ConfigError, RevertedError
+from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.operations.review.approver_checks import check_approvers
 from hourglass.testing.chain_under_test import FIRST, ChainUnderTest, build_phase_definition, open_anvil_chain
-from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.conditions.trigger_conditions import AllOf, Not
 from hourglass.workflow.conditions.trigger_encoding import encode
 from hourglass.workflow.definition import TriggerMode, WorkflowDefinition

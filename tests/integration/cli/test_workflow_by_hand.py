@@ -15,9 +15,9 @@ from typer.testing import CliRunner
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.cli.app import app
 from hourglass.errors import ConfigError, HourglassError, RevertedError
+from hourglass.localnet.deployment import Deployment
+from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.reasons import Reason
-from hourglass.testing.deployment import Deployment
-from hourglass.testing.development_chain import DevelopmentChain
 
 GATES = f"{WORKFLOWS / 'gates.py'}:gates"
 REPORT = """

@@ -14,8 +14,9 @@ from web3.middleware import SignAndSendRawMiddlewareBuilder
 
 from hourglass.client import Client
 from hourglass.errors import ConfigError
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.deployment import deploy_local
 from hourglass.reasons import Reason
-from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import (
     SET,
     THIRD_PARTY,
@@ -23,7 +24,6 @@ from hourglass.testing.chain_under_test import (
     open_anvil_chain,
     operator_registrations,
 )
-from hourglass.testing.deployment import deploy_local
 
 
 async def works(client: Client, world: ChainUnderTest) -> None:

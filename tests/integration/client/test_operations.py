@@ -24,10 +24,10 @@ from hourglass.client import Client
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.reports import EvmReports
 from hourglass.extensions.delivery.contracts.trust_policy import policy_at
+from hourglass.localnet.deployment import Deployment, DeploymentScript
+from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
-from hourglass.testing.deployment import Deployment, DeploymentScript
-from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.identifiers import Address, ChainId, PhaseIndex
 from hourglass.workflow.release import release_of
 

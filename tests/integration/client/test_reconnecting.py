@@ -11,10 +11,10 @@ from waiting import TIMEOUT_S, eventually
 
 from hourglass.client.cursor import Cursor
 from hourglass.errors import ChainError
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.deployment import deploy_local
 from hourglass.reasons import Reason
-from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import THIRD_PARTY, open_anvil_chain, operator_registrations
-from hourglass.testing.deployment import deploy_local
 
 
 @pytest.mark.processes

@@ -13,8 +13,8 @@ from waiting import TIMEOUT_S
 from hourglass import Context, Workflow
 from hourglass.client import Client
 from hourglass.errors import ConfigError
+from hourglass.localnet.deployment import Deployment, DeploymentScript
 from hourglass.reasons import Reason
-from hourglass.testing.deployment import Deployment, DeploymentScript
 from hourglass.workflow.execution.state import ExecutionStatus
 
 shop = Workflow("shop")

@@ -19,9 +19,9 @@ from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.consumers import require_deliveries
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
+from hourglass.localnet.deployment import Deployment, DeploymentScript
+from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.reasons import Reason
-from hourglass.testing.deployment import Deployment, DeploymentScript
-from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.identifiers import Address
 
 ETHER = 10**18

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from hourglass.errors import ChainError
-from hourglass.testing.anvil import Anvil
-from hourglass.testing.nats_server import free_port
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.nats_server import free_port
 
 pytestmark = pytest.mark.processes
 
@@ -62,7 +62,7 @@ async def test_the_clock_runs_while_the_chain_is_down(
     async with Anvil.start() as anvil:
         before = await anvil.block_timestamp()
         await anvil.save_and_stop(tmp_path / "chain.json")
-        monkeypatch.setattr("hourglass.testing.anvil.monotonic", lambda: time.monotonic() + DAY_S)
+        monkeypatch.setattr("hourglass.localnet.anvil.monotonic", lambda: time.monotonic() + DAY_S)
         await anvil.restart_from_state(tmp_path / "chain.json")
         await anvil.mine()
         assert before + DAY_S <= await anvil.block_timestamp() < before + 2 * DAY_S

@@ -14,10 +14,10 @@ from hourglass.chain.endpoints.http import open_rpc
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.cli.local.fork import ForkOptions, open_fork
 from hourglass.errors import ChainError, ConfigError, RevertedError
+from hourglass.localnet.deployment import DeploymentScript
+from hourglass.localnet.forked_chain import open_upstream
 from hourglass.project.contract_addresses import FORK_CHAIN, LOCAL_CHAIN, read_addresses, write_addresses
 from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, open_anvil_chain
-from hourglass.testing.deployment import DeploymentScript
-from hourglass.testing.forked_chain import open_upstream
 from hourglass.workflow.identifiers import Address
 
 

@@ -8,9 +8,9 @@ import pytest_asyncio
 from pacing import record_calls, until_more
 from waiting import TIMEOUT_S, eventually
 
-from hourglass.testing import development_chain
-from hourglass.testing.anvil import Anvil
-from hourglass.testing.development_chain import keep_mining
+from hourglass.localnet import development_chain
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.development_chain import keep_mining
 
 pytestmark = pytest.mark.processes
 

@@ -5,11 +5,11 @@ import sys
 
 import pytest
 
-from hourglass.testing.nats_server import LOWEST_PORT, free_port
+from hourglass.localnet.nats_server import LOWEST_PORT, free_port
 
 CHOOSE_FROM = """
 import asyncio, itertools, sys
-from hourglass.testing import nats_server
+from hourglass.localnet import nats_server
 nats_server._ports = itertools.count(int(sys.argv[1]))
 print(asyncio.run(nats_server.free_port()))
 """

@@ -10,9 +10,9 @@ from leftover_processes import is_there
 from waiting import eventually_blocking
 
 from hourglass.errors import ConfigError
-from hourglass.testing import forked_nodes
-from hourglass.testing.fork_server import NodeLaunch
-from hourglass.testing.node_processes import NodeProcess
+from hourglass.localnet import forked_nodes
+from hourglass.localnet.fork_server import NodeLaunch
+from hourglass.localnet.node_processes import NodeProcess
 
 pytestmark = pytest.mark.processes
 

@@ -7,7 +7,7 @@ import pytest
 from shared_chain import evm
 from waiting import on_virtual_time
 
-from hourglass.testing.anvil import Anvil
+from hourglass.localnet.anvil import Anvil
 from hourglass.testing.chain_under_test import ChainUnderTest
 from hourglass.testing.story import LocalChain, calldata
 from hourglass.workflow.encoding.abi_signatures import parse_function_signature

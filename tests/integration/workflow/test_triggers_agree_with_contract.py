@@ -15,7 +15,7 @@ from trigger_cases import DEPENDENCIES, TriggerCases
 from hourglass.certificate.ecdsa import recover_signer
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.rpc import RpcRefusedError
-from hourglass.testing.anvil import Anvil
+from hourglass.localnet.anvil import Anvil
 from hourglass.workflow.conditions.trigger_conditions import Always, TriggerConditionType, TriggerError
 from hourglass.workflow.conditions.trigger_encoding import decode, encode
 from hourglass.workflow.conditions.trigger_rules import ConditionFacts, TriggerDataError, condition_holds

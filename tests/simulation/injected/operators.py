@@ -15,11 +15,11 @@ from agent.signer.signer import OperatorKeys, Signer
 from hourglass import Context, Workflow
 from hourglass.certificate.digests import certificate_digest, message_hash
 from hourglass.certificate.slots import ObservationSlot
+from hourglass.localnet.node_files import new_bls_key
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.bus import Link
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.network import memory_network
-from hourglass.testing.node_files import new_bls_key
 from hourglass.workflow.identifiers import Address, ExecutionId, OperatorSetId, PhaseIndex, Round, Tick
 from messages.subjects import subject_of
 from messages.types import Attestation

@@ -27,9 +27,9 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.port import PhaseView
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
+from hourglass.localnet.node_files import new_account, operator_keys
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.journal import MemoryJournal
-from hourglass.testing.node_files import new_account, operator_keys
 from hourglass.workflow.definition import UNTIL_FINALIZED
 from hourglass.workflow.execution.events import LoggedEvent, PhaseCompleted
 from hourglass.workflow.identifiers import Address, ExecutionId, OperatorSetId

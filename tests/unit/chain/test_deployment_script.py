@@ -11,8 +11,8 @@ from waiting import TIMEOUT_S
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import Account
 from hourglass.chain.endpoints.http import Rpc
-from hourglass.testing.deployment import DeploymentScript
-from hourglass.testing.development_chain import DevelopmentChain
+from hourglass.localnet.deployment import DeploymentScript
+from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.workflow.identifiers import WORD_BYTES
 
 ADMIN = Account(address_of(b"\x11" * 32), b"\x11" * 32)

@@ -35,8 +35,8 @@ from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.reading.history_probes import keeps_state
 from hourglass.errors import ChainError
+from hourglass.localnet.full_node import KEPT_STATES, serve_full_node
 from hourglass.reasons import Reason
-from hourglass.testing.full_node import KEPT_STATES, serve_full_node
 from hourglass.workflow.handler.chain_reads import ChainReadError
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainId
 from messages.releases import ReleaseState, ReleaseStatus

@@ -49,7 +49,7 @@ def test_it_signs_what_eth_account_signs(transaction: Transaction, secret: bytes
     [
         "hourglass.chain.transactions.signature_checks",
         "hourglass.chain.client",
-        "hourglass.testing.deployment",
+        "hourglass.localnet.deployment",
         "hourglass.bls.reference",
     ],
 )

@@ -20,12 +20,12 @@ import hourglass
 from agent.config import AgentConfig, SignerConfig
 from aggregator.config import AggregatorConfig
 from hourglass.cli.common.signals import CLEANUP_TIMEOUT_S
+from hourglass.localnet.nats_server import free_port
 from hourglass.monitoring.alerts.expressions import MetricHistory
 from hourglass.monitoring.alerts.rules import RULES
 from hourglass.monitoring.config import ApiConfig
 from hourglass.settings.loading import check_settings, parse_raw_settings, read_raw_node_settings
 from hourglass.settings.variables import PREFIX
-from hourglass.testing.nats_server import free_port
 
 pytestmark = pytest.mark.processes
 

@@ -9,8 +9,8 @@ import pytest
 from waiting import on_virtual_time
 
 from hourglass.errors import ChainError
+from hourglass.localnet.server_exits import supervise
 from hourglass.reasons import Reason
-from hourglass.testing.server_exits import supervise
 
 
 def fake_network(folder: Path) -> Any:

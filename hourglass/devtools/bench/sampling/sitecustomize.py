@@ -1,6 +1,6 @@
 """A sampling CPU profiler for nodes. Python imports this module at startup if its directory is on PYTHONPATH.
 
-The fork server (`hourglass.testing.fork_server`) loads it, and each forked node writes its own stack counts to a file
+The fork server (`hourglass.localnet.fork_server`) loads it, and each forked node writes its own stack counts to a file
 named after its process ID. The module imports nothing from Hourglass, so it can profile any version.
 """
 

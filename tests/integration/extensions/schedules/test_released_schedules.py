@@ -25,6 +25,7 @@ from hourglass.extensions.schedules.contracts.port import (
     StartOccurrence,
     StartRejection,
 )
+from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (
     FIRST,
@@ -33,7 +34,6 @@ from hourglass.testing.chain_under_test import (
     ChainUnderTest,
     open_anvil_chain,
 )
-from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId

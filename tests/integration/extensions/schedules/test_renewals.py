@@ -52,14 +52,14 @@ from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.renewals import RenewalAccount, Renewals, open_renewals
 from hourglass.extensions.schedules.jobs import renewals as renewal_job
 from hourglass.extensions.schedules.jobs.renewal_funds import CoveredStream, RenewalFunds
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.deployment import LOCAL_AVS, DeploymentScript
 from hourglass.operations import streaming
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.policies import finding
 from hourglass.operations.releases.handover import StreamMover, hand_over_streams
 from hourglass.reasons import Reason
-from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import build_phase_definition
-from hourglass.testing.deployment import LOCAL_AVS, DeploymentScript
 from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.testing.memory_settings import aggregator_settings
 from hourglass.workflow.definition import WorkflowDefinition

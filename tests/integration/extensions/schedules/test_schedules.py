@@ -24,10 +24,10 @@ from hourglass.extensions.schedules.contracts.budget import START_GAS
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits, open_schedules
 from hourglass.extensions.schedules.contracts.port import Occurrence, StartOccurrence, StartRejection
 from hourglass.extensions.schedules.contracts.status_reader import diagnose_schedule
+from hourglass.localnet.deployment import Deployment
+from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import THIRD_PARTY
-from hourglass.testing.deployment import Deployment
-from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.authoring.triggers import chain_event
 from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.identifiers import Address, BlockNumber

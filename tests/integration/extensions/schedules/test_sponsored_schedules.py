@@ -24,10 +24,10 @@ from hourglass.extensions.schedules.contracts.port import (
 )
 from hourglass.extensions.schedules.contracts.status import ScheduleStatus
 from hourglass.extensions.schedules.contracts.status_reader import diagnose_schedule
+from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.operations.schedules.sponsoring import read_event_limit
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, THIRD_PARTY, open_anvil_chain
-from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.schedules.terms import DAY_S, build_schedule

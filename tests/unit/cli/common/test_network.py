@@ -16,6 +16,7 @@ from hourglass.cli.common.network import (
 from hourglass.cli.common.secret_references import secret_references
 from hourglass.cli.local.dev import link_network_file
 from hourglass.errors import ConfigError
+from hourglass.localnet.local_network import temporary_folder
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.project.trusted_files import trust
 from hourglass.reasons import Reason
@@ -25,7 +26,6 @@ from hourglass.settings.model_fields import (
     section_model,
     unwrap_annotation,
 )
-from hourglass.testing.local_network import temporary_folder
 
 TEXT = f"chain: {{rpc_url: '{CLOSED_URL}', chain_id: 7, state_machine: '0x{'11' * 20}'}}\n"
 OPERATOR = "0x3DC1ba7419117Ccb4ACD3ebF774Ca0c7ECE66Baa"

@@ -15,8 +15,8 @@ from hourglass.cli.devkit.context import DevkitContext, ProjectSettings, load_de
 from hourglass.cli.devkit.network import write_network
 from hourglass.cli.devkit.running import prepare_agents, prepare_aggregators
 from hourglass.errors import ConfigError
+from hourglass.localnet.node_processes import NodeProcess
 from hourglass.settings.loading import load_settings
-from hourglass.testing.node_processes import NodeProcess
 
 BUS = "nats://127.0.0.1:4222"
 MACHINE, MAILBOX, REGISTRAR, REGISTRY = ("0x" + digits * 20 for digits in ("5a", "3b", "a1", "a2"))

@@ -7,7 +7,7 @@ higher limit would fill the disk. The limit is therefore lifted, and this module
 import asyncio
 from dataclasses import dataclass, field
 
-from hourglass.testing.anvil import Anvil
+from hourglass.localnet.anvil import Anvil
 
 UNLIMITED_HISTORY = ("--max-persisted-states", str(2**32 - 1))
 """The arguments with which anvil deletes no state by itself."""

@@ -8,8 +8,8 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.tasks.mailbox import EvmTaskMailbox
 from hourglass.chain.tasks.values import TaskCreated, TaskHash
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.testing.deployment import SETUP_GAS, Deployment, DeploymentScript
-from hourglass.testing.development_chain import DevelopmentChain
+from hourglass.localnet.deployment import SETUP_GAS, Deployment, DeploymentScript
+from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.workflow.encoding.abi import encode as abi_encode
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BasisPoints, OperatorSetId
 

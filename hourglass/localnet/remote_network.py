@@ -24,9 +24,9 @@ from hourglass.bus.server_files import SEED
 from hourglass.bus.server_settings import AUTHORITY
 from hourglass.bus.topology import Leaf, Server, Topology
 from hourglass.chain.calls import Account
-from hourglass.testing.deployment import Deployment, OperatorSetRef, deploy_local, local_operator_set_id
-from hourglass.testing.development_chain import DevelopmentChain
-from hourglass.testing.node_files import NodeFolder, OperatorSecrets, new_account
+from hourglass.localnet.deployment import Deployment, OperatorSetRef, deploy_local, local_operator_set_id
+from hourglass.localnet.development_chain import DevelopmentChain
+from hourglass.localnet.node_files import NodeFolder, OperatorSecrets, new_account
 from hourglass.workflow.identifiers import Address
 from messages.node_permissions import StreamRights, agent_access, aggregator_access, observer_access
 from messages.subjects import agent_consumer_name, aggregator_consumer_name

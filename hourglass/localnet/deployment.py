@@ -24,8 +24,8 @@ from hourglass.chain.transactions.plan import Transaction, TransactionPlan
 from hourglass.chain.transactions.storage_costs import StoragePrices, read_storage_prices
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
+from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.reasons import Reason
-from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
     ZERO_ADDRESS,

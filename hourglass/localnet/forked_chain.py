@@ -19,10 +19,10 @@ from hourglass.chain.endpoints.monotonic_reads import MonotonicReads
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.chain.endpoints.urls import mask_url
 from hourglass.errors import ChainError
+from hourglass.localnet.anvil import Anvil
 from hourglass.project.contract_addresses import FORK_CHAIN
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.testing.anvil import Anvil
 from hourglass.workflow.identifiers import Address
 
 FORK_CHAINS = (FORK_CHAIN, FORK_CHAIN + 1)

@@ -12,8 +12,8 @@ from hourglass.chain.destination_config import OtherChainConfig, WatchedChainCon
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.quorum_limits import DEFAULT_TABLE_AGE_S, default_min_stake
 from hourglass.chain.reading.view_calls import ContractCalls
-from hourglass.testing.anvil import Anvil
-from hourglass.testing.deployment import Deployment, DeploymentScript, OperatorSetRef
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.deployment import Deployment, DeploymentScript, OperatorSetRef
 from hourglass.workflow.identifiers import Address, ChainId
 
 THRESHOLD = 6_667

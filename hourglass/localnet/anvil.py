@@ -13,7 +13,7 @@ from time import monotonic
 
 from hourglass.chain.anvil.process import AnvilProcess, anvil_command
 from hourglass.chain.endpoints.http import open_rpc
-from hourglass.testing.development_chain import RPC_TIMEOUT_S, DevelopmentChain
+from hourglass.localnet.development_chain import RPC_TIMEOUT_S, DevelopmentChain
 
 DEFAULT_CHAIN_ID = 31_337
 LARGE_TEMPORARY_FILES = "/var/tmp"

@@ -9,7 +9,7 @@ from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 
 if TYPE_CHECKING:
-    from hourglass.testing.local_network import LocalNetwork
+    from hourglass.localnet.local_network import LocalNetwork
 
 POLL_S = 0.25
 OUTPUT_TAIL_CHARS = 1_000

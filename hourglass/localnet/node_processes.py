@@ -10,9 +10,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from hourglass.errors import ConfigError
+from hourglass.localnet.fork_server import NodeLaunch
+from hourglass.localnet.forked_nodes import ForkedNode
 from hourglass.reasons import Reason
-from hourglass.testing.fork_server import NodeLaunch
-from hourglass.testing.forked_nodes import ForkedNode
 
 READY_LINE = b"ready"
 READY_TIMEOUT_S = 120.0

@@ -13,8 +13,8 @@ from hourglass.bls.signatures import ENTROPY_BYTES, LocalBlsSigner, SecretKey, d
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import Account
 from hourglass.keystores.bn254 import write_keystore
+from hourglass.localnet.deployment import Deployment, OperatorRegistration, OperatorSetRef
 from hourglass.secrets.files import write_secret
-from hourglass.testing.deployment import Deployment, OperatorRegistration, OperatorSetRef
 from hourglass.workflow.identifiers import WORD_BYTES, OperatorSetId
 
 LIGHT_SCRYPT_N = 2**4

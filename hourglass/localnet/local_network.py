@@ -13,20 +13,19 @@ from pathlib import Path
 from typing import Any, Literal
 
 from hourglass.chain.calls import Account
-from hourglass.runtime.open_files import raise_open_file_limit
-from hourglass.testing.anvil import DEFAULT_CHAIN_ID, Anvil
-from hourglass.testing.deployment import (
+from hourglass.localnet.anvil import DEFAULT_CHAIN_ID, Anvil
+from hourglass.localnet.deployment import (
     LOCAL_FEES,
     Deployment,
     OperatorSetRef,
     deploy_local,
     local_operator_set_id,
 )
-from hourglass.testing.development_chain import follow_clock, keep_mining
-from hourglass.testing.forked_chain import Upstream
-from hourglass.testing.forked_nodes import preload
-from hourglass.testing.handler_access import HandlerAccess
-from hourglass.testing.nats_server import (
+from hourglass.localnet.development_chain import follow_clock, keep_mining
+from hourglass.localnet.forked_chain import Upstream
+from hourglass.localnet.forked_nodes import preload
+from hourglass.localnet.handler_access import HandlerAccess
+from hourglass.localnet.nats_server import (
     CLI_BUS_USER,
     NatsServer,
     authorize_nodes,
@@ -34,10 +33,11 @@ from hourglass.testing.nats_server import (
     free_port,
     start_secured_server,
 )
-from hourglass.testing.node_files import NodeFolder, OperatorSecrets, new_account
-from hourglass.testing.node_processes import NodeProcess
-from hourglass.testing.second_chain import SecondChain, start_destination_chain
-from hourglass.testing.task_mailbox import TaskTerms, deploy_mailbox
+from hourglass.localnet.node_files import NodeFolder, OperatorSecrets, new_account
+from hourglass.localnet.node_processes import NodeProcess
+from hourglass.localnet.second_chain import SecondChain, start_destination_chain
+from hourglass.localnet.task_mailbox import TaskTerms, deploy_mailbox
+from hourglass.runtime.open_files import raise_open_file_limit
 from hourglass.workflow.identifiers import Address, OperatorSetId
 from messages.subjects import agent_consumer_name, aggregator_consumer_name
 

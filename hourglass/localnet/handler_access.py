@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from hourglass.testing.node_files import NodeFolder
+from hourglass.localnet.node_files import NodeFolder
 
 LOOPBACK_HOSTS = ("localhost", "127.0.0.1")
 

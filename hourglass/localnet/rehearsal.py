@@ -15,9 +15,9 @@ from hourglass.chain.calls import Account
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
-from hourglass.testing.anvil import DEFAULT_CHAIN_ID, Anvil
-from hourglass.testing.deployment import ECDSA_TABLE, PUBLISH_GAS_PER_OPERATOR, SETUP_GAS, DeploymentScript
-from hourglass.testing.state_history import UNLIMITED_HISTORY, StateHistory
+from hourglass.localnet.anvil import DEFAULT_CHAIN_ID, Anvil
+from hourglass.localnet.deployment import ECDSA_TABLE, PUBLISH_GAS_PER_OPERATOR, SETUP_GAS, DeploymentScript
+from hourglass.localnet.state_history import UNLIMITED_HISTORY, StateHistory
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address
 
 STRATEGY = Address(keccak(b"hourglass local strategy")[-ADDRESS_BYTES:])

@@ -1,4 +1,4 @@
-"""A server that starts nodes quickly by forking them. Run it as `python -m hourglass.testing.fork_server`.
+"""A server that starts nodes quickly by forking them. Run it as `python -m hourglass.localnet.fork_server`.
 
 Importing the node code takes a second of CPU time, so the server imports it once for all nodes.
 

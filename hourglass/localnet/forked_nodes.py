@@ -12,11 +12,11 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import BinaryIO
 
+from hourglass.localnet.bls_installation import install_missing_bls_library
+from hourglass.localnet.fork_server import NodeLaunch
 from hourglass.runtime.process_group import child_process_group
-from hourglass.testing.bls_installation import install_missing_bls_library
-from hourglass.testing.fork_server import NodeLaunch
 
-FORK_SERVER_COMMAND = (sys.executable, "-P", "-m", "hourglass.testing.fork_server")
+FORK_SERVER_COMMAND = (sys.executable, "-P", "-m", "hourglass.localnet.fork_server")
 """`-P` keeps the working directory off the import path, so that local files cannot shadow modules."""
 _LOCK = threading.Lock()
 
