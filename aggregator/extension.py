@@ -1,7 +1,7 @@
 """The interface between the aggregator and the features that are built on it.
 
 `aggregator.node.run` calls each `ExtensionFactory` once with the node's `NodeCore`, and runs the resulting `Extension`.
-The production list is in `hourglass/extensions/registry.py`. `tests/toy_extension` is a minimal example.
+The production list is in `aggregator/extensions/registry.py`. `tests/toy_extension` is a minimal example.
 """
 
 import asyncio

@@ -8,6 +8,7 @@ from unittest.mock import AsyncMock, patch
 
 from earlier_templates import write_guarded_upkeep_project
 
+from aggregator.extensions.delivery.jobs.stream_feeds import StreamFeedWork
 from aggregator.leader_rotation import LeaderRotation
 from aggregator.streams.latest import ProvenStreamValue
 from hourglass import Consumer, Workflow
@@ -21,7 +22,6 @@ from hourglass.devtools.bench import template_service
 from hourglass.devtools.bench.monthly_gas import MILLION, SCENARIOS, open_auction
 from hourglass.devtools.bench.template_service import GWEI, Execution, GasMarket, Step, TemplateService
 from hourglass.extensions.delivery.contracts.reimbursement import Reimbursements
-from hourglass.extensions.delivery.jobs.stream_feeds import StreamFeedWork
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.settings import load_project
 from hourglass.operations.schedules.account import open_schedule_account

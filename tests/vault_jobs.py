@@ -19,6 +19,9 @@ from aggregator.attempt.events import (
 )
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.terms import AttemptContext
+from aggregator.extensions.fees.jobs import VaultJobs
+from aggregator.extensions.fees.record_store import MemoryStore, RecordStore
+from aggregator.extensions.fees.records import FeeRecords
 from aggregator.leader_rotation import LeaderRotation, TimingConfig
 from aggregator.session_driver import SessionDependencies
 from aggregator.work.ticking_streams import TickingStreams
@@ -34,9 +37,6 @@ from hourglass.chain.fees.recounts import Recounts, StreamId
 from hourglass.chain.fees.terms import Terms
 from hourglass.chain.fees.vault_reader import VaultReader
 from hourglass.chain.port import Chain
-from hourglass.extensions.fees.jobs import VaultJobs
-from hourglass.extensions.fees.record_store import MemoryStore, RecordStore
-from hourglass.extensions.fees.records import FeeRecords
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (
     FIRST,

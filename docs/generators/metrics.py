@@ -1,8 +1,8 @@
 """Generates the reference page for the nodes' Prometheus metrics and alerts."""
 
 from agent.telemetry.metrics import METRICS as AGENT
+from aggregator.extensions.registry import METRICS as AGGREGATOR
 from generators.prose import NOTE, table
-from hourglass.extensions.registry import METRICS as AGGREGATOR
 from hourglass.monitoring.alerts.expressions import prometheus_duration
 from hourglass.monitoring.alerts.rules import RULES, Rule
 from hourglass.monitoring.metrics import BUCKETS_S

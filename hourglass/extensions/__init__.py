@@ -1,1 +1,1 @@
-"""Optional features built on the core. The agent, the aggregator and their libraries never import this package."""
+"""Clients for the optional features that build on the core. `aggregator.extensions` has their jobs."""

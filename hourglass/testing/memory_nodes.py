@@ -10,9 +10,9 @@ from agent.node_io import Connections
 from agent.reading.other_chains import OtherChains
 from agent.signer.signer import Signer
 from aggregator import node as aggregator_node
+from aggregator.extensions.registry import aggregator_extensions
 from hourglass.certificate.digests import definition_hash
 from hourglass.chain.calls import Account
-from hourglass.extensions.registry import aggregator_extensions
 from hourglass.testing.direct_performer import DirectPerformer
 from hourglass.testing.failing_handlers import Listener, ReportingHandlers
 from hourglass.testing.fakes.bus import MemoryBus, MemoryHub

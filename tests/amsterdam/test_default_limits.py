@@ -15,6 +15,7 @@ from bench_keepers import assert_the_shipped_funding_acts_at_100_gwei
 from e2e import test_templates
 from integration.cli import test_change_account
 
+from aggregator.extensions.delivery.jobs.stream_feeds import StreamFeedWork
 from aggregator.leader_rotation import LeaderRotation
 from aggregator.streams.latest import ProvenStreamValue
 from hourglass import Consumer, moved_by
@@ -33,7 +34,6 @@ from hourglass.extensions.delivery.contracts.reimbursement import Reimbursements
 from hourglass.extensions.delivery.contracts.remote_deliveries import EvmRemoteDeliveries
 from hourglass.extensions.delivery.contracts.reports import EvmReports
 from hourglass.extensions.delivery.contracts.reports_port import DeliverReport
-from hourglass.extensions.delivery.jobs.stream_feeds import StreamFeedWork
 from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.deployment import deploy_local
 from hourglass.operations.feeds.consumers import STARTER_GAS

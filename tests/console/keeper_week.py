@@ -9,8 +9,8 @@ from life.launch import DAY, HOUR, MINUTE, WEEK
 from life.world import run_world
 from simulation.console_visitor import open_memory_sources, visit_console
 
+from aggregator.extensions.registry import aggregator_extensions
 from hourglass.extensions.delivery.contracts.forwarder import STREAM_FORWARDER
-from hourglass.extensions.registry import aggregator_extensions
 from hourglass.testing.fakes.chain.consumers import ConsumerReverted
 from hourglass.testing.fakes.chain.delivery_rules import DeliveriesReverted
 

@@ -9,8 +9,8 @@ from playwright.async_api import expect
 from simulation.console_visitor import open_memory_sources
 from waiting import eventually
 
+from aggregator.extensions.registry import aggregator_extensions
 from hourglass import Context, Workflow
-from hourglass.extensions.registry import aggregator_extensions
 from hourglass.testing import memory_nodes
 from hourglass.testing.consumers import DeliveredResult
 from hourglass.testing.network import memory_network

@@ -9,12 +9,12 @@ from e2e.test_alerts import until_told
 from e2e.test_stolen_creator_key import Drill, start_drill
 from webhook_receiver import TOKEN, Pager, open_pager
 
+from aggregator.extensions.delivery.audit.tick_record import AFTER_START_S
 from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.certificates import Certificate, certify
 from hourglass.certificate.stream_proofs import StreamProof, StreamSource
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.extensions.delivery.audit.tick_record import AFTER_START_S
 from hourglass.extensions.delivery.contracts.stream_feed import build_update_call
 from hourglass.keystores.bn254 import read_keystore
 from hourglass.localnet.nats_server import free_port

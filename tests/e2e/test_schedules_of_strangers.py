@@ -9,6 +9,7 @@ from event_emitter import deploy_emitter, numbers
 from local_network_driver import WORKFLOWS, LocalNetworkDriver
 from released_schedules import deploy_released_schedules
 
+from aggregator.extensions.schedules.jobs.payments import MAX_UNPAID_STARTS
 from hourglass.chain.calls import CallContract, ExecuteWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.registration import register
@@ -21,7 +22,6 @@ from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits
 from hourglass.extensions.schedules.contracts.port import EventSchedule, Occurrence, StartOccurrence
 from hourglass.extensions.schedules.contracts.status_reader import diagnose_schedule
-from hourglass.extensions.schedules.jobs.payments import MAX_UNPAID_STARTS
 from hourglass.localnet.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason

@@ -13,6 +13,9 @@ from integration.test_shipped_settings import ETHER, NAME, Feed, Service, launch
 from shared_chain import evm
 
 from aggregator.config import AggregatorConfig
+from aggregator.extensions.delivery.jobs.halt_funds import HaltFunds
+from aggregator.extensions.delivery.jobs.stream_feeds import StreamFeedWork
+from aggregator.extensions.delivery.metrics import feed_metric_families
 from aggregator.leader_rotation import LeaderRotation
 from aggregator.streams.latest import ProvenStreamValue
 from hourglass.chain.config import ChainConfig
@@ -25,9 +28,6 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.reimbursement import Reimbursements
-from hourglass.extensions.delivery.jobs.halt_funds import HaltFunds
-from hourglass.extensions.delivery.jobs.stream_feeds import StreamFeedWork
-from hourglass.extensions.delivery.metrics import feed_metric_families
 from hourglass.monitoring.alerts.alert_group import AlertGroup
 from hourglass.monitoring.alerts.expressions import MetricHistory
 from hourglass.monitoring.alerts.rules import RULES

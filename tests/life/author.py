@@ -4,6 +4,7 @@ import asyncio
 from dataclasses import replace
 from hashlib import sha256
 
+from aggregator.extensions.delivery.jobs.stream_feeds import FEED_REFRESH_INTERVAL_S
 from hourglass.certificate.digests import definition_hash, workflow_id
 from hourglass.chain.calls import CallContract, RegisterWorkflow
 from hourglass.chain.encoding.codec import load_contract
@@ -11,7 +12,6 @@ from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
 from hourglass.chain.fees.gas_reserves import default_reserve_wei
 from hourglass.devtools.simulator.consumers import set_consumer_call
 from hourglass.devtools.simulator.network import derive_account
-from hourglass.extensions.delivery.jobs.stream_feeds import FEED_REFRESH_INTERVAL_S
 from hourglass.extensions.schedules.contracts.calls import build_create_call, build_create_for_events_call
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.operations import gas_deposits

@@ -9,11 +9,11 @@ from agent.node_io import Connections
 from agent.releases.port import NoReleases
 from agent.signer.signer import OperatorKeys, Signer
 from aggregator import node as aggregator_node
+from aggregator.extensions.fees.record_store import MemoryStore
+from aggregator.extensions.registry import aggregator_extensions
 from hourglass.chain.fees.covers import VaultCovers
 from hourglass.devtools.bench.distant_network import DistantBus
 from hourglass.devtools.simulator.network import derive_account, derive_bls_key
-from hourglass.extensions.fees.record_store import MemoryStore
-from hourglass.extensions.registry import aggregator_extensions
 from hourglass.testing.direct_performer import DirectPerformer
 from hourglass.testing.fakes.bus import Link
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries

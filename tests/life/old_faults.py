@@ -43,7 +43,7 @@ def feed_limits_that_no_node_reads():
     unread = AsyncMock(return_value=TableLimits())
     with (
         patch("life.services.Feed", feed),
-        patch("hourglass.extensions.delivery.jobs.stream_feeds.read_table_limits", unread),
+        patch("aggregator.extensions.delivery.jobs.stream_feeds.read_table_limits", unread),
     ):
         yield
 

@@ -4,8 +4,8 @@ from unittest.mock import patch
 
 import pytest
 
+from aggregator.extensions.fees.payouts import PayoutWork
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
-from hourglass.extensions.fees.payouts import PayoutWork
 from hourglass.operations.review.action_costs import BUSY_GAP_S
 from hourglass.operations.review.forecast import Service, forecast
 from hourglass.operations.review.monthly_costs import Tariff

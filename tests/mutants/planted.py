@@ -26,7 +26,7 @@ EXIT_CODES = "hourglass/cli/common/exit_codes.py"
 RELEASE_POLICY = "agent/releases/policy.py"
 CONFINEMENT, GATEWAY = "agent/sandbox/confinement.py", "agent/egress/gateway.py"
 TRUST_POLICY = "hourglass/extensions/delivery/contracts/trust_policy.py"
-ATTENDANCE = "hourglass/extensions/fees/earlier/attendance.py"
+ATTENDANCE = "aggregator/extensions/fees/earlier/attendance.py"
 FORWARDER = "hourglass/testing/fakes/chain/forwarder_rules.py"
 """The forwarder's rules, which a test compares with the contract's."""
 WATCHES = "tests/simulation/test_simulated_watches.py"
@@ -461,7 +461,7 @@ MUTANTS = (
     Mutant(
         "invalid signers of reports are trusted again",
         "one operator with bad signatures holds up all results for other chains",
-        "hourglass/extensions/delivery/jobs/report_signatures.py",
+        "aggregator/extensions/delivery/jobs/report_signatures.py",
         "        collection.invalid_signers.update(certified.operators)\n",
         "",
         test="tests/unit/extensions/delivery/test_report_signatures.py::test_whoever_sends_bad_signatures_without_end_holds_up_nothing",
@@ -626,7 +626,7 @@ MUTANTS = (
     Mutant(
         "watch: a backup sends at once after a revert",
         "the leader and the backup send the same action, and one pays for a revert",
-        "hourglass/extensions/delivery/jobs/stream_feeds.py",
+        "aggregator/extensions/delivery/jobs/stream_feeds.py",
         "            if awaits_leader:",
         "            if False:",
         test="tests/unit/extensions/delivery/test_forwarder_work.py::test_a_reverting_call_is_sent_once_the_target_accepts_it",
@@ -635,7 +635,7 @@ MUTANTS = (
     Mutant(
         "stream fees pay for a signature of another value",
         "an operator that disagrees counts as present",
-        "hourglass/extensions/fees/late_signatures.py",
+        "aggregator/extensions/fees/late_signatures.py",
         " and message.result == decision.result:",
         ":",
         test="tests/unit/extensions/fees/test_attendance.py::test_a_late_signature_counts_only_for_the_certified_value_and_in_time",
@@ -659,7 +659,7 @@ MUTANTS = (
     Mutant(
         "stream fees are not refunded after a stale read",
         "one lagging endpoint makes the aggregator forget a deposit",
-        "hourglass/extensions/fees/earlier/refunds.py",
+        "aggregator/extensions/fees/earlier/refunds.py",
         "self.now - item.missing_since >= FORGET_MISSING_S",
         "self.now >= item.missing_since",
         test="tests/unit/extensions/fees/test_refunds.py::test_a_bill_that_a_lagging_endpoint_lacks_is_still_refunded",

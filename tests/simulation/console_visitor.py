@@ -17,8 +17,8 @@ from aggregator.approvals import Approvals
 from aggregator.config import ConsoleConfig
 from aggregator.console.node_data import ConsoleData
 from aggregator.console.routes import Console
+from aggregator.extensions.services.console_sources import ListSchedules, ReadProgress
 from aggregator.node import AggregatorNode
-from hourglass.extensions.services.console_sources import ListSchedules, ReadProgress
 from hourglass.extensions.services.sources import ServiceSources
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries

@@ -14,6 +14,7 @@ from agent.handlers import Handlers
 from agent.node_io import Connections
 from agent.signer.signer import OperatorKeys, Signer
 from aggregator import node as aggregator_node
+from aggregator.extensions.registry import aggregator_extensions
 from aggregator.status.stream_report import stream_metrics
 from hourglass import Context, Found, Workflow, found
 from hourglass.bls.signatures import default_backend
@@ -23,7 +24,6 @@ from hourglass.devtools.bench.distant_network import BLOCK_S, Distances, Distant
 from hourglass.devtools.bench.long_chain import LongLedger
 from hourglass.devtools.bench.memory import AcceptAllBackend
 from hourglass.devtools.simulator.consumers import set_consumer_call
-from hourglass.extensions.registry import aggregator_extensions
 from hourglass.extensions.schedules.contracts.calls import build_create_call
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.localnet.node_files import new_account, operator_keys

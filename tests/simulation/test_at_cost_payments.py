@@ -7,6 +7,11 @@ from typing import Any
 import pytest
 from simulation.test_stream_payments import Plant, skip, stall, wrap
 
+from aggregator.extensions.fees.corrections import CorrectionWork
+from aggregator.extensions.fees.payouts import PayoutWork
+from aggregator.extensions.fees.record_store import MemoryStore
+from aggregator.extensions.fees.recounts import RecountWork
+from aggregator.extensions.fees.refunds import LockRefundWork
 from hourglass.devtools.simulator import payouts
 from hourglass.devtools.simulator import simulate as simulation
 from hourglass.devtools.simulator.adversary import fees
@@ -16,11 +21,6 @@ from hourglass.devtools.simulator.plan import FaultKind, Plan
 from hourglass.devtools.simulator.schedules import ETHER
 from hourglass.devtools.simulator.simulate import SeedResult, run_scenario, wait_until_ended
 from hourglass.devtools.simulator.workflows import BN254_SET, ECDSA_SET
-from hourglass.extensions.fees.corrections import CorrectionWork
-from hourglass.extensions.fees.payouts import PayoutWork
-from hourglass.extensions.fees.record_store import MemoryStore
-from hourglass.extensions.fees.recounts import RecountWork
-from hourglass.extensions.fees.refunds import LockRefundWork
 from hourglass.testing.fakes.chain.at_cost.balances import Balances
 from hourglass.testing.fakes.chain.at_cost.state import Account
 

@@ -17,6 +17,7 @@ from simulation.test_templates_on_ethereum import (
     shorten_stream,
 )
 
+from aggregator.extensions.services.console_listing import MAX_SHOWN
 from aggregator.node import AggregatorNode
 from hourglass import Context, Workflow, moved_by
 from hourglass.chain.calls import Account, CallContract, ExecuteWorkflow, RegisterWorkflow
@@ -25,7 +26,6 @@ from hourglass.common.keccak import keccak
 from hourglass.devtools.bench.long_chain import LongLedger
 from hourglass.extensions.schedules.contracts.calls import build_create_call, build_create_for_events_call
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
-from hourglass.extensions.services.console_listing import MAX_SHOWN
 from hourglass.extensions.services.facts import DeclaredService
 from hourglass.extensions.services.reader import ServiceReader
 from hourglass.extensions.services.text import describe_service

@@ -17,9 +17,9 @@ from waiting import TIMEOUT_S, eventually
 
 from agent.node import AgentNode
 from agent.telemetry.metrics import METRICS as AGENT_METRICS
+from aggregator.extensions.registry import METRICS as AGGREGATOR_METRICS
 from aggregator.metrics import MIN_PHASE_SAMPLES
 from hourglass import Context, Workflow
-from hourglass.extensions.registry import METRICS as AGGREGATOR_METRICS
 from hourglass.monitoring import probe as probe_file
 from hourglass.testing.network import MemoryNetwork, memory_network
 from hourglass.workflow.identifiers import ExecutionId

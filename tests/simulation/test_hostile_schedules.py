@@ -9,6 +9,9 @@ import pytest
 from simulation.keeper_network import Run, keeper, simulate
 
 from aggregator import node as aggregator_node
+from aggregator.extensions.schedules.jobs.forecasts import Forecasts
+from aggregator.extensions.schedules.jobs.renewal_funds import RenewalFunds
+from aggregator.extensions.schedules.jobs.starts import StartWork
 from aggregator.streams.tables import StreamTables
 from aggregator.tables.outlook import TableOutlook
 from hourglass.chain.calls import RegisterWorkflow
@@ -16,9 +19,6 @@ from hourglass.extensions.fees.earlier.meter import StreamRate
 from hourglass.extensions.schedules.contracts.budget import Funding
 from hourglass.extensions.schedules.contracts.calls import build_create_call
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
-from hourglass.extensions.schedules.jobs.forecasts import Forecasts
-from hourglass.extensions.schedules.jobs.renewal_funds import RenewalFunds
-from hourglass.extensions.schedules.jobs.starts import StartWork
 from hourglass.testing.fakes.chain.schedule_state import SCHEDULES
 from hourglass.testing.fakes.chain.schedules import MemorySchedules
 from hourglass.testing.fakes.chain.table_facts import read_memory_table

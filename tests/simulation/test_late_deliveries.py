@@ -5,8 +5,8 @@ import asyncio
 import pytest
 from simulation.keeper_network import Run, keeper, now, simulate
 
+from aggregator.extensions.schedules.jobs.pending_actions import MAX_DELIVERY_WAIT_S
 from hourglass.extensions.delivery.contracts.port import DeliveryRefusal, RefusalOutcome
-from hourglass.extensions.schedules.jobs.pending_actions import MAX_DELIVERY_WAIT_S
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 
 

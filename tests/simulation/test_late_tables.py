@@ -18,13 +18,13 @@ from simulation.timed_network import (
 )
 
 from aggregator import node as aggregator_node
+from aggregator.extensions.registry import aggregator_extensions
 from aggregator.tables.outlook import POLL_INTERVAL_S
 from hourglass import Consumer, Context, Workflow, moved_by
 from hourglass.chain.calls import CallContract, RegisterWorkflow
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.common.keccak import keccak
 from hourglass.devtools.simulator.consumers import set_consumer_call
-from hourglass.extensions.registry import aggregator_extensions
 from hourglass.extensions.schedules.contracts.calls import build_create_call
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.monitoring.alerts.expressions import MetricHistory

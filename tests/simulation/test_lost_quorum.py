@@ -11,6 +11,8 @@ from simulation.unequal_network import SET
 
 from agent.signer.signer import OperatorKeys
 from aggregator import node as aggregator_node
+from aggregator.extensions.schedules.jobs.renewals import RenewalWork
+from aggregator.extensions.schedules.metrics import schedule_metric_families
 from hourglass import Context, Workflow
 from hourglass.certificate.digests import definition_hash
 from hourglass.certificate.table_rule import TableFacts
@@ -19,8 +21,6 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.tables.acceptance import TableId
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.schedules.contracts.port import StartRejection
-from hourglass.extensions.schedules.jobs.renewals import RenewalWork
-from hourglass.extensions.schedules.metrics import schedule_metric_families
 from hourglass.localnet.node_files import new_account, operator_keys
 from hourglass.reasons import Reason
 from hourglass.records.stream_health import describe_problems

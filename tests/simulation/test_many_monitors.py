@@ -10,14 +10,14 @@ import pytest
 from simulation.keeper_network import CONSUMER, POOL, Run, keeper, simulate
 
 from agent.reading.stream_snapshots import REFRESH_S
+from aggregator.extensions.delivery.jobs.disarmed_streams import CHECK_INTERVAL_S
+from aggregator.extensions.schedules.jobs.starts import LIST_REFRESH_S
 from hourglass.chain.calls import CancelExecution
 from hourglass.chain.encoding.view_batches import MAX_VIEWS
 from hourglass.devtools.bench import monitor_requests
 from hourglass.devtools.bench.distant_network import BLOCK_S, Distances, DistantNetwork, run_distant_network
-from hourglass.extensions.delivery.jobs.disarmed_streams import CHECK_INTERVAL_S
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.listing import PAGE_SIZE
-from hourglass.extensions.schedules.jobs.starts import LIST_REFRESH_S
 from hourglass.testing.contract_answers import build_mock_contracts
 from hourglass.testing.fakes.chain.schedules import MemorySchedules
 from hourglass.testing.virtual_time import run_simulated

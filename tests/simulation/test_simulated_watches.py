@@ -5,6 +5,7 @@ from itertools import islice
 
 import pytest
 
+from aggregator.extensions.delivery.jobs import tracked_forwarder
 from hourglass.devtools.simulator import network
 from hourglass.devtools.simulator.oracle.actions import (
     ACTIONS_LABEL,
@@ -16,7 +17,6 @@ from hourglass.devtools.simulator.oracle.actions import (
 from hourglass.devtools.simulator.plan import ALL, FaultKind, Plan
 from hourglass.devtools.simulator.simulate import SeedResult, run_scenario, simulate
 from hourglass.devtools.simulator.watch_target import TARGET, Need, WorkQueue, queue_in
-from hourglass.extensions.delivery.jobs import tracked_forwarder
 
 SEEDS = list(islice(filter(network.has_watch, range(1_000)), 60))
 ALONE = Plan(operators=1, aggregators=1, faults=frozenset({FaultKind.WORKLOADS}))

@@ -11,6 +11,9 @@ from simulation.seeds import last_good_first
 from typer.testing import CliRunner
 from waiting import eventually
 
+from aggregator.extensions.fees.earlier.refunds import RefundWork
+from aggregator.extensions.fees.earlier.settlements import SettlementWork
+from aggregator.extensions.schedules.jobs.renewals import RenewalWork
 from hourglass.chain.calls import CancelExecution
 from hourglass.cli.app import app
 from hourglass.devtools.simulator import paid_streams
@@ -19,10 +22,7 @@ from hourglass.devtools.simulator.network import ADMIN, SimulatedNetwork, derive
 from hourglass.devtools.simulator.plan import FaultKind, Plan
 from hourglass.devtools.simulator.simulate import run_scenario, simulate
 from hourglass.extensions.fees.earlier.meter import StreamId
-from hourglass.extensions.fees.earlier.refunds import RefundWork
-from hourglass.extensions.fees.earlier.settlements import SettlementWork
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
-from hourglass.extensions.schedules.jobs.renewals import RenewalWork
 from hourglass.testing.fakes.chain.fee_state import FeeState
 from hourglass.testing.fakes.chain.meter_rules import MeterCall
 from hourglass.testing.fakes.chain.renewal_rules import RenewalCall

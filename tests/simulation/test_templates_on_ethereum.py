@@ -22,6 +22,7 @@ from agent.handlers import Handlers
 from agent.node_io import Connections
 from agent.signer.signer import Signer
 from aggregator import node as aggregator_node
+from aggregator.extensions.registry import aggregator_extensions
 from hourglass import Context, Workflow, delivered
 from hourglass.certificate.digests import definition_hash
 from hourglass.chain.calls import Account, ExecuteWorkflow
@@ -30,7 +31,6 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.devtools.bench.distant_network import BLOCK_S, DistantChain
 from hourglass.devtools.bench.long_chain import LongLedger
 from hourglass.extensions.delivery.contracts.consumers import set_consumers
-from hourglass.extensions.registry import aggregator_extensions
 from hourglass.localnet.node_files import new_account, operator_keys
 from hourglass.operations.project.templates import TEMPLATES
 from hourglass.project.workflow_files import load_file, load_workflow

@@ -13,12 +13,12 @@ from simulation.console_visitor import badges_of, text_of, visit_console
 from simulation.keeper_network import Run
 from simulation.watch_network import change_target, read_verdict, simulate_watch, target_of, until
 
+from aggregator.extensions.delivery.audit.job import FeedAuditWork
+from aggregator.extensions.delivery.audit.witness import Witness
 from hourglass import Call
 from hourglass.certificate.certification import decode_certificate
 from hourglass.chain.transactions.pricing import reimbursable_price
 from hourglass.devtools.simulator.watch_target import FORWARDER, SERVE, TARGET, encode_serve
-from hourglass.extensions.delivery.audit.job import FeedAuditWork
-from hourglass.extensions.delivery.audit.witness import Witness
 from hourglass.extensions.delivery.contracts.feed_events import read_identity
 from hourglass.extensions.delivery.contracts.stream_feed import build_update_call
 from hourglass.records.progress import parse_progress

@@ -1,7 +1,7 @@
 """An extension with a job, a metric and a route. It totals the payload sizes of started executions.
 
 To ship an extension like this, move its folder to `hourglass/extensions/` and add it to `aggregator_extensions` in
-`hourglass/extensions/registry.py`.
+`aggregator/extensions/registry.py`.
 """
 
 from collections.abc import Iterable, Sequence

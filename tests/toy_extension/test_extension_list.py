@@ -8,8 +8,8 @@ from aiohttp import ClientSession
 from waiting import eventually
 
 from aggregator.extension import ExtensionFactory
+from aggregator.extensions.registry import aggregator_extensions
 from hourglass import Context, TaskContext, Workflow
-from hourglass.extensions.registry import aggregator_extensions
 from hourglass.testing import memory_nodes
 from hourglass.testing.network import MemoryNetwork, memory_network
 from hourglass.workflow.execution.state import ExecutionStatus

@@ -11,6 +11,10 @@ import typer
 from aggregator.api.table_routes import TableRoutes
 from aggregator.config import AggregatorConfig
 from aggregator.extension import ExtensionFactory
+from aggregator.extensions.delivery.extension import DestinationChain
+from aggregator.extensions.fees.record_store import FolderStore
+from aggregator.extensions.registry import aggregator_extensions
+from aggregator.extensions.services.console_sources import BURST_REQUESTS, REQUESTS_PER_S, open_paced_sources
 from aggregator.node import AggregatorNode, Contracts
 from aggregator.node import run as run_aggregator
 from hourglass.bus.nats import NatsBus
@@ -35,13 +39,9 @@ from hourglass.extensions.delivery.contracts.guards import find_guard
 from hourglass.extensions.delivery.contracts.reimbursement import Reimbursements
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
-from hourglass.extensions.delivery.extension import DestinationChain
 from hourglass.extensions.fees.earlier.meters import EvmMeters
-from hourglass.extensions.fees.record_store import FolderStore
-from hourglass.extensions.registry import aggregator_extensions
 from hourglass.extensions.schedules.contracts.client import open_schedules
 from hourglass.extensions.schedules.contracts.renewals import open_renewals
-from hourglass.extensions.services.console_sources import BURST_REQUESTS, REQUESTS_PER_S, open_paced_sources
 from hourglass.runtime.token_bucket import TokenBucket
 from hourglass.workflow.identifiers import Address
 

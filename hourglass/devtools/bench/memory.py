@@ -28,6 +28,7 @@ from agent.journal.sqlite import Journal
 from agent.node_io import Connections
 from agent.signer.signer import Signer
 from aggregator import node as aggregator_node
+from aggregator.extensions.registry import aggregator_extensions
 from hourglass.bls.signatures import default_backend
 from hourglass.certificate.digests import definition_hash
 from hourglass.chain.calls import Account, Call, ExecuteWorkflow, RegisterWorkflow, RevertedCall
@@ -35,7 +36,6 @@ from hourglass.cli.common.log_setup import set_up_logs
 from hourglass.devtools.bench.console import steps
 from hourglass.devtools.bench.long_chain import LongLedger
 from hourglass.devtools.simulator.cached_pairings import CachingBackend
-from hourglass.extensions.registry import aggregator_extensions
 from hourglass.localnet.node_files import new_account, operator_keys
 from hourglass.testing.direct_performer import DirectPerformer
 from hourglass.testing.fakes.bus import MemoryBus, MemoryHub

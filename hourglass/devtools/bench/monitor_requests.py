@@ -27,6 +27,8 @@ from agent.handlers import Handlers
 from agent.node_io import Connections
 from agent.signer.signer import OperatorKeys, Signer
 from aggregator import node as aggregator_node
+from aggregator.extensions.schedules.jobs import forecasts
+from aggregator.extensions.schedules.jobs.starts import LIST_REFRESH_S
 from hourglass.bls.signatures import LocalBlsSigner, default_backend
 from hourglass.certificate.digests import definition_hash
 from hourglass.chain.calls import Account
@@ -39,8 +41,6 @@ from hourglass.cli.nodes.aggregator import open_contracts
 from hourglass.devtools.bench.distant_network import BLOCK_S
 from hourglass.devtools.bench.template_service import DEPOSIT_WEI, FEES, create_schedule
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
-from hourglass.extensions.schedules.jobs import forecasts
-from hourglass.extensions.schedules.jobs.starts import LIST_REFRESH_S
 from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.deployment import LOCAL_AVS, OperatorRegistration, deploy_local
 from hourglass.localnet.local_network import temporary_folder

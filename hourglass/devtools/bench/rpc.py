@@ -25,6 +25,7 @@ from agent.self_check.watch import run_self_checks
 from agent.signer.opening import open_signer
 from aggregator import node as aggregator_node
 from aggregator.config import AggregatorConfig
+from aggregator.extensions.registry import aggregator_extensions
 from hourglass.bls.signatures import default_backend
 from hourglass.chain.calls import Account
 from hourglass.chain.client import EvmChain
@@ -37,7 +38,6 @@ from hourglass.chain.port import Block
 from hourglass.cli.common.log_setup import set_up_logs
 from hourglass.devtools.bench.network import start_bench_network
 from hourglass.extensions.delivery.contracts.client import open_deliveries
-from hourglass.extensions.registry import aggregator_extensions
 from hourglass.extensions.schedules.contracts.client import open_schedules
 from hourglass.monitoring.config import AlertsConfig
 from hourglass.runtime.http_fetch import Request, fetch

@@ -15,6 +15,8 @@ from typing import Any, NamedTuple
 
 from agent.reading.chain_reads import ChainReads
 from agent.reading.read_point import ReadBlock, ReadPoint
+from aggregator.extensions.fees.calls import PayOut
+from aggregator.extensions.fees.payout_rule import Verdict, judge_payout
 from hourglass.avs.config import FeesConfig
 from hourglass.avs.default_fees import DEFAULT_FEES
 from hourglass.bls.signatures import default_backend, sign
@@ -42,8 +44,6 @@ from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.forwarder import OVERHEAD_GAS
 from hourglass.extensions.delivery.contracts.port import DeliverResult, DeliveryArguments
 from hourglass.extensions.delivery.contracts.reimbursement import ReimbursedFeedUpdate
-from hourglass.extensions.fees.calls import PayOut
-from hourglass.extensions.fees.payout_rule import Verdict, judge_payout
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits
 from hourglass.extensions.schedules.contracts.port import Occurrence, StartOccurrence
 from hourglass.localnet.anvil import Anvil

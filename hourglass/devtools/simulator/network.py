@@ -17,6 +17,9 @@ from agent.node_io import Connections
 from agent.signer.signer import OperatorKeys, Signer
 from aggregator import node as aggregator_node
 from aggregator.config import AggregatorConfig
+from aggregator.extensions.delivery.extension import DestinationChain
+from aggregator.extensions.fees.record_store import MemoryStore
+from aggregator.extensions.registry import aggregator_extensions
 from hourglass.bls.signatures import LocalBlsSigner, SecretKey, default_backend
 from hourglass.certificate.digests import workflow_id
 from hourglass.certificate.ecdsa import address_of
@@ -81,9 +84,6 @@ from hourglass.devtools.simulator.workflows import (
 )
 from hourglass.devtools.simulator.workloads import Workloads
 from hourglass.errors import ChainError
-from hourglass.extensions.delivery.extension import DestinationChain
-from hourglass.extensions.fees.record_store import MemoryStore
-from hourglass.extensions.registry import aggregator_extensions
 from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.fakes.chain.fee_rules import quote_start

@@ -1,1 +1,1 @@
-"""The aggregator's jobs for fees: attendance, recounts, refunds and payouts."""
+"""Clients for fee vaults."""

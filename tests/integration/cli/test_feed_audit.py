@@ -14,6 +14,12 @@ from avs_launch import start_launch
 from integration.cli.test_avs_slashing import OPERATORS, PHASE, QUORUM, Drill, start_drill
 from waiting import TIMEOUT_S
 
+from aggregator.extensions.delivery.audit.feed_logs import READS_PER_BLOCK, FeedLogs
+from aggregator.extensions.delivery.audit.findings import Findings
+from aggregator.extensions.delivery.audit.job import FeedAuditWork
+from aggregator.extensions.delivery.audit.metrics import audit_metric_families
+from aggregator.extensions.delivery.audit.tick_record import Run
+from aggregator.extensions.delivery.audit.witness import Witness
 from aggregator.leader_rotation import LeaderRotation
 from aggregator.streams.latest import Streams
 from hourglass import Context, Workflow
@@ -25,12 +31,6 @@ from hourglass.chain.encoding.codec import declare_functions
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.errors import ChainError, ConfigError
-from hourglass.extensions.delivery.audit.feed_logs import READS_PER_BLOCK, FeedLogs
-from hourglass.extensions.delivery.audit.findings import Findings
-from hourglass.extensions.delivery.audit.job import FeedAuditWork
-from hourglass.extensions.delivery.audit.metrics import audit_metric_families
-from hourglass.extensions.delivery.audit.tick_record import Run
-from hourglass.extensions.delivery.audit.witness import Witness
 from hourglass.extensions.delivery.contracts.feed_events import EVENTS, read_identity
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.monitoring.alerts.alert_group import Alert, AlertGroup

@@ -19,15 +19,15 @@ from integration.cli.test_feed_audit import (
 )
 from structlog.testing import capture_logs
 
+from aggregator.extensions.delivery.audit import feed_logs, job
+from aggregator.extensions.delivery.audit.genuine_feeds import RuntimeTemplate
+from aggregator.extensions.delivery.audit.proofs import MAX_CERTIFICATES
+from aggregator.extensions.delivery.audit.tick_record import RETENTION_S, TickRecord
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints import lag
 from hourglass.chain.endpoints.lag_limit import LagLimit
 from hourglass.cli.common.network import load_network
 from hourglass.errors import ChainError
-from hourglass.extensions.delivery.audit import feed_logs, job
-from hourglass.extensions.delivery.audit.genuine_feeds import RuntimeTemplate
-from hourglass.extensions.delivery.audit.proofs import MAX_CERTIFICATES
-from hourglass.extensions.delivery.audit.tick_record import RETENTION_S, TickRecord
 from hourglass.extensions.delivery.contracts.feed_events import EVENTS, FeedValue
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.reasons import Reason

@@ -7,6 +7,8 @@ from typing import Any
 
 import pytest
 
+from aggregator.extensions.delivery.sponsorship import classify_delivery_sponsor
+from aggregator.extensions.schedules.sponsorship import classify_start_sponsor
 from aggregator.leader_rotation import LeaderRotation
 from aggregator.sending.sponsorship import SponsorshipResolver
 from aggregator.sources.phases import PhaseSource
@@ -17,9 +19,7 @@ from hourglass.chain.port import ExecutionView
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.port import DeliverResult
-from hourglass.extensions.delivery.sponsorship import classify_delivery_sponsor
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, StartOccurrence
-from hourglass.extensions.schedules.sponsorship import classify_start_sponsor
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.definition import RegisteredWorkflow

@@ -7,6 +7,7 @@ from itertools import count
 import pytest
 from account_model import GAS, GWEI, AccountModel
 
+from aggregator.extensions.delivery.jobs.tracked_feed import MAX_VALUE_AGE_S
 from hourglass.chain.calls import Call, CallContract, FeeQuote, SigningAccount
 from hourglass.chain.destination_config import OtherChainConfig
 from hourglass.chain.transactions.plan import TransactionPlan
@@ -15,7 +16,6 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import DAY_S, Budget
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.reimbursement import ReimbursedFeedUpdate, UrgentFeedUpdate
-from hourglass.extensions.delivery.jobs.tracked_feed import MAX_VALUE_AGE_S
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import THIRD_PARTY
 from hourglass.testing.virtual_time import run_simulated

@@ -6,10 +6,8 @@ from typing import Any
 import pytest
 from waiting import on_virtual_time
 
-from hourglass.chain.endpoints.rpc import isolated
-from hourglass.errors import ChainError
-from hourglass.extensions.services.console_listing import ServiceKey
-from hourglass.extensions.services.console_readings import (
+from aggregator.extensions.services.console_listing import ServiceKey
+from aggregator.extensions.services.console_readings import (
     FIRST_VIEW_WAIT_S,
     MAX_AGE_S,
     MIN_REFRESH_S,
@@ -17,7 +15,9 @@ from hourglass.extensions.services.console_readings import (
     REFRESH_S,
     ServiceReadings,
 )
-from hourglass.extensions.services.console_sources import BURST_REQUESTS, REQUESTS_PER_S, PacedRpc
+from aggregator.extensions.services.console_sources import BURST_REQUESTS, REQUESTS_PER_S, PacedRpc
+from hourglass.chain.endpoints.rpc import isolated
+from hourglass.errors import ChainError
 from hourglass.extensions.services.health import ServiceHealth, ServiceState
 from hourglass.reasons import Reason
 from hourglass.runtime.token_bucket import TokenBucket

@@ -12,7 +12,7 @@ import yaml
 from system_tools import PROMTOOL, require
 
 from agent.telemetry.metrics import METRICS as AGENT_METRICS
-from hourglass.extensions.registry import METRICS as AGGREGATOR_METRICS
+from aggregator.extensions.registry import METRICS as AGGREGATOR_METRICS
 from hourglass.monitoring.metrics import Metric, MetricType
 from hourglass.reasons import Reason
 

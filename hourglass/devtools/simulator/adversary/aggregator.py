@@ -11,6 +11,8 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from random import Random
 
+from aggregator.extensions.fees.calls import VaultCall
+from aggregator.extensions.fees.earlier.calls import MeterCall, SettlePeriod
 from hourglass.certificate.digests import SignedObservation
 from hourglass.certificate.slots import ContractKind, ObservationSlot, Slot
 from hourglass.chain.calls import Account, Batch, Call, CallContract, SubmitPhaseResult, SubmitTaskResult
@@ -28,8 +30,6 @@ from hourglass.devtools.simulator.adversary.keyed import falsify_keyed_observati
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.port import DeliverResult
 from hourglass.extensions.delivery.contracts.reimbursement import ReimbursedFeedUpdate
-from hourglass.extensions.fees.calls import VaultCall
-from hourglass.extensions.fees.earlier.calls import MeterCall, SettlePeriod
 from hourglass.extensions.schedules.contracts.port import StartOccurrence
 from hourglass.testing.fakes.bus import MemoryHub
 from hourglass.workflow.execution.aggregator_order import round_at, round_leader

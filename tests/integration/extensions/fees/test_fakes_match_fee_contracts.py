@@ -7,6 +7,7 @@ from typing import Any, cast
 import pytest
 from shared_chain import SharedChain, evm
 
+from aggregator.extensions.fees.earlier.calls import CorrectPeriod
 from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.digests import certificate_digest, phase_message_hash
@@ -18,7 +19,6 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.vault import FeeSchedule
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import RevertedError
-from hourglass.extensions.fees.earlier.calls import CorrectPeriod
 from hourglass.extensions.fees.earlier.deployment import vault_deployment
 from hourglass.extensions.fees.earlier.meter import Bill, Meter, Period, Progress, StreamId, StreamRate
 from hourglass.extensions.fees.earlier.meters import EvmMeters, Meters

@@ -7,9 +7,9 @@ from paying_at_cost import AtCost
 from shared_chain import SharedChain
 from vault_jobs import ACCOUNTS, ETHER, INTERVAL_S, STREAM, WEEK_S, open_scene, skip_delays_until_idle
 
+from aggregator.extensions.fees.record_store import FolderStore
 from hourglass.chain.calls import CallContract
 from hourglass.chain.fees.pools import DAY_S, HOUR_S, Pools, PoolTable
-from hourglass.extensions.fees.record_store import FolderStore
 from hourglass.testing.chain_under_test import open_anvil_chain
 
 DELAYS = (

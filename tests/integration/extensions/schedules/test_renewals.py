@@ -21,6 +21,9 @@ from typer.testing import CliRunner
 from waiting import TIMEOUT_S, eventually
 
 from aggregator import node as aggregator_node
+from aggregator.extensions.registry import aggregator_extensions
+from aggregator.extensions.schedules.jobs import renewals as renewal_job
+from aggregator.extensions.schedules.jobs.renewal_funds import CoveredStream, RenewalFunds
 from aggregator.leader_rotation import LeaderRotation
 from aggregator.streams import tables as stream_tables
 from hourglass.bls.signatures import default_backend, sign
@@ -47,11 +50,8 @@ from hourglass.extensions.delivery.contracts.trust_policy import (
     PolicyRules,
     policy_creation_code,
 )
-from hourglass.extensions.registry import aggregator_extensions
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.renewals import RenewalAccount, Renewals, open_renewals
-from hourglass.extensions.schedules.jobs import renewals as renewal_job
-from hourglass.extensions.schedules.jobs.renewal_funds import CoveredStream, RenewalFunds
 from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.deployment import LOCAL_AVS, DeploymentScript
 from hourglass.operations import streaming

@@ -9,6 +9,7 @@ from event_schedules import due_occurrences, event_schedules
 from shared_chain import SharedChain
 
 from agent.rules.starting_event_checks import StartingEventChecks
+from aggregator.extensions.schedules.jobs.starts import MissedRuns
 from hourglass import Context, Workflow, at_time
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import Account, CallContract, CheckPhaseTimeout, Receipt
@@ -39,7 +40,6 @@ from hourglass.extensions.schedules.contracts.port import (
     StartRejection,
 )
 from hourglass.extensions.schedules.contracts.status_reader import diagnose_schedule
-from hourglass.extensions.schedules.jobs.starts import MissedRuns
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (
     FIRST,

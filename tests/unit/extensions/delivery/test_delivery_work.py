@@ -10,6 +10,8 @@ import pytest
 from structlog.testing import capture_logs
 
 from aggregator.event_dispatcher import EventDispatcher
+from aggregator.extensions.delivery.jobs import pending_results
+from aggregator.extensions.delivery.jobs.deliveries import DeliveryWork
 from aggregator.leader_rotation import (
     MAX_UNSPONSORED_REVERTS,
     TOP_UP_POLL_S,
@@ -31,8 +33,6 @@ from hourglass.extensions.delivery.contracts.port import (
     LoggedDeliveryEvent,
     RefusalOutcome,
 )
-from hourglass.extensions.delivery.jobs import pending_results
-from hourglass.extensions.delivery.jobs.deliveries import DeliveryWork
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.definition import Consumer

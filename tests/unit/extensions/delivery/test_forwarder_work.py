@@ -9,6 +9,8 @@ from typing import Any
 import pytest
 from forwarders import prove_tick
 
+from aggregator.extensions.delivery.console_notes import describe_feeds
+from aggregator.extensions.delivery.jobs.stream_feeds import StreamFeedWork
 from aggregator.leader_rotation import LeaderRotation, TimingConfig
 from aggregator.streams.latest import ProvenStreamValue
 from hourglass import Call, Consumer
@@ -23,14 +25,12 @@ from hourglass.devtools.simulator.network import derive_account
 from hourglass.devtools.simulator.watch_target import FORWARDER, SERVE, TARGET, Need, WorkQueue, queue_in
 from hourglass.devtools.simulator.workflows import watch_workflow
 from hourglass.errors import ChainError
-from hourglass.extensions.delivery.console_notes import describe_feeds
 from hourglass.extensions.delivery.contracts.consumer_errors import error_text
 from hourglass.extensions.delivery.contracts.reimbursement import (
     ReimbursedAction,
     ReimbursedFeedUpdate,
     Reimbursements,
 )
-from hourglass.extensions.delivery.jobs.stream_feeds import StreamFeedWork
 from hourglass.testing.chain_under_test import MAIN_SET_ID, open_memory_chain
 from hourglass.testing.fakes.chain import forwarder_rules
 from hourglass.testing.fakes.chain.ledger import Ledger

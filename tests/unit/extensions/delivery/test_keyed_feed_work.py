@@ -12,6 +12,7 @@ import pytest
 import samples
 from eth_abi import encode
 
+from aggregator.extensions.delivery.jobs.stream_feeds import StreamFeedWork
 from aggregator.leader_rotation import LeaderRotation
 from aggregator.streams.latest import ProvenStreamValue
 from hourglass import Consumer, Context, Workflow, key_id, moved_by
@@ -22,7 +23,6 @@ from hourglass.chain.fees.gas_reserves import GasReserve
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, DefinitionError, RevertedError
 from hourglass.extensions.delivery.contracts.reimbursement import FORWARDING_GAS, Offer
-from hourglass.extensions.delivery.jobs.stream_feeds import StreamFeedWork
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.execution.aggregator_order import submission_order

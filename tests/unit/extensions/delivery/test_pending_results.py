@@ -6,13 +6,13 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from aggregator.leader_rotation import WorkState
-from hourglass.extensions.delivery.contracts.port import ConsumerSet, Delivered
-from hourglass.extensions.delivery.jobs.pending_results import (
+from aggregator.extensions.delivery.jobs.pending_results import (
     MAX_ABANDONED,
     PendingDeliveries,
     PendingDelivery,
 )
+from aggregator.leader_rotation import WorkState
+from hourglass.extensions.delivery.contracts.port import ConsumerSet, Delivered
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.execution.events import (
     MAX_REWIND_BLOCKS,

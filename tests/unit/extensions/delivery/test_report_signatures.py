@@ -8,12 +8,12 @@ import pytest
 import report_samples
 import samples
 
+from aggregator.extensions.delivery.jobs.report_signatures import CertifiedReport, ReportSignatures
 from aggregator.leader_rotation import TimingConfig
 from hourglass.bls.signatures import sign
 from hourglass.certificate.certification import verify_certificate_for_curve
 from hourglass.certificate.digests import message_hash
 from hourglass.errors import ChainError
-from hourglass.extensions.delivery.jobs.report_signatures import CertifiedReport, ReportSignatures
 from hourglass.reasons import Reason
 from hourglass.runtime.batch_verifier import BatchVerifier
 from hourglass.testing.virtual_time import run_simulated

@@ -9,6 +9,12 @@ import pytest
 import samples
 
 from aggregator.event_dispatcher import EventDispatcher
+from aggregator.extensions.delivery.jobs.report_signatures import CertifiedReport
+from aggregator.extensions.delivery.jobs.reports import (
+    CrossChainDeliveries,
+    ReportWork,
+)
+from aggregator.extensions.delivery.metrics import remote_delivery_metric_families
 from aggregator.leader_rotation import LeaderRotation, TimingConfig
 from hourglass.certificate.digests import expiring_report_id, report_id
 from hourglass.certificate.ecdsa_table import EcdsaCertificate
@@ -25,12 +31,6 @@ from hourglass.extensions.delivery.contracts.reports_port import (
     RemoteDeliveriesConfig,
     RemoteLimits,
 )
-from hourglass.extensions.delivery.jobs.report_signatures import CertifiedReport
-from hourglass.extensions.delivery.jobs.reports import (
-    CrossChainDeliveries,
-    ReportWork,
-)
-from hourglass.extensions.delivery.metrics import remote_delivery_metric_families
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.definition import UNTIL_FINALIZED, Consumer

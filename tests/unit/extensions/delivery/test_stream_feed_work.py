@@ -10,6 +10,10 @@ import pytest
 import samples
 from stream_feeds import FeedChain
 
+from aggregator.extensions.delivery.jobs.stream_feeds import StreamFeedWork
+from aggregator.extensions.delivery.jobs.tracked_feed import MAX_VALUE_AGE_S
+from aggregator.extensions.delivery.metrics import feed_metric_families
+from aggregator.extensions.delivery.sponsorship import classify_delivery_sponsor
 from aggregator.leader_rotation import LeaderRotation
 from aggregator.streams.latest import ProvenStreamValue
 from aggregator.streams.tables import StreamTables
@@ -28,10 +32,6 @@ from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, LoggedDeliveryEvent
 from hourglass.extensions.delivery.contracts.reimbursement import Offer, ReimbursedFeedUpdate, evaluate_terms
-from hourglass.extensions.delivery.jobs.stream_feeds import StreamFeedWork
-from hourglass.extensions.delivery.jobs.tracked_feed import MAX_VALUE_AGE_S
-from hourglass.extensions.delivery.metrics import feed_metric_families
-from hourglass.extensions.delivery.sponsorship import classify_delivery_sponsor
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.execution.aggregator_order import submission_order

@@ -2,23 +2,23 @@
 
 import pytest
 
-from hourglass.certificate.stream_proofs import StreamProof
-from hourglass.certificate.submitted_ticks import FeedSource, SubmittedTick
-from hourglass.extensions.delivery.audit import tick_record
-from hourglass.extensions.delivery.audit.findings import (
+from aggregator.extensions.delivery.audit import tick_record
+from aggregator.extensions.delivery.audit.findings import (
     ALERT_S,
     MAX_PER_FEED,
     MAX_PER_VERDICT,
     Finding,
     Findings,
 )
-from hourglass.extensions.delivery.audit.tick_record import (
+from aggregator.extensions.delivery.audit.tick_record import (
     ENDED_STREAM_S,
     RETENTION_S,
     Run,
     TickRecord,
     Verdict,
 )
+from hourglass.certificate.stream_proofs import StreamProof
+from hourglass.certificate.submitted_ticks import FeedSource, SubmittedTick
 from hourglass.extensions.delivery.contracts.feed_events import FeedValue
 from hourglass.workflow.identifiers import ZERO_ADDRESS, OperatorSetId
 from hourglass.workflow.streams.keyed.tree import KeyedTree

@@ -5,9 +5,9 @@ from typing import Any
 from samples import SLOT, TABLE, attestation
 
 from aggregator.attempt.events import Decision
-from hourglass.extensions.fees.earlier.attendance import Attendance
+from aggregator.extensions.fees.earlier.attendance import Attendance
+from aggregator.extensions.fees.late_signatures import LATE_S, MAX_RECENT_ATTESTATIONS
 from hourglass.extensions.fees.earlier.meter import Period
-from hourglass.extensions.fees.late_signatures import LATE_S, MAX_RECENT_ATTESTATIONS
 from hourglass.workflow.identifiers import Digest, Round, Tick
 
 OPERATORS = [member.address for member in TABLE.operators]

@@ -8,12 +8,12 @@ from typing import Any, cast
 import pytest
 from samples import SLOT
 
+from aggregator.extensions.fees.earlier.refunds import FORGET_MISSING_S, RefundWork
 from aggregator.leader_rotation import LeaderRotation
 from hourglass.chain.block_time import MAX_REWIND_SPAN
 from hourglass.chain.calls import CallContract
 from hourglass.chain.loop_time import loop_time
 from hourglass.errors import ChainError
-from hourglass.extensions.fees.earlier.refunds import FORGET_MISSING_S, RefundWork
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.identifiers import Address

@@ -11,6 +11,8 @@ import pytest
 from samples import INPUTS, SET, SLOT, TABLE, attestation
 
 from aggregator.attempt.events import Decision
+from aggregator.extensions.fees.earlier.calls import CloseBill, CorrectPeriod, MeterCall, SettlePeriod
+from aggregator.extensions.fees.earlier.settlements import BILL_POLL_INTERVAL_S, FREE_STREAM_S, SettlementWork
 from aggregator.leader_rotation import LeaderRotation
 from hourglass.chain.calls import Call, CallContract, FeeQuote
 from hourglass.chain.loop_time import loop_time
@@ -18,9 +20,7 @@ from hourglass.chain.transactions.nonces import NonceTracker
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.chain.transactions.spending import Budget, SpendingLimits
 from hourglass.errors import ChainError
-from hourglass.extensions.fees.earlier.calls import CloseBill, CorrectPeriod, MeterCall, SettlePeriod
 from hourglass.extensions.fees.earlier.meter import Period, Progress, StreamRate
-from hourglass.extensions.fees.earlier.settlements import BILL_POLL_INTERVAL_S, FREE_STREAM_S, SettlementWork
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.encoding import abi

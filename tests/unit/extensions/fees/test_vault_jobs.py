@@ -25,6 +25,10 @@ from vault_jobs import (
 from waiting import on_virtual_time
 
 from aggregator.attempt.session import PhaseSession
+from aggregator.extensions.fees.attendance import Attendance
+from aggregator.extensions.fees.metrics import overdue_family
+from aggregator.extensions.fees.record_store import MemoryStore
+from aggregator.extensions.fees.records import FeeRecords
 from hourglass.bls.signatures import SecretKey, default_backend, sign
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.digests import phase_message_hash
@@ -36,10 +40,6 @@ from hourglass.chain.fees.recounts import Recounts
 from hourglass.chain.fees.terms import Terms
 from hourglass.chain.fees.vault_reader import VaultEvent
 from hourglass.errors import ChainError
-from hourglass.extensions.fees.attendance import Attendance
-from hourglass.extensions.fees.metrics import overdue_family
-from hourglass.extensions.fees.record_store import MemoryStore
-from hourglass.extensions.fees.records import FeeRecords
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import FIRST, MAIN_SET_ID, WEIGHTS, open_memory_chain
 from hourglass.testing.fakes.chain.at_cost.state import AT_COST_VAULT

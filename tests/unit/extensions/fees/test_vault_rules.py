@@ -6,13 +6,13 @@ from pathlib import Path
 
 import pytest
 
+from aggregator.extensions.fees.absences import Tally
+from aggregator.extensions.fees.payout_rule import Verdict, judge_payout
+from aggregator.extensions.fees.record_store import FolderStore
+from aggregator.extensions.fees.records import GROWING, FeeRecords, PoolRecord, stream_id_of
+from aggregator.extensions.fees.stream_record import Proof, StreamRecord
 from hourglass.chain.fees.pools import DAY_S, Absence, Pool
 from hourglass.chain.fees.recounts import MAX_RECOUNT_TICKS, Charge
-from hourglass.extensions.fees.absences import Tally
-from hourglass.extensions.fees.payout_rule import Verdict, judge_payout
-from hourglass.extensions.fees.record_store import FolderStore
-from hourglass.extensions.fees.records import GROWING, FeeRecords, PoolRecord, stream_id_of
-from hourglass.extensions.fees.stream_record import Proof, StreamRecord
 from hourglass.workflow.identifiers import ZERO_ADDRESS
 from hourglass.workflow.streams.latest import Latest
 

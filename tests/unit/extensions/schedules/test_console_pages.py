@@ -3,12 +3,12 @@
 from dataclasses import replace
 
 from aggregator.console.rendering import render_page
+from aggregator.extensions.schedules.console_pages import TEMPLATES
+from aggregator.extensions.schedules.console_view import add_trigger_names, build_schedule_page
+from aggregator.extensions.schedules.jobs.starts import ScheduleSnapshot
 from hourglass import Context, Workflow
-from hourglass.extensions.schedules.console_pages import TEMPLATES
-from hourglass.extensions.schedules.console_view import add_trigger_names, build_schedule_page
 from hourglass.extensions.schedules.contracts.port import EventSchedule, ScheduleOverview, SpendingLimits
 from hourglass.extensions.schedules.contracts.status import PossibleStart, describe_schedule
-from hourglass.extensions.schedules.jobs.starts import ScheduleSnapshot
 from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, ExecutionId, WorkflowId
 from hourglass.workflow.starting_event import AwaitedResult

@@ -8,13 +8,13 @@ import pytest
 from simulation.keeper_network import keeper
 from waiting import on_virtual_time
 
+from aggregator.extensions.schedules.jobs.forecasts import LOW_DEPOSIT_AGE_S, MAX_READS_PER_REFRESH, Forecasts
+from aggregator.extensions.schedules.table_needs import MAX_READS_PER_POLL, RETRY_S, ScheduleNeeds
 from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.budget import Funding, Usage
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.schedules.contracts.status import is_deposit_low
-from hourglass.extensions.schedules.jobs.forecasts import LOW_DEPOSIT_AGE_S, MAX_READS_PER_REFRESH, Forecasts
-from hourglass.extensions.schedules.table_needs import MAX_READS_PER_POLL, RETRY_S, ScheduleNeeds
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.schedules.terms import RecentSpending, build_schedule

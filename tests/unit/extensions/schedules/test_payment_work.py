@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 
+from aggregator.extensions.schedules.jobs.payments import PaymentWork
 from aggregator.leader_rotation import LeaderRotation
 from hourglass.chain.calls import Call, Receipt
 from hourglass.extensions.schedules.contracts.port import (
@@ -12,7 +13,6 @@ from hourglass.extensions.schedules.contracts.port import (
     StartOccurrence,
     StartRejection,
 )
-from hourglass.extensions.schedules.jobs.payments import PaymentWork
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, TxHash

@@ -5,13 +5,13 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from aggregator.extensions.schedules.jobs.renewal_funds import CoveredStream, RenewalFunds
 from hourglass.chain.fees.at_cost import PayerAccount
 from hourglass.chain.fees.terms import Terms
 from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.budget import Funding
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.extensions.schedules.contracts.renewals import RENEWAL_GAS, RenewalAccount
-from hourglass.extensions.schedules.jobs.renewal_funds import CoveredStream, RenewalFunds
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
 

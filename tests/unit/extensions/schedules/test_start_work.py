@@ -10,6 +10,9 @@ import pytest
 import structlog
 from waiting import on_virtual_time
 
+from aggregator.extensions.schedules.jobs.payments import MAX_UNPAID_STARTS, PaymentWork
+from aggregator.extensions.schedules.jobs.starts import ScheduleSnapshot, StartWork, rotation_seed
+from aggregator.extensions.schedules.metrics import schedule_metric_families
 from aggregator.leader_rotation import LeaderRotation, TimingConfig
 from hourglass.chain.calls import Call, Receipt
 from hourglass.chain.events.watcher import HeadAdvanced
@@ -27,9 +30,6 @@ from hourglass.extensions.schedules.contracts.port import (
     StartOccurrence,
     StartRejection,
 )
-from hourglass.extensions.schedules.jobs.payments import MAX_UNPAID_STARTS, PaymentWork
-from hourglass.extensions.schedules.jobs.starts import ScheduleSnapshot, StartWork, rotation_seed
-from hourglass.extensions.schedules.metrics import schedule_metric_families
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.execution.aggregator_order import submission_order

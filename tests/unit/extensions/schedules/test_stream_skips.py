@@ -5,8 +5,8 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from aggregator.extensions.schedules.jobs.stream_skips import StreamSkips
 from hourglass.extensions.schedules.contracts.port import Skip
-from hourglass.extensions.schedules.jobs.stream_skips import StreamSkips
 from hourglass.workflow.identifiers import Address, ExecutionId
 from hourglass.workflow.schedules.terms import Overlap, Schedule
 

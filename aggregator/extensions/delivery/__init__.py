@@ -1,0 +1,1 @@
+"""Delivers results to consumers and stream values to feeds, and audits the feeds."""

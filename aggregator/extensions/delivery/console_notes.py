@@ -1,0 +1,86 @@
+"""Describes deliveries and feeds for the console."""
+
+from collections.abc import Collection, Iterator
+
+from aggregator.console.delivery_notes import DeliveryNote
+from aggregator.console.formats import DisplayState, Icon
+from aggregator.extensions.delivery.jobs.deliveries import DeliveryWork
+from aggregator.extensions.delivery.jobs.pending_results import STREAM_RESULT_NOT_DELIVERED, PendingDelivery
+from aggregator.extensions.delivery.jobs.stream_feeds import FEED_REFRESH_INTERVAL_S, StreamFeedWork
+from aggregator.leader_rotation import WorkState
+from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import ExecutionId
+
+NOT_DELIVERED = DisplayState(Icon.FAILED, "Not delivered")
+FAILING = DisplayState(Icon.FAILED, "Delivery failing")
+UNFINISHED = {
+    WorkState.DUE: DisplayState(Icon.RUNNING, "Delivering"),
+    WorkState.FAILING: FAILING,
+    WorkState.GIVEN_UP: NOT_DELIVERED,
+    WorkState.DECLINED: DisplayState(Icon.WARNING, "Delivery declined"),
+}
+FEED_PROBLEMS = {
+    "failing": DisplayState(Icon.FAILED, "Feed failing"),
+    "halted": DisplayState(Icon.FAILED, "Feed halted"),
+    "declined": DisplayState(Icon.WARNING, "Feed not updated"),
+}
+FORWARDER_PROBLEMS = {
+    "failing": DisplayState(Icon.FAILED, "Calls failing"),
+    "declined": DisplayState(Icon.WARNING, "Calls not sent"),
+}
+UNPAID_NOTICE_S = 1.5 * FEED_REFRESH_INTERVAL_S
+"""The time after which a node has read its feed again, and so knows whether a backup has sent a declined update."""
+
+
+def describe_deliveries(
+    job: DeliveryWork, executions: Collection[ExecutionId], chain_id: int | None = None
+) -> Iterator[DeliveryNote]:
+    """Describe the deliveries of these executions. `chain_id` is None for the source chain."""
+    subject = "Delivery to the consumer contract" + ("" if chain_id is None else f" on chain {chain_id}")
+    for key, delivery in job.pending.deliveries.items():
+        progress = delivery.progress
+        if key[0] in executions and progress.error != STREAM_RESULT_NOT_DELIVERED:
+            tries = f" after {progress.tries} tries" if progress.tries > 1 else ""
+            error = f": {progress.error}" if progress.error else ""
+            yield DeliveryNote(*key, f"{subject}: {delivery.state}{tries}{error}", _classify(delivery))
+    for key in job.pending.dropped:
+        if key[0] in executions:
+            yield DeliveryNote(
+                *key, f"{subject}: abandoned. The cause is no longer in memory.", NOT_DELIVERED
+            )
+
+
+def describe_feeds(job: StreamFeedWork, executions: Collection[ExecutionId]) -> Iterator[DeliveryNote]:
+    """Describe the feeds whose latest values came from these executions."""
+    sources = dict.fromkeys(tracked.value.execution_id for tracked in job.feeds.values())
+    unpaid = {
+        (tracked.value.execution_id, tracked.key[1])
+        for tracked in job.feeds.values()
+        if job.now - tracked.unpaid_since > UNPAID_NOTICE_S
+    }
+    feeds = {(tracked.value.execution_id, tracked.key[1]): tracked for tracked in job.feeds.values()}
+    for execution_id in (source for source in sources if source in executions):
+        for status in job.status(execution_id):
+            error = f": {status['error']}" if status["error"] else ""
+            feed = feeds[execution_id, status["phase"]]
+            kind, problems = (
+                ("Forwarder", FORWARDER_PROBLEMS) if feed.value.sends_calls else ("Feed", FEED_PROBLEMS)
+            )
+            sentence = f"{kind} {status['feed']} on chain {status['chain_id']}: {status['state']}{error}"
+            obstacle = Reason.FEED_UNPAID if (execution_id, status["phase"]) in unpaid else None
+            yield DeliveryNote(
+                execution_id,
+                status["phase"],
+                sentence,
+                problems.get(status["state"]),
+                obstacle,
+                feed.revert_data,
+            )
+
+
+def _classify(delivery: PendingDelivery) -> DisplayState | None:
+    progress = delivery.progress
+    if delivery.delivered is not None:
+        return None
+    # A delivery that is unpaid, or whose chain is unreachable, stays due.
+    return FAILING if progress.state is WorkState.DUE and progress.error else UNFINISHED.get(progress.state)

@@ -1,0 +1,288 @@
+"""The aggregator job that delivers results to consumer contracts on a destination chain. Each chain has its own job.
+
+Pending deliveries are derived from source-chain events and follow the same leader rotation as source-chain deliveries.
+For each result that the destination chain does not have yet, operators sign the report that the `Reports` contract
+returns. The job then simulates and sends `RemoteDeliveries.deliver` on the destination chain, through
+`GasDeposits` if the creator's deposit covers it.
+
+Each destination chain has its own RPC endpoint, account and budget, so an outage delays only that chain's deliveries.
+"""
+
+import asyncio
+from collections.abc import Coroutine, Iterable
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+from aggregator.extensions.delivery.jobs.deliveries import DeliveryWork
+from aggregator.extensions.delivery.jobs.pending_results import PendingDelivery
+from aggregator.extensions.delivery.jobs.report_signatures import CertifiedReport, ReportSignatures
+from aggregator.leader_rotation import WorkState, retry_forever
+from hourglass.certificate.digests import expiring_report_id, report_id, report_id_with_definition
+from hourglass.certificate.report_expiry import MAX_RESULT_AGE_S, next_expiry
+from hourglass.certificate.slots import report_slot
+from hourglass.chain.events.past_events import BackfillBatch
+from hourglass.chain.events.watcher import HeadAdvanced
+from hourglass.chain.fees.gas_deposits import build_call
+from hourglass.chain.port import Block, Chain
+from hourglass.errors import ChainError, RevertedError
+from hourglass.extensions.delivery.contracts.port import (
+    Deliveries,
+    DeliverResult,
+    DeliveryArguments,
+    DeliveryRefusal,
+    LoggedDeliveryEvent,
+    RefusalOutcome,
+)
+from hourglass.extensions.delivery.contracts.reimbursement import ReimbursedReport, Reimbursements
+from hourglass.extensions.delivery.contracts.reports_port import (
+    LoggedRemoteConsumerSet,
+    RemoteDeliveries,
+    Reports,
+    is_delivery_complete,
+)
+from hourglass.reasons import Reason
+from hourglass.workflow.definition import UNTIL_FINALIZED, Consumer
+from hourglass.workflow.execution.events import LoggedEvent
+from hourglass.workflow.identifiers import Address, BlockNumber, ChainId, ExecutionId, PhaseIndex, WorkflowId
+from messages.types import ReportRequest
+
+PENDING_STATES = (WorkState.DUE, WorkState.FAILING)
+FINALITY_POLL_S = 12.0
+"""Seconds between two reads of the finalized block. This equals Ethereum's block time."""
+CHECKS_UNTIL_FINAL = 2
+"""How many times a delivery must be confirmed on the destination chain before it counts as safe from reorgs."""
+
+
+@dataclass(frozen=True, slots=True)
+class CrossChainDeliveries:
+    """Implements the `Deliveries` protocol for one destination chain.
+
+    Data about executions is read from the `Deliveries` contract on the source chain.
+    """
+
+    chain: Chain
+    source: Deliveries
+    reports: Reports
+    remote: RemoteDeliveries
+    signatures: ReportSignatures
+    reimbursements: Reimbursements | None = None
+
+    @property
+    def address(self) -> Address:
+        """The address of the `RemoteDeliveries` contract on the destination chain."""
+        return self.remote.address
+
+    async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[LoggedDeliveryEvent, ...]:
+        """Return no events.
+
+        This job learns about consumers from `Reports` events, and reads the delivery status from the destination
+        chain's contract.
+        """
+        return ()
+
+    async def events_in_block(self, block: Block) -> tuple[LoggedDeliveryEvent, ...]:
+        """Return no events, because the destination chain's events are not followed."""
+        return ()
+
+    async def get_consumer(self, workflow_id: WorkflowId, phase_index: PhaseIndex) -> Consumer | None:
+        """Return the destination-chain consumer that currently receives the phase's results, or None."""
+        return await self.reports.get_consumer(workflow_id, phase_index, self.remote.chain_id)
+
+    async def count_executions_before(self, block: BlockNumber) -> int:
+        """Return the number of executions that started before `block`."""
+        return await self.source.count_executions_before(block)
+
+    async def get_workflow_id(self, execution_id: ExecutionId) -> WorkflowId | None:
+        """Return the execution's workflow ID, or None if the execution is unknown."""
+        return await self.source.get_workflow_id(execution_id)
+
+    async def get_execution_number(self, execution_id: ExecutionId) -> int:
+        """Return the execution's 1-based number."""
+        return await self.source.get_execution_number(execution_id)
+
+    async def is_sponsored_initiator(self, workflow_id: WorkflowId, initiator: Address) -> bool:
+        """Return True if `initiator` is the workflow's creator, or an account whose executions the creator sponsors."""
+        return await self.source.is_sponsored_initiator(workflow_id, initiator)
+
+    async def prepare_delivery(
+        self, arguments: DeliveryArguments, sender: Address, after_pool: bool = False
+    ) -> DeliverResult | DeliveryRefusal:
+        """Collect signatures for the report and simulate its delivery on the latest block. Raises `ChainError`."""
+        execution_id, phase_index = arguments.execution_id, arguments.phase_index
+        workflow = arguments.workflow_id or await self.source.get_workflow_id(execution_id)
+        if workflow is None:
+            return DeliveryRefusal(
+                RefusalOutcome.TRY_AGAIN, "the RPC endpoint has not seen the execution yet"
+            )
+        if await is_delivery_complete(self.reports, self.remote, workflow, phase_index, arguments.number):
+            return DeliveryRefusal(RefusalOutcome.DELIVERED, "the consumer has already processed the result")
+        try:
+            signed = await self.certify_report(arguments, sender)
+        except ChainError as error:
+            if error.reason is not Reason.REPORT_EXPIRED:
+                raise
+            return DeliveryRefusal(
+                RefusalOutcome.HOPELESS, f"{error.reason.summary} {error.detail}", error.reason
+            )
+        certificate = signed.certificate.encode()
+        direct = await self.remote.prepare_delivery(execution_id, signed.report, certificate, sender)
+        if isinstance(direct, DeliveryRefusal) or self.reimbursements is None:
+            return direct
+        if (registered := await self.chain.workflow(workflow)) is None:
+            return direct
+        offer = await self.reimbursements.offer(registered.creator, direct.to)
+        paid = build_call(offer.deposits, "deliverReport", direct.to, signed.report, certificate)
+        if await self.reimbursements.refusal(offer, paid):
+            return direct
+        return ReimbursedReport(paid.to, paid.data, min_gas=direct.min_gas, execution_id=execution_id)
+
+    async def certify_report(self, arguments: DeliveryArguments, sender: Address) -> CertifiedReport:
+        """Collect a quorum's signatures of the report, using the destination chain's latest operator table.
+
+        Raises `ChainError`.
+        """
+        execution_id, phase_index = arguments.execution_id, arguments.phase_index
+        terms = await self.remote.read_config()
+        if (terms.source_chain, terms.reports) != (self.chain.chain_id, self.reports.address):
+            trusted_source = f"{terms.reports} of chain {terms.source_chain}"
+            detail = f"{self.remote.address} on chain {self.remote.chain_id} only trusts {trusted_source}."
+            raise ChainError(Reason.CONTRACT_MISSING, detail)
+        timestamp = await self.remote.latest_table_timestamp()
+        try:
+            table = await self.chain.operator_table(terms.operator_set, timestamp)
+        except ChainError as error:
+            if error.reason is Reason.TABLE_UNAVAILABLE:
+                source_chain, destination_chain = self.chain.chain_id, self.remote.chain_id
+                summary = (
+                    f"Chain {source_chain} lacks the operator table that chain {destination_chain} uses."
+                )
+                error.detail = f"{summary} {error.detail}"
+            raise
+        try:
+            report = await self.reports.report_of(self.remote.chain_id, arguments)
+        except RevertedError as error:
+            # The consumer is not at fault, so the delivery must not be abandoned.
+            raise ChainError(Reason.RESULT_NOT_FINAL, error.detail) from error
+        identifier = report_id(terms.operator_set, report)
+        if terms.limits is not None:
+            expires_at = next_expiry(report, (await self.chain.head()).timestamp)
+            if expires_at is None:
+                detail = f"The report's phase started at least {MAX_RESULT_AGE_S // 86_400} days ago."
+                raise ChainError(Reason.REPORT_EXPIRED, detail)
+            identifier = expiring_report_id(identifier, expires_at)
+        if terms.guard is not None:
+            view = await self.chain.phase(execution_id, phase_index)
+            if view is None:
+                raise ChainError(Reason.RESULT_NOT_FINAL, "The RPC endpoint has not seen the execution yet.")
+            identifier = report_id_with_definition(identifier, view.definition_hash)
+        request = ReportRequest(
+            report_slot(self.chain.chain_id, self.reports.address, identifier, timestamp),
+            terms.operator_set,
+            self.remote.chain_id,
+            execution_id,
+            phase_index,
+            arguments.number,
+            arguments.result,
+            (),
+            sender,
+        )
+        return await self.signatures.certify(request, table, terms.threshold)
+
+
+@dataclass(eq=False, kw_only=True)
+class ReportWork(DeliveryWork):
+    """Delivers pending results to the consumers on one destination chain."""
+
+    chain_id: ChainId
+    deliveries: CrossChainDeliveries
+    _head: BlockNumber = BlockNumber(0)
+    """The head block of the source chain."""
+    _finalized: BlockNumber = BlockNumber(-1)
+    """The source chain's finalized block, as of the last poll."""
+    _needs_finality: asyncio.Event = field(default_factory=asyncio.Event)
+    """An `asyncio.Event` that is set when a result is waiting for its block to be finalized."""
+
+    def background_pollers(self) -> Iterable[Coroutine[Any, Any, None]]:
+        """Return the base job's background tasks, plus a task that polls the finalized block."""
+        return *super().background_pollers(), self._follow_finality()
+
+    async def _follow_finality(self) -> None:
+        """Poll the source chain's finalized block. Polling pauses while no result is waiting for finality."""
+        while True:
+            await self._needs_finality.wait()
+            self._needs_finality.clear()
+            self._finalized = await retry_forever(
+                self.deliveries.chain.finalized_block_number, what="the finalized block"
+            )
+            self.wakeup.set()
+            await asyncio.sleep(FINALITY_POLL_S)
+
+    def add(self, logged: Any) -> None:
+        """Apply a new event, ignoring events about consumers on other chains."""
+        if (event := self._convert_event(logged)) is not None:
+            super().add(event)
+
+    def add_backfilled(self, earlier: BackfillBatch[Any]) -> None:
+        """Apply older events of the source chain.
+
+        The results in these events may already have been delivered. The job therefore asks the destination chain before
+        each delivery.
+        """
+        events = tuple(event for event in map(self._convert_event, earlier.events) if event is not None)
+        super().add_backfilled(replace(earlier, events=events))
+
+    def _convert_event(self, logged: Any) -> LoggedEvent | LoggedDeliveryEvent | None:
+        """Convert a source-chain event for use by this job, or return None if it is irrelevant to this destination."""
+        match logged:
+            case LoggedEvent():
+                return logged
+            case LoggedRemoteConsumerSet() if logged.chain_id == self.chain_id:
+                position = logged.block, logged.block_hash, logged.log_index, logged.tx_hash
+                return LoggedDeliveryEvent(*position, logged.event)
+            case _:
+                return None
+
+    def _mark_delivered(self, delivery: PendingDelivery) -> None:
+        """Record that a result was delivered.
+
+        The job does not follow the destination chain's events, so it would not notice a reorg there. The delivery
+        therefore becomes final only after repeated checks.
+        """
+        super()._mark_delivered(delivery)
+        self.delivered(delivery.arguments.execution_id)
+        if delivery.progress.rechecks >= CHECKS_UNTIL_FINAL:
+            delivery.delivered = delivery.completed
+
+    def on_block(self, head: HeadAdvanced) -> None:
+        """Record the source chain's new head block. With this block, more results may have enough confirmations."""
+        self._head = head.block.number
+        super().on_block(head)
+
+    def earliest_start_time(self, delivery: PendingDelivery) -> float:
+        """Return the time at which this node may send the delivery.
+
+        Aggregators start to take turns once the result has the confirmations that the workflow's creator requires.
+        """
+        consumer = self.pending.get_consumer(*delivery.workflow_phase)
+        confirmations = 0 if consumer is None else consumer.confirmations or 0
+        final = self._finalized if confirmations == UNTIL_FINALIZED else self._head - confirmations
+        if final < delivery.completed:
+            if confirmations == UNTIL_FINALIZED:
+                self._needs_finality.set()
+            delivery.progress.since = self.now
+            return float("inf")
+        return super().earliest_start_time(delivery)
+
+    def log_fields(self, delivery: PendingDelivery) -> dict[str, object]:
+        """Return the log fields that identify the delivery, including the destination chain."""
+        return {**super().log_fields(delivery), "chain": self.chain_id}
+
+    @property
+    def longest_wait_s(self) -> float:
+        """The number of seconds that the oldest pending delivery has waited, or 0 if none is pending."""
+        since = (
+            delivery.progress.since
+            for delivery in self.pending.iter_undelivered()
+            if delivery.progress.state in PENDING_STATES
+        )
+        return max(0.0, self.now - min(since, default=self.now))

@@ -1,0 +1,1 @@
+"""The aggregator's jobs for fees: attendance, recounts, refunds and payouts."""

@@ -1,0 +1,1 @@
+"""The jobs for `StreamFeeVault` and its `StreamMeter`, which preceded `AtCostVault`."""

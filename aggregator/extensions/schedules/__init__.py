@@ -1,0 +1,1 @@
+"""Starts scheduled executions and renews streams."""

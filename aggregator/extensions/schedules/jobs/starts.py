@@ -1,0 +1,625 @@
+"""The aggregator job that starts scheduled executions when they are due.
+
+The schedule contracts determine what is due, and accept each start only once. This job therefore keeps only retry
+state. If a start is lost to a reorg or a dropped transaction, the contract still reports the occurrence as due.
+
+Anyone can create a schedule that is slow to read. To limit the effect on other schedules, the job polls time-based and
+event schedules separately. It also polls third parties' schedules separately from those of workflow creators.
+"""
+
+import asyncio
+from collections.abc import Callable, Coroutine, Hashable, Iterable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import Any
+
+import structlog
+
+from aggregator.extensions.schedules.jobs.due_starts import DueStart, DueStarts
+from aggregator.extensions.schedules.jobs.events import EventReader
+from aggregator.extensions.schedules.jobs.forecasts import Forecasts
+from aggregator.extensions.schedules.jobs.payments import MAX_UNPAID_STARTS, PaymentWork
+from aggregator.extensions.schedules.jobs.pending_actions import PendingActions
+from aggregator.extensions.schedules.jobs.stream_skips import StreamSkips
+from aggregator.leader_rotation import SCHEDULE_RETRY_POLICY, AddressBackoff, retry_forever
+from aggregator.session_driver import SendCall
+from aggregator.supervision import supervise
+from aggregator.work.base import Work
+from hourglass.chain.block_time import BlockSpan
+from hourglass.chain.events.watcher import HeadAdvanced
+from hourglass.chain.executions.authorization import Authorization
+from hourglass.chain.port import Block, Chain
+from hourglass.common.bounded_cache import BoundedCache
+from hourglass.errors import ChainError, RevertedError
+from hourglass.extensions.schedules.contracts.errors import (
+    TERMINAL_ERRORS,
+    format_unpaid_starts,
+    name_obstacle,
+)
+from hourglass.extensions.schedules.contracts.listing import rank_schedules
+from hourglass.extensions.schedules.contracts.overviews import share_balances
+from hourglass.extensions.schedules.contracts.port import (
+    MAX_WATCHED,
+    Occurrence,
+    OccurrenceOutcome,
+    ScheduleOverview,
+    Schedules,
+    Skip,
+    StartOccurrence,
+    StartRejection,
+)
+from hourglass.extensions.schedules.contracts.skips import is_due_to_overlap, name_running_executions
+from hourglass.extensions.schedules.contracts.status import (
+    RECREATE_ADVICE,
+    MissedOccurrence,
+    PossibleStart,
+    is_active,
+    latest_missed_run,
+)
+from hourglass.extensions.schedules.contracts.upstream import check_upstream
+from hourglass.reasons import Reason
+from hourglass.workflow.execution.events import LoggedEvent, WorkflowExecutionStarted
+from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ExecutionId
+
+LIST_REFRESH_S = 30.0
+"""Maximum interval between refreshes of the schedule lists."""
+LIST_REFRESH_POLLS = 30
+"""The number of chain polls between two refreshes of the schedule lists.
+
+A local network polls the chain often, and therefore finds new schedules quickly.
+"""
+MIN_LIST_REFRESH_S = 1.0
+DUE_CHECK_INTERVAL_S = 1.0
+"""Maximum seconds between two checks for due occurrences."""
+DUE_CHECK_POLLS = 20
+DELIVERY_POLL_S = 2.0
+"""Seconds between two tries of a start that waits for a delivery."""
+MAX_QUERIES_PER_POLL = 50
+"""Maximum number of schedules queried per poll for a due occurrence. Each query costs one request."""
+MAX_REVERT_BACKOFF_S = 3_600.0
+"""Maximum seconds for which the job pauses an owner's schedules after their starts have repeatedly reverted."""
+MISSED_CACHE_TTL_S = 30.0
+"""Cache lifetime of a schedule's missed occurrences, which are used only for display."""
+MISSED_LOOKBACK = BlockSpan(4_000, 2_000)
+"""How far back to search for missed occurrences."""
+MISSED_READ_TIMEOUT_S = 0.5
+"""Timeout for reading missed occurrences. It is short because a console page is waiting for the result."""
+MISSED_CACHE_SIZE = 1_000
+"""Maximum number of schedules whose missed occurrences are cached."""
+
+log = structlog.get_logger(__name__)
+
+
+@dataclass(slots=True)
+class MissedRuns:
+    """Reads and caches skipped or missed occurrences and their causes, for display in the console."""
+
+    schedules: Schedules
+    chain: Chain
+    refused: dict[Address, tuple[int, str]] = field(default_factory=dict)
+    """For each schedule, the time and error of the latest occurrence that could not be started."""
+    _known: BoundedCache[Address, tuple[float, MissedOccurrence | None]] = field(
+        default_factory=lambda: BoundedCache(MISSED_CACHE_SIZE)
+    )
+    """For each schedule, the time of the last read and its result."""
+
+    async def latest(self, schedule: Address, head: Block | None, block_s: float) -> MissedOccurrence | None:
+        """Return the schedule's latest occurrence if it was skipped or missed. Falls back to the cache on timeout."""
+        now = asyncio.get_running_loop().time()
+        read_at, known = self._known.get(schedule, (-MISSED_CACHE_TTL_S, None))
+        if head is None or now < read_at + MISSED_CACHE_TTL_S:
+            return known
+        since = BlockNumber(max(0, head.number - MISSED_LOOKBACK.to_blocks(block_s)))
+        with suppress(ChainError, TimeoutError):
+            async with asyncio.timeout(MISSED_READ_TIMEOUT_S):
+                # The last three are a miss, and the starts before and after it.
+                runs = (await self.schedules.occurrence_outcomes(schedule, since))[-3:]
+                known = None
+                if (run := latest_missed_run(runs)) is not None:
+                    # Set first, so that a timeout below hides no miss.
+                    known = MissedOccurrence(run, self._recorded_start_error(schedule, run))
+                    named = await name_running_executions(self.chain, self.schedules, schedule, runs)
+                    if is_due_to_overlap(named[runs.index(run)]):
+                        known = None
+        self._known[schedule] = now, known
+        return known
+
+    def _recorded_start_error(self, schedule: Address, missed: OccurrenceOutcome) -> str | None:
+        """Return the error that this node got when it tried to start the missed occurrence, or None."""
+        at, refusal = self.refused.get(schedule, (0, ""))
+        return refusal if missed.until is not None and missed.at <= at < missed.until else None
+
+
+@dataclass(frozen=True, slots=True)
+class ScheduleSnapshot:
+    """A schedule's state as displayed in the console."""
+
+    stands: ScheduleOverview
+    error: str
+    """The reason why the due occurrence has not started, or an empty string if nothing prevents it."""
+    due: PossibleStart | None = None
+    """The first occurrence that is waiting to be started, if any."""
+
+
+@dataclass(eq=False, kw_only=True)
+class StartWork(Work[DueStart]):
+    """Polls schedules and starts their due occurrences. Must only be used from the event loop."""
+
+    max_concurrency = 64
+    reserved_for_sponsored = 16
+
+    name: str = "schedules"
+    schedules: Schedules
+    authorization: Authorization
+    send: SendCall
+    payments: PaymentWork
+    poll_interval_s: float
+    find_streaming: Callable[[], Mapping[Address, ExecutionId]] = dict
+    """Returns the executions whose streams are producing values, by initiator."""
+    actions: PendingActions | None = None
+    head: Block | None = None
+    """The latest known head block. Due occurrences change only with a new block."""
+    starts: DueStarts = field(default_factory=DueStarts)
+    started: int = 0
+    """The number of occurrences that this node has started since the process began."""
+    abandoned: int = 0
+    """The number of events that creators' own schedules have given up since the process began."""
+    timed: dict[Address, ScheduleOverview] = field(default_factory=dict)
+    """The last known state of the time-based schedules."""
+    for_events: dict[Address, ScheduleOverview] = field(default_factory=dict)
+    _list_refreshes: int = 0
+    """A counter of the refreshes of the schedule lists. Each increase makes the job check for due occurrences."""
+    _unpaid_backoff: AddressBackoff = field(
+        default_factory=lambda: AddressBackoff(
+            SCHEDULE_RETRY_POLICY.initial_backoff_s, SCHEDULE_RETRY_POLICY.max_backoff_s
+        )
+    )
+    """Backoff for schedules that cannot pay for a start."""
+    _revert_backoff: AddressBackoff = field(
+        default_factory=lambda: AddressBackoff(SCHEDULE_RETRY_POLICY.initial_backoff_s, MAX_REVERT_BACKOFF_S)
+    )
+    """The retry delays after starts that passed simulation but reverted on-chain.
+
+    A schedule that belongs to its workflow's creator has its own delay. Other schedules share one delay per owner.
+    """
+    _missed: MissedRuns = field(init=False)
+    _logged_debtors: set[Address] = field(default_factory=set)
+    """Schedules for which a warning about unpaid starts has already been logged."""
+    _events: EventReader = field(init=False)
+    _forecasts: Forecasts = field(init=False)
+    _obstacles: dict[Address, StartRejection] = field(default_factory=dict)
+    """The reason why each schedule's last start was rejected. It outlasts the occurrence, because a frequent schedule
+    gets new occurrences during its backoff.
+    """
+    _stream_skips: StreamSkips = field(init=False)
+    _skipping: dict[bool, dict[Address, Skip | None]] = field(default_factory=dict)
+    """The schedules that are not polled while their streams run. The key is True for the creators' own schedules."""
+
+    def __post_init__(self) -> None:
+        self._forecasts = Forecasts(self.schedules)
+        self._missed = MissedRuns(self.schedules, self.authorization.chain)
+        self._stream_skips = StreamSkips(self.schedules)
+        self._events = EventReader(
+            self.schedules, self.starts, self._wait_for_change, self.wakeup, lambda: self.turns.pace.block_s
+        )
+
+    # ── Polling for due occurrences ───────────────────────────────────────────────────────────────────
+
+    def on_block(self, head: HeadAdvanced) -> None:
+        """Record the new head block, which triggers the next poll of the schedules."""
+        self.head = head.block
+
+    def add(self, logged: Any) -> None:
+        """Record that a schedule may have a new latest execution."""
+        if isinstance(logged, LoggedEvent) and isinstance(logged.event, WorkflowExecutionStarted):
+            self._stream_skips.record_start(logged.event.initiator)
+
+    def background_pollers(self) -> Iterable[Coroutine[Any, Any, None]]:
+        """Return the background tasks that refresh the schedule lists and poll for due occurrences."""
+        return (
+            self._refresh_timed_schedules(),
+            self._refresh_event_schedules(),
+            self._poll_timed_schedules(is_own=True),
+            self._poll_timed_schedules(is_own=False),
+            self._events.run(),
+            supervise("forecasts", self._refresh_forecasts),
+        )
+
+    async def _refresh_forecasts(self) -> None:
+        while True:
+            await asyncio.sleep(self._list_refresh_s)
+            await self._forecasts.refresh(self.overview, self.now)
+
+    @property
+    def _list_refresh_s(self) -> float:
+        return min(LIST_REFRESH_S, max(MIN_LIST_REFRESH_S, LIST_REFRESH_POLLS * self.poll_interval_s))
+
+    def _retry_changed(self, overviews: Iterable[ScheduleOverview]) -> None:
+        """End the backoff of blocked schedules that have started, or have more ether or other limits."""
+        for overview in overviews:
+            schedule = overview.schedule
+            if schedule not in self._obstacles or (before := self.find_schedule(schedule)) is None:
+                continue
+            has_started = overview.next_at != before.next_at
+            if has_started:
+                del self._obstacles[schedule]
+            if has_started or _has_more_funds(overview, before) or overview.limits != before.limits:
+                self._unpaid_backoff.clear(schedule)
+                for start in self.starts.by_schedule.get(schedule, {}).values():
+                    if not start.is_started:
+                        start.progress.next_try = min(start.progress.next_try, self.now)
+                self.wakeup.set()
+
+    async def _refresh_timed_schedules(self) -> None:
+        while True:
+            listed = await retry_forever(
+                partial(self.schedules.list_served_schedules, for_events=False), what="schedules"
+            )
+            self._retry_changed(listed)
+            self.timed = {overview.schedule: overview for overview in listed}
+            await self._finish_list_refresh()
+
+    async def _refresh_event_schedules(self) -> None:
+        while True:
+            listed = await retry_forever(
+                partial(self.schedules.list_served_schedules, for_events=True), what="schedules for events"
+            )
+            self._retry_changed(listed)
+            self.for_events = {overview.schedule: overview for overview in listed}
+            active = [
+                overview
+                for overview in listed
+                if is_active(overview) and (overview.is_creator_owned or _may_start(overview))
+            ]
+            watched = [
+                overview
+                for overview in rank_schedules(active)[:MAX_WATCHED]
+                if overview.funds_wei or overview.sponsor is not None
+            ]
+            self._events.watch(watched)
+            owing = [
+                overview.awaits
+                for overview in watched
+                if overview.awaits is not None and overview.awaits.at_least is None
+            ]
+            self.payments.watch(owing)
+            self._log_unpaid_schedules(watched)
+            await self._finish_list_refresh()
+
+    def _log_unpaid_schedules(self, watched: Iterable[ScheduleOverview]) -> None:
+        owing = {
+            overview.schedule: debt for overview in watched if (debt := self._unpaid_error(overview.schedule))
+        }
+        for schedule, debt in owing.items():
+            if schedule not in self._logged_debtors:
+                log.warning(
+                    "a schedule has to pay before more is started",
+                    schedule=str(schedule),
+                    reason=Reason.SCHEDULE_UNPAID.code,
+                    detail=debt,
+                    advice=RECREATE_ADVICE,
+                )
+        self._logged_debtors = set(owing)
+
+    async def _finish_list_refresh(self) -> None:
+        self.starts.retain_schedules(self.timed.keys() | self.for_events.keys())
+        self._obstacles = {
+            address: why for address, why in self._obstacles.items() if self.find_schedule(address)
+        }
+        self._list_refreshes += 1
+        await asyncio.sleep(self._list_refresh_s)
+
+    async def _wait_for_change(self, before: object = None) -> object:
+        """Wait for a new block or a refresh of the schedule lists, and return a marker of the current state.
+
+        `before` is the marker that the previous call returned.
+        """
+        if before is not None:
+            await asyncio.sleep(min(DUE_CHECK_INTERVAL_S, DUE_CHECK_POLLS * self.poll_interval_s))
+        while self.head is not None and (self.head, self._list_refreshes) == before:
+            await asyncio.sleep(self.poll_interval_s)
+        return self.head, self._list_refreshes
+
+    async def _poll_timed_schedules(self, is_own: bool) -> None:
+        """Poll one group of time-based schedules for due occurrences.
+
+        The group is either the schedules that workflow creators own, or the schedules that third parties own.
+        """
+        poll_token, offset = await self._wait_for_change(), 0
+        while True:
+            now = None if self.head is None else self.head.timestamp
+            known = rank_schedules(
+                overview for overview in self.timed.values() if overview.is_creator_owned == is_own
+            )
+            candidates = [overview for overview in known if _may_be_due(overview, now)]
+            idle = [overview.schedule for overview in known if not _may_be_due(overview, now)]
+            self._skipping[is_own] = skipping = await self._find_stream_skips(candidates, now)
+            candidates = [overview for overview in candidates if overview.schedule not in skipping]
+            # Rotate through the candidates, because many schedules may be due but unable to start.
+            batch = (candidates[offset:] + candidates[:offset])[:MAX_QUERIES_PER_POLL]
+            offset = (
+                (offset + MAX_QUERIES_PER_POLL) % len(candidates)
+                if len(candidates) > MAX_QUERIES_PER_POLL
+                else 0
+            )
+            addresses = [overview.schedule for overview in batch]
+            found = (
+                await retry_forever(partial(self.schedules.read_overviews, addresses), what="schedules")
+                if addresses
+                else ()
+            )
+            self._retry_changed(found)
+            for overview in found:
+                if overview.schedule in self.timed:
+                    before = self.timed[overview.schedule]
+                    self.timed[overview.schedule] = replace(overview, is_registered=before.is_registered)
+            due = [
+                Occurrence(overview.schedule, overview.due_at)
+                for overview in found
+                if overview.due_at is not None
+            ]
+            if self.starts.update_timed_occurrences([*addresses, *idle, *skipping], due, self.now):
+                self.wakeup.set()
+            poll_token = await self._wait_for_change(poll_token)
+
+    async def _find_stream_skips(
+        self, due: list[ScheduleOverview], now: int | None
+    ) -> dict[Address, Skip | None]:
+        if now is None or not due:
+            return {}
+        streaming, addresses = self.find_streaming(), (overview.schedule for overview in due)
+        running = {address: streaming[address] for address in addresses if address in streaming}
+        return await self._stream_skips.find(running, now)
+
+    # ── Starting executions ───────────────────────────────────────────────────────────────────────────
+
+    def pending_items(self) -> Iterable[DueStart]:
+        """Return all tracked occurrences, including started ones, because a reorg may undo a start."""
+        return self.starts.iter_occurrences()
+
+    def earliest_start_time(self, start: DueStart) -> float:
+        """Return the time at which this node may start the occurrence, given backoff and the leader rotation."""
+        schedule = start.occurrence.schedule
+        backoff_until = max(
+            self._unpaid_backoff.retry_at(schedule),
+            self._revert_backoff.retry_at(self._backoff_key(schedule)),
+        )
+        return max(backoff_until, self.turns.turn_starts_at(start.progress, rotation_seed(start.occurrence)))
+
+    def fairness_group(self, start: DueStart) -> Hashable:
+        """Group by schedule, so that one schedule cannot starve another."""
+        return start.occurrence.schedule
+
+    def group_concurrency_limit(self, start: DueStart) -> float:
+        """Return how many starts of this schedule may run at once. The limit is lower if the schedule might not pay."""
+        schedule = start.occurrence.schedule
+        return (
+            MAX_UNPAID_STARTS - self.payments.count_unpaid_starts(schedule)
+            if self._may_reimburse_late(schedule)
+            else self.max_concurrency
+        )
+
+    def is_unsponsored(self, start: DueStart) -> bool:
+        """Return True unless the schedule is known to be owned by its workflow's creator."""
+        known = self.find_schedule(start.occurrence.schedule)
+        return known is None or not known.is_creator_owned
+
+    def _may_reimburse_late(self, schedule: Address) -> bool:
+        """Return True if the schedule may reimburse a start late or not at all.
+
+        This applies to event schedules that come from the contract's first release and are owned by a third party.
+        """
+        overview = self.find_schedule(schedule)
+        return (
+            overview is not None
+            and overview.awaits is not None
+            and overview.awaits.at_least is None
+            and not overview.is_creator_owned
+        )
+
+    def _backoff_key(self, schedule: Address) -> Address:
+        overview = self.find_schedule(schedule)
+        return schedule if overview is None or overview.is_creator_owned else overview.owner
+
+    async def process_item(self, start: DueStart) -> None:
+        """Simulate the start and send it if the simulation succeeds."""
+        occurrence, schedule = start.occurrence, start.occurrence.schedule
+        try:
+            ready = await self._prepare_start(occurrence)
+            start.rejection = ready if isinstance(ready, StartRejection) else None
+            if isinstance(ready, StartRejection):
+                self._handle_start_rejection(start, ready)
+                return
+            self._obstacles.pop(schedule, None)
+            if occurrence.event is None and self.actions and await self.actions.delays_start(schedule):
+                # The turns begin again, or all aggregators would send the start once the delivery lands.
+                start.progress.since, start.progress.next_try = self.now, self.now + DELIVERY_POLL_S
+                return
+            if self.stopping.is_set():
+                return
+            if occurrence.event is not None and self.turns.me not in self.turns.allowlist:
+                # The contract reimburses only aggregators on the state machine's allowlist.
+                ready = replace(ready, is_paid=False)
+            receipt = await self.send(ready)
+        except RevertedError as error:
+            if error.was_mined:
+                # Usually another aggregator was faster, but an owner could also cause reverts on purpose to waste our
+                # gas.
+                self._revert_backoff.record_failure(self._backoff_key(schedule), self.now)
+            if error.error_name not in TERMINAL_ERRORS:
+                raise
+            self._mark_started(start, may_restart=occurrence.event is not None)
+            return
+        except ChainError as error:
+            if error.reason is Reason.STRANGERS_CAPPED:
+                # Back off the whole schedule, because its other due occurrences would hit the same spending limit.
+                self._unpaid_backoff.record_failure(schedule, self.now)
+            raise
+        self.started += 1
+        self._unpaid_backoff.record_success(schedule)
+        self._revert_backoff.record_success(self._backoff_key(schedule))
+        if self._may_reimburse_late(schedule):
+            self.payments.record_start(schedule, receipt)
+        start.progress.rechecks = 0
+        self._mark_started(start, may_restart=occurrence.event is not None)
+        log.info("started by schedule", gas_used=receipt.gas_used, **self.log_fields(start))
+
+    async def _prepare_start(self, occurrence: Occurrence) -> StartOccurrence | StartRejection:
+        if occurrence.event is not None:
+            known = self.find_schedule(occurrence.schedule)
+            if known is None:
+                return StartRejection(Reason.NOT_DUE, "The schedule is no longer served.")
+            if (rejection := await check_upstream(self.authorization, known.creator, occurrence)) is not None:
+                return rejection
+        return await self.schedules.prepare_start(occurrence, self.turns.me)
+
+    def _handle_start_rejection(self, start: DueStart, refusal: StartRejection) -> None:
+        occurrence, before = start.occurrence, start.progress.error
+        if refusal.is_over:
+            if not start.is_started:
+                self._obstacles.pop(occurrence.schedule, None)
+            if refusal.skip is not None:
+                self._missed.refused[occurrence.schedule] = occurrence.at, refusal.detail
+            is_lost = refusal.is_abandoned and (start.may_restart or not start.is_started)
+            if is_lost or (refusal.reason is Reason.START_UNAUTHORIZED and not start.is_started):
+                self.log_event(
+                    start, "an event starts no execution", refusal.reason, refusal.detail, is_bad=is_lost
+                )
+            self.abandoned += is_lost and not self.is_unsponsored(start)
+            self._mark_started(start, refusal.may_restart)
+            return
+        self._missed.refused[occurrence.schedule] = occurrence.at, refusal.detail
+        self._obstacles[occurrence.schedule] = refusal
+        if refusal.reason in (Reason.SCHEDULE_UNPAID, Reason.BALANCE_SPENT):
+            self._unpaid_backoff.record_failure(occurrence.schedule, self.now)
+        start.progress.record_rejection(self.now, refusal.detail)
+        if refusal.detail != before:
+            self.log_event(
+                start, "a schedule cannot start its execution", refusal.reason, refusal.detail, is_bad=True
+            )
+
+    def _mark_started(self, start: DueStart, may_restart: bool) -> None:
+        """Mark the occurrence as started. The job checks it again later, in case of a reorg or a failed execution."""
+        start.may_restart = may_restart
+        start.progress.mark_done(self.now)
+
+    def log_fields(self, start: DueStart) -> dict[str, object]:
+        """Return the log fields that identify the occurrence."""
+        return {"schedule": str(start.occurrence.schedule), "occurrence": start.occurrence.at}
+
+    # ── Status for the console and metrics ────────────────────────────────────────────────────────────
+
+    def snapshots(self) -> tuple[ScheduleSnapshot, ...]:
+        """Return the state of all schedules, for display.
+
+        Schedules that belong to their workflow's creator come first. The other schedules follow, ordered by deposit.
+        """
+        found = []
+        for overview in rank_schedules(self.overview):
+            waiting = (
+                due
+                for due in self.starts.by_schedule.get(overview.schedule, {}).values()
+                if not due.is_started
+            )
+            first, skip = next(waiting, None), self._current_skip(overview.schedule)
+            stands = overview if skip is None else replace(overview, next_at=skip.next_at)
+            error = "" if first is None else self._start_error(first)
+            found.append(
+                ScheduleSnapshot(stands, error, None if first is None else self._to_possible_start(first))
+            )
+        return tuple(found)
+
+    def _start_error(self, start: DueStart) -> str:
+        schedule = start.occurrence.schedule
+        obstacle = self._obstacles.get(schedule)
+        return start.progress.error or (self._unpaid_error(schedule) if obstacle is None else obstacle.detail)
+
+    def failure_cause(self, start: DueStart) -> str:
+        """Return the name of the obstacle to a due start, or an empty string if none is known."""
+        if (obstacle := self._obstacles.get(start.occurrence.schedule, start.rejection)) is not None:
+            return name_obstacle(obstacle)
+        return "transaction" if start.progress.error else ""
+
+    def _current_skip(self, schedule: Address) -> Skip | None:
+        for skipping in self._skipping.values():
+            if schedule in skipping:
+                return skipping[schedule]
+        return next(
+            (due.skip for due in self.starts.by_schedule.get(schedule, {}).values() if due.skip), None
+        )
+
+    def find_schedule(self, schedule: Address) -> ScheduleOverview | None:
+        """Return the schedule's state as of the last poll, or None if the schedule is not served."""
+        return self.timed.get(schedule) or self.for_events.get(schedule)
+
+    @property
+    def overview(self) -> tuple[ScheduleOverview, ...]:
+        """The last known state of all served schedules."""
+        return tuple(
+            share_balances(map(self._forecasts.apply, (*self.timed.values(), *self.for_events.values())))
+        )
+
+    def _unpaid_error(self, schedule: Address) -> str:
+        """Return the error for a schedule that is blocked by unpaid starts, or an empty string if it is not blocked."""
+        unpaid = self.payments.count_unpaid_starts(schedule)
+        return (
+            format_unpaid_starts(unpaid)
+            if unpaid >= MAX_UNPAID_STARTS and self._may_reimburse_late(schedule)
+            else ""
+        )
+
+    def _to_possible_start(self, start: DueStart) -> PossibleStart:
+        if start.occurrence.event is None:
+            return PossibleStart(start.occurrence.at)
+        now = 0 if self.head is None else self.head.timestamp
+        return PossibleStart(now - int(self.now - start.progress.since), start.occurrence.at)
+
+    async def latest_missed_occurrence(self, schedule: Address) -> MissedOccurrence | None:
+        """Return the schedule's latest occurrence if it was skipped or missed, for display in the console."""
+        if (skip := self._current_skip(schedule)) is not None:
+            return MissedOccurrence(skip.outcome)
+        return await self._missed.latest(schedule, self.head, self.turns.pace.block_s)
+
+
+def _has_more_funds(overview: ScheduleOverview, before: ScheduleOverview) -> bool:
+    """Return True after a top-up, a raised or renewed budget, a released lock or a change of who pays."""
+    account, earlier = overview.sponsor, before.sponsor
+    if account is None or earlier is None:
+        return account != earlier or overview.balance_wei > before.balance_wei
+    return (
+        account.balance > earlier.balance
+        or account.budget > earlier.budget
+        or account.spent_today < earlier.spent_today
+        or account.running < earlier.running
+    )
+
+
+def _may_start(overview: ScheduleOverview) -> bool:
+    return overview.can_pay and overview.is_registered
+
+
+def _may_be_due(overview: ScheduleOverview, now: int | None) -> bool:
+    """Return True if the schedule may have a due occurrence. `now` is the chain time, or None if that is unknown.
+
+    A schedule that belongs to its workflow's creator is considered even without a deposit. The start then fails, and
+    the error tells the creator what is missing.
+    """
+    if (
+        not is_active(overview)
+        or overview.next_at is None
+        or not (overview.is_creator_owned or _may_start(overview))
+    ):
+        return False
+    return now is None or overview.next_at <= now
+
+
+def rotation_seed(occurrence: Occurrence) -> ExecutionId:
+    """Return the value that determines the order in which aggregators take turns to start this occurrence.
+
+    For an event, the value is the transaction hash. Otherwise it is derived from the schedule and the due time.
+    """
+    if occurrence.event is not None:
+        return ExecutionId(occurrence.event.transaction_hash)
+    moment = occurrence.at.to_bytes(WORD_BYTES - len(occurrence.schedule), "big")
+    return ExecutionId(bytes(occurrence.schedule) + moment)

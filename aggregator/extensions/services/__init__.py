@@ -1,0 +1,1 @@
+"""Lists services on the console's first page."""
