@@ -24,7 +24,7 @@ from hourglass.bus.server_files import ServerFiles
 from hourglass.bus.topology import Server, Topology
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
-from hourglass.cli.common.settings_models import NodeType, load_settings_model
+from hourglass.cli.common.settings_models import load_settings_model
 from hourglass.cli.doctor.checks import run_checks
 from hourglass.cli.doctor.results import CheckStatus, compute_grade
 from hourglass.localnet.anvil import Anvil
@@ -41,6 +41,7 @@ from hourglass.localnet.node_files import NodeFolder, OperatorSecrets
 from hourglass.monitoring.status_client import fetch_readiness
 from hourglass.reasons import Reason
 from hourglass.runtime.http_fetch import Request, fetch
+from hourglass.settings.node_type import NodeType
 from hourglass.workflow.identifiers import Address
 
 pytestmark = [pytest.mark.network, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(300)]

@@ -20,6 +20,7 @@ from hourglass.cli.local.declared_schedules import start_declared_schedules
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.operations.feeds import stream_feeds
 from hourglass.operations.feeds.site import Site
+from hourglass.operations.progress import Progress
 from hourglass.operations.project import contracts
 from hourglass.project.contract_addresses import read_addresses
 from hourglass.project.fresh_imports import fresh_imports
@@ -195,7 +196,7 @@ async def test_replacing_a_pull_feed_that_cannot_check_decimals_warns_about_its_
         return " ".join(ran.output.split())
 
     async def named_by_doctor() -> list[str]:
-        results = await check_network_contracts(load_network(network), service.folder, ())
+        results = await check_network_contracts(load_network(network), service.folder, (), Progress())
         return [result.about for result in results if "decimals" in result.seen]
 
     network, build = service.folder.with_name("network.yaml"), contracts.policy_code

@@ -11,6 +11,7 @@ from hourglass.cli.common.duration_options import duration_option
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output
 from hourglass.cli.common.screen import print_note
+from hourglass.cli.common.sending import TerminalProgress
 from hourglass.cli.doctor.results import Grade
 from hourglass.settings.quantities import parse_amount_with_unit
 from hourglass.settings.usage_errors import invalid_config_error
@@ -50,7 +51,7 @@ async def check(
 
     value = None if value_at_risk is None else _parse_amount(value_at_risk)
     async with open_deployment(*load_avs(file), LogCache.of_user(print_note)) as deployment:
-        findings = await run_checks(deployment, value, check_timeout)
+        findings = await run_checks(deployment, value, check_timeout, TerminalProgress())
     if report(findings, output, SUMMARIES) is not Grade.A and strict:
         raise typer.Exit(Exit.FAILED)
 

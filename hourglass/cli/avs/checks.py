@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator
 from dataclasses import replace
 
 from hourglass.avs.deployment import MANAGER, AvsDeployment
+from hourglass.avs.network_file import network_settings
 from hourglass.avs.planning.preflight import check_applicable
 from hourglass.avs.steps import make_plan
 from hourglass.chain.client import EvmChain
@@ -12,25 +13,24 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.gas_reserves import HALT_BALANCE_WEI
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.cli.avs.feed_checks import check_feed_tables
-from hourglass.cli.avs.outputs import network_settings
 from hourglass.cli.avs.role_checks import check_contract_roles, check_delays, check_eigenlayer_roles
 from hourglass.cli.avs.slashing_checks import check_slashing
 from hourglass.cli.avs.stake_checks import StakeChecks
 from hourglass.cli.avs.starter_checks import check_listed_schedules
 from hourglass.cli.avs.workflow_checks import check_confirmations, check_consumers
-from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.doctor.account import LOW_BALANCE_WEI
 from hourglass.cli.doctor.contracts import CHECK_NAME, check_contracts
 from hourglass.cli.doctor.results import CheckResult, fails, passes, stops, unclear, warns
 from hourglass.errors import ConfigError, HourglassError
 from hourglass.operations.network_config import NetworkConfig
+from hourglass.operations.progress import Progress
 from hourglass.reasons import Reason
 
 APPLY_ADVICE = "Run `hourglass avs apply`."
 
 
 async def run_checks(
-    deployment: AvsDeployment, value_at_risk: int | None, timeout_s: float
+    deployment: AvsDeployment, value_at_risk: int | None, timeout_s: float, progress: Progress
 ) -> list[CheckResult]:
     """Run every check. Raises ChainError if the source chain is unreachable."""
     machine = deployment.source.addresses["state_machine"]
@@ -57,7 +57,7 @@ async def run_checks(
             ]
         checks += [
             ("tables", "feeds", check_feed_tables(deployment, source, network.chain)),
-            ("starters", "", check_listed_schedules(source, network)),
+            ("starters", "", check_listed_schedules(source, network, progress)),
             ("confirmations", "", check_confirmations(deployment, source)),
             ("consumers", "", check_consumers(deployment, source, network.chain)),
             ("funds", "", _check_funds(deployment, source)),
@@ -66,7 +66,7 @@ async def run_checks(
         return [
             replace(result, check=name, about=result.about or about)
             for name, about, results in checks
-            for result in await await_with_progress(f"Checking {name}", _collect(results, timeout_s))
+            for result in await progress.during(f"Checking {name}", _collect(results, timeout_s))
         ]
 
 

@@ -7,15 +7,15 @@ from typing import Any
 import yaml
 from pydantic import ValidationError
 
-from hourglass.avs.config import AvsChain, AvsConfig, Contracts
+from hourglass.avs.config import AvsConfig, Contracts
 from hourglass.avs.deployment import AvsDeployment, Site
 from hourglass.avs.history import REORG_MARGIN_BLOCKS
 from hourglass.avs.membership.invitation import InvitedBus, build_invitation
+from hourglass.avs.network_file import network_settings
 from hourglass.avs.planning.fee_contracts import list_modules
 from hourglass.avs.record import ChainRecord, Record
 from hourglass.avs.steps.ownership import proposers
 from hourglass.bus.server_files import write_atomically
-from hourglass.chain.config import ConnectionConfig, EigenLayerConfig, TransactionsConfig
 from hourglass.errors import ConfigError
 from hourglass.settings.loading import read_raw_settings
 from hourglass.settings.usage_errors import invalid_config_error
@@ -28,7 +28,6 @@ INVITATION_HEADER = "# An invitation to take part in this AVS. It contains no se
 NETWORK_HEADER = (
     "# `hourglass avs apply` updates the endpoints and addresses in this file, and keeps other settings.\n"
 )
-SOURCE_ROLES = {"state_machine", "deliveries", "schedules", "reports", "releases", "guard"}
 
 
 async def write_record(path: Path, deployment: AvsDeployment) -> None:
@@ -113,45 +112,6 @@ def without_invited_bus_url(settings: dict[str, Any], invitation: Path) -> dict[
                 "bus": {name: value for name, value in settings["bus"].items() if name != "url"}
             }
     return settings
-
-
-def network_settings(deployment: AvsDeployment, before: dict[str, Any]) -> dict[str, Any]:
-    """Return the settings `before`, updated with the deployment's endpoints and addresses."""
-    config, source = deployment.config, deployment.source
-    chain = before.get("chain", {}) | _connection(source.config)
-    chain |= source.contracts.model_dump(include=SOURCE_ROLES, exclude_none=True)
-    if config.operator_sets:
-        chain["eigenlayer"] = chain.get("eigenlayer", {}) | _core_access(deployment)
-    earlier = {entry.get("chain_id"): entry for entry in before.get("chains", ())}
-    chains = [
-        earlier.get(site.chain_id, {})
-        | _connection(site.config)
-        | site.contracts.model_dump(include={"deliveries", "guard"})
-        for site in deployment.destinations
-    ]
-    settings = before | {"chain": chain, "chains": chains}
-    if judge := source.contracts.judge:
-        settings["judge"] = judge
-    if urls := config.aggregator_urls.values():
-        settings["aggregators"] = list(dict.fromkeys([*(before.get("aggregators") or ()), *urls]))
-    if config.bus:
-        bus = settings["bus"] = {"url": config.bus.url} | (before.get("bus") or {})
-        # The bus's certificate authority may come into being after the first run.
-        if (authority := config.bus.authority_file) and bus["url"] == config.bus.url:
-            bus["tls"] = {"ca_file": str(authority.absolute())} | (bus.get("tls") or {})
-    return settings
-
-
-def _connection(chain: AvsChain) -> dict[str, Any]:
-    shared = ConnectionConfig.model_fields.keys() | TransactionsConfig.model_fields.keys()
-    return chain.model_dump(include=shared, exclude_defaults=True, mode="json")
-
-
-def _core_access(deployment: AvsDeployment) -> dict[str, Any]:
-    stake = deployment.stake
-    endpoints = {} if stake is deployment.source else _connection(stake.config)
-    found = endpoints | stake.config.eigenlayer_addresses.model_dump()
-    return {name: value for name, value in found.items() if name in EigenLayerConfig.model_fields}
 
 
 def _write(path: Path, header: str, values: dict[str, Any], is_secret: bool = False) -> None:

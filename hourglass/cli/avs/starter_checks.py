@@ -4,17 +4,19 @@ from collections.abc import AsyncIterator
 from itertools import product
 
 from hourglass.chain.client import EvmChain
-from hourglass.cli.common.sending import TerminalProgress
 from hourglass.cli.doctor.results import CheckResult, fails, passes, warns
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
 from hourglass.extensions.schedules.contracts.client import open_schedules
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.policies.causes import objection_to_starter, warning_about_starter
 from hourglass.operations.policies.starters import find_workflow_policies
+from hourglass.operations.progress import Progress
 from hourglass.workflow.identifiers import Address
 
 
-async def check_listed_schedules(source: EvmChain, network: NetworkConfig) -> AsyncIterator[CheckResult]:
+async def check_listed_schedules(
+    source: EvmChain, network: NetworkConfig, progress: Progress
+) -> AsyncIterator[CheckResult]:
     """Check each event schedule against the policies of its workflow's consumers, on every chain.
 
     A paused or unfunded schedule counts too: anyone can pay for a start, and the creator's key may own the schedule.
@@ -25,7 +27,7 @@ async def check_listed_schedules(source: EvmChain, network: NetworkConfig) -> As
     for overview in () if schedules is None else await schedules.list_event_overviews():
         by_workflow.setdefault((overview.creator, overview.workflow), []).append(overview.schedule)
     for (creator, name), starters in by_workflow.items():
-        async with find_workflow_policies(source, network, creator, name, TerminalProgress()) as policies:
+        async with find_workflow_policies(source, network, creator, name, progress) as policies:
             for policy, starter in product(policies, starters):
                 if result := await _check_starter(source, policy, starter, name):
                     is_safe = False

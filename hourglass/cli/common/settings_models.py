@@ -5,13 +5,7 @@ from importlib import import_module
 
 from pydantic import BaseModel
 
-
-class NodeType(Enum):
-    """The node types, whose settings come from a file and the environment."""
-
-    agent = "agent"
-    aggregator = "aggregator"
-    signer = "signer"
+from hourglass.settings.node_type import NodeType
 
 
 class SettingsKind(Enum):

@@ -16,7 +16,7 @@ from hourglass.chain.endpoints.urls import mask_url, socket_path
 from hourglass.cli.common.arguments import ConfigFile
 from hourglass.cli.common.output import UNLIMITED_WIDTH, Format, Output
 from hourglass.cli.common.screen import Screen, out, print_note
-from hourglass.cli.common.settings_models import NodeType, SettingsKind, load_settings_model
+from hourglass.cli.common.settings_models import SettingsKind, load_settings_model
 from hourglass.cli.config.schema import build_schema
 from hourglass.settings.loading import check_settings, read_raw_node_settings
 from hourglass.settings.model_fields import (
@@ -25,6 +25,7 @@ from hourglass.settings.model_fields import (
     iter_setting_values,
     setting_name,
 )
+from hourglass.settings.node_type import NodeType
 from hourglass.settings.raw_settings import FileLocation, RawSettings
 
 EMPTY_VALUE_LABELS = {"null": "none", "[]": "empty", "{}": "empty"}

@@ -20,9 +20,10 @@ from hourglass.cli.common.network import NetworkOption, load_network
 from hourglass.cli.common.output import UNLIMITED_WIDTH, Format, Output
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.screen import Screen, out
-from hourglass.cli.common.settings_models import NodeType, load_settings_model
+from hourglass.cli.common.settings_models import load_settings_model
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, Grade, compute_grade, stops
 from hourglass.project.name_clashes import INSTALL_ROOT, INTERNAL_PACKAGES
+from hourglass.settings.node_type import NodeType
 from hourglass.settings.usage_errors import invalid_config_error
 
 STYLES = {
@@ -142,6 +143,7 @@ async def _check_node(node: NodeType, config: ConfigFile) -> list[CheckResult]:
 
 
 async def _check_network_contracts(network_file: Path | None, addresses: Sequence[str]) -> list[CheckResult]:
+    from hourglass.cli.common.sending import TerminalProgress
     from hourglass.cli.doctor.contracts import check_network_contracts
 
     network = load_network(network_file)
@@ -154,7 +156,7 @@ async def _check_network_contracts(network_file: Path | None, addresses: Sequenc
                 f"--address {text}: the network file has only chains {', '.join(chain_ids)}."
             )
         extra.append((int(chain_id or chain_ids[0]), parse_address_argument(address)))
-    return await check_network_contracts(network, Path.cwd(), extra)
+    return await check_network_contracts(network, Path.cwd(), extra, TerminalProgress())
 
 
 def _finding_to_json(finding: CheckResult) -> dict[str, str | None]:

@@ -5,7 +5,6 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
-from hourglass.cli.common.settings_models import NodeType
 from hourglass.cli.doctor.account import check_account_balance
 from hourglass.cli.doctor.bus import check_bus_certificate, check_bus_permissions, check_bus_server
 from hourglass.cli.doctor.chain import (
@@ -44,6 +43,7 @@ from hourglass.cli.doctor.results import CheckResult, CheckStatus, unclear
 from hourglass.cli.doctor.running_node import check_running_node
 from hourglass.cli.doctor.sandbox import check_sandbox
 from hourglass.errors import HourglassError
+from hourglass.settings.node_type import NodeType
 
 CHECK_TIMEOUT_S = 30.0
 """The timeout for each check, in seconds. It is long enough for a worker process to load the workflows."""

@@ -17,7 +17,6 @@ from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.gas_deposits import CONTRACT, GAS_DEPOSITS, GasDeposits
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.tables.operator_sets import max_table_age
-from hourglass.cli.common.sending import TerminalProgress
 from hourglass.cli.doctor.released_contracts import (
     NO_TABLE_AGE,
     OLD_STATE_MACHINE,
@@ -35,6 +34,7 @@ from hourglass.extensions.delivery.contracts.remote_deliveries import open_remot
 from hourglass.extensions.fees.earlier.meter import StreamMeter
 from hourglass.operations.feeds.decimals import find_unchecking_policy
 from hourglass.operations.network_config import NetworkConfig
+from hourglass.operations.progress import Progress
 from hourglass.operations.schedules.renewals import can_reject_tables, explain_missing_cover
 from hourglass.project.contract_addresses import project_folder, read_addresses
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, PhaseIndex, WorkflowId
@@ -59,7 +59,7 @@ async def check_contract_versions(resources: NodeResources) -> AsyncIterator[Che
 
 
 async def check_network_contracts(
-    network: NetworkConfig, folder: Path, extra: Sequence[Location]
+    network: NetworkConfig, folder: Path, extra: Sequence[Location], progress: Progress
 ) -> list[CheckResult]:
     """Check a network's contracts, the contracts of the project that contains `folder`, and the `extra` addresses.
 
@@ -77,11 +77,14 @@ async def check_network_contracts(
         results = check_contracts(chain, network.chain, network.chains, locations)
         versions = [replace(result, check=CHECK_NAME) async for result in results]
         return versions + [
-            replace(result, check="stream renewal") async for result in _check_renewals(chain, network)
+            replace(result, check="stream renewal")
+            async for result in _check_renewals(chain, network, progress)
         ]
 
 
-async def _check_renewals(chain: EvmChain, network: NetworkConfig) -> AsyncIterator[CheckResult]:
+async def _check_renewals(
+    chain: EvmChain, network: NetworkConfig, progress: Progress
+) -> AsyncIterator[CheckResult]:
     """Check that aggregators could replace the streams of the most recently registered workflows."""
     if not await can_reject_tables(chain, network):
         return
@@ -93,9 +96,7 @@ async def _check_renewals(chain: EvmChain, network: NetworkConfig) -> AsyncItera
         for creator, name in list(dict.fromkeys(reversed(names)))[:MAX_CHECKED_WORKFLOWS]:
             workflow = await chain.latest_workflow(creator, name)
             if workflow is not None and any(phase.is_stream for phase in workflow.definition.phases):
-                gap = await explain_missing_cover(
-                    chain, network, creator, workflow.definition, TerminalProgress()
-                )
+                gap = await explain_missing_cover(chain, network, creator, workflow.definition, progress)
                 yield warns(gap) if gap else passes(f"Aggregators can replace the streams of {name}.")
     except HourglassError as error:
         yield unclear(f"The workflows' streams could not be checked: {error}")

@@ -14,10 +14,10 @@ from hourglass.bls.selection import select_backend
 from hourglass.bls.signatures import SLOW_BACKEND_ADVICE, slow_backend_warning
 from hourglass.cli.doctor.resources import NetworkNodeConfig, NodeResources
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, passes, stops, warns
-from hourglass.cli.nodes.node_start import chmod_command, exposed_secrets
 from hourglass.errors import ConfigError
 from hourglass.monitoring.alerts.webhook import Webhook
 from hourglass.reasons import Reason
+from hourglass.settings.exposed_secrets import chmod_command, exposed_secrets
 from hourglass.settings.loading import referenced_files
 
 CERTIFICATE_SETTINGS = ("certificate_file", "client_certificate_file")

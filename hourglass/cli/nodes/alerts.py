@@ -9,10 +9,11 @@ from typing import Annotated, Any
 import typer
 
 from hourglass.cli.common.arguments import ConfigFile
-from hourglass.cli.common.settings_models import NodeType, load_settings_model
+from hourglass.cli.common.settings_models import load_settings_model
 from hourglass.monitoring.alerts.alert_group import Alert, Notification, webhook_payload
 from hourglass.monitoring.alerts.webhook import Webhook
 from hourglass.settings.loading import check_settings, read_raw_node_settings
+from hourglass.settings.node_type import NodeType
 from hourglass.settings.usage_errors import invalid_config_error
 
 app = typer.Typer()

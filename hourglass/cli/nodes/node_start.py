@@ -3,7 +3,6 @@
 import ctypes
 import resource
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 from typing import TypeVar
 
@@ -13,28 +12,18 @@ from pydantic import BaseModel
 from hourglass.bls.signatures import SLOW_BACKEND_ADVICE, slow_backend_warning
 from hourglass.cli.common.log_setup import redact_tracebacks, set_up_logs
 from hourglass.runtime.open_files import raise_open_file_limit
-from hourglass.secrets.files import is_world_accessible, register_environment_secrets, register_secret_file
+from hourglass.secrets.files import register_environment_secrets, register_secret_file
 from hourglass.secrets.known import KNOWN
 from hourglass.secrets.settings import secrets_in_command, secrets_in_urls
 from hourglass.secrets.slow_keystores import log_slow_keystores
+from hourglass.settings.exposed_secrets import (
+    chmod_command,
+    exposed_secrets,
+)
 from hourglass.settings.loading import load_node_settings, referenced_files
 from hourglass.settings.model_fields import format_setting_path, iter_setting_values
 
 Model = TypeVar("Model", bound=BaseModel)
-SECRET_FILE_SETTINGS = frozenset(
-    {
-        "file",
-        "password_file",
-        "api_key_file",
-        "client_key_file",
-        "key_file",
-        "credentials_file",
-        "nkey_seed_file",
-        "headers_file",
-        "token_file",
-    }
-)
-"""Settings that name a file with an unencrypted secret."""
 TLS_KEY_SETTINGS = frozenset({"client_key_file", "key_file"})
 """The names of the settings that hold the path of a TLS private key.
 
@@ -99,24 +88,3 @@ def warn_of_exposed_secrets(settings: BaseModel) -> None:
         log.warning(
             "every user of this machine can read a secret", file=str(path), advice=chmod_command(path)
         )
-
-
-def exposed_secrets(settings: BaseModel) -> Iterator[Path]:
-    """Yield the unencrypted secret files that all users can read or write."""
-    for path in referenced_files(settings, SECRET_FILE_SETTINGS):
-        try:
-            if is_world_accessible(path) and not _is_keystore(path):
-                yield path
-        except OSError:
-            continue  # the code that needs the file reports the error
-
-
-def chmod_command(path: Path) -> str:
-    """Return the shell command that removes other users' access to the file."""
-    return f"chmod o-rwx {path}"
-
-
-def _is_keystore(path: Path) -> bool:
-    """Return True if the file looks like an encrypted JSON keystore."""
-    with path.open("rb") as file:
-        return file.read(1) == b"{"

@@ -16,13 +16,14 @@ from agent.rules.checks import Identity
 from agent.self_check.membership import SetMembership
 from hourglass.chain.config import EigenLayerConfig
 from hourglass.chain.tables.eigenlayer import CORE_CONTRACTS, CoreContracts
-from hourglass.cli.common.settings_models import NodeType, load_settings_model
+from hourglass.cli.common.settings_models import load_settings_model
 from hourglass.cli.doctor.checks import run_checks
 from hourglass.cli.doctor.results import CheckStatus
 from hourglass.errors import ChainError, ConfigError
 from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.reasons import Reason
+from hourglass.settings.node_type import NodeType
 from hourglass.testing.chain_under_test import MAIN_SET_ID
 from hourglass.workflow.identifiers import ChainId, ReferenceTimestamp
 

@@ -17,7 +17,7 @@ from hourglass.chain.calls import RegisterWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
-from hourglass.cli.common.settings_models import NodeType, load_settings_model
+from hourglass.cli.common.settings_models import load_settings_model
 from hourglass.cli.doctor import handlers, sandbox
 from hourglass.cli.doctor.checks import run_checks
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, Grade, compute_grade
@@ -25,6 +25,7 @@ from hourglass.devtools.bench.endpoint_proxy import endpoint_proxy
 from hourglass.localnet.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
+from hourglass.settings.node_type import NodeType
 
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(300)]
 

@@ -23,6 +23,7 @@ from hourglass.extensions.schedules.contracts.client import open_schedules
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.causes import objection_to_starter
+from hourglass.operations.progress import Progress
 from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.starting_event import (
@@ -95,7 +96,10 @@ class Creator:
         await self.payer.send(CallContract(address, load_contract(contract).encode_call(*call)))
 
     async def verdicts(self) -> list[CheckStatus]:
-        return [each.verdict async for each in check_listed_schedules(self.payer.chain, self.payer.network)]
+        return [
+            each.verdict
+            async for each in check_listed_schedules(self.payer.chain, self.payer.network, Progress())
+        ]
 
 
 @pytest.fixture

@@ -11,8 +11,9 @@ from jsonschema import Draft202012Validator
 from typer.testing import CliRunner
 
 from hourglass.cli.app import app
-from hourglass.cli.common.settings_models import NodeType, SettingsKind, load_settings_model
+from hourglass.cli.common.settings_models import SettingsKind, load_settings_model
 from hourglass.errors import ConfigError
+from hourglass.settings.node_type import NodeType
 
 PROJECT = {
     "workflows": ["prices.py:prices"],

@@ -13,7 +13,7 @@ from structlog.testing import capture_logs
 
 from agent.config import AgentConfig, SignerConfig
 from aggregator.config import AggregatorConfig
-from hourglass.cli.common.settings_models import NodeType, load_settings_model
+from hourglass.cli.common.settings_models import load_settings_model
 from hourglass.errors import ConfigError
 from hourglass.settings.loading import (
     check_settings,
@@ -22,6 +22,7 @@ from hourglass.settings.loading import (
     read_raw_node_settings,
 )
 from hourglass.settings.model_fields import SettingPath, iter_setting_paths
+from hourglass.settings.node_type import NodeType
 from hourglass.settings.variables import NULL_VALUE, variable_name, with_override
 
 FILE = Path("node.yaml")
