@@ -15,8 +15,8 @@ from hourglass.chain.contracts.builds import Build, builds_of, identify_code
 from hourglass.chain.contracts.create2 import compute_create2_address
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.gas_deposits import EARLIER_GAS_DEPOSITS
+from hourglass.checks.released_contracts import REPLACED_BUILDS, known_flaws
 from hourglass.cli.app import app
-from hourglass.cli.doctor.released_contracts import REPLACED_BUILDS, known_flaws
 
 DERIVED_ADDRESSES = {
     "ERC1967Proxy": "0x8cCcE24E8e8bD364F6Ca50D1D19fD77645c4Ea36",

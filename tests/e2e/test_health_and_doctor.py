@@ -23,10 +23,10 @@ from webhook_receiver import TOKEN, Pager, open_pager
 from hourglass.bus.server_files import ServerFiles
 from hourglass.bus.topology import Server, Topology
 from hourglass.chain.client import EvmChain
+from hourglass.checks.node.checks import run_checks
+from hourglass.checks.results import CheckStatus, compute_grade
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.settings_models import load_settings_model
-from hourglass.cli.doctor.checks import run_checks
-from hourglass.cli.doctor.results import CheckStatus, compute_grade
 from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.deployment import DeploymentScript, replace_key
 from hourglass.localnet.local_network import (

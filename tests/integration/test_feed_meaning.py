@@ -12,10 +12,10 @@ from typer.testing import CliRunner
 
 from hourglass.chain.contracts.builds import Build
 from hourglass.chain.encoding.codec import load_contract
+from hourglass.checks.contracts import check_contracts, check_network_contracts
+from hourglass.checks.released_contracts import UNCHECKED_MEANING
 from hourglass.cli.app import app
 from hourglass.cli.common.network import load_network
-from hourglass.cli.doctor.contracts import check_contracts, check_network_contracts
-from hourglass.cli.doctor.released_contracts import UNCHECKED_MEANING
 from hourglass.cli.local.declared_schedules import start_declared_schedules
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.operations.feeds import stream_feeds

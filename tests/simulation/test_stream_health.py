@@ -22,8 +22,8 @@ from aggregator.node import AggregatorNode
 from aggregator.status.stream_report import MAX_WARNINGS, stream_metrics, stream_warnings
 from hourglass import Context, Workflow
 from hourglass.chain.calls import CancelExecution
-from hourglass.cli.doctor.results import Grade, compute_grade
-from hourglass.cli.doctor.running_node import check_own_ticks, check_streams
+from hourglass.checks.node.running_node import check_own_ticks, check_streams
+from hourglass.checks.results import Grade, compute_grade
 from hourglass.devtools.bench.distant_network import Distances, DistantNetwork, run_distant_network
 from hourglass.monitoring.alerts.alert_group import AlertGroup
 from hourglass.monitoring.alerts.expressions import MetricHistory

@@ -6,13 +6,13 @@ import typer
 
 from hourglass.avs.log_cache import LogCache
 from hourglass.avs.planning.discovery import open_deployment
+from hourglass.checks.results import Grade
 from hourglass.cli.avs.files import DEFAULT_AVS_FILE, AvsFile, load_avs
 from hourglass.cli.common.duration_options import duration_option
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import TerminalProgress
-from hourglass.cli.doctor.results import Grade
 from hourglass.settings.quantities import parse_amount_with_unit
 from hourglass.settings.usage_errors import invalid_config_error
 
@@ -46,7 +46,7 @@ async def check(
     The grades and exit codes are those of `hourglass doctor`: 0 for A to C, and 1 for D and F. An unknown result counts
     as a warning, so it rules out an A.
     """
-    from hourglass.cli.avs.checks import run_checks
+    from hourglass.checks.avs.checks import run_checks
     from hourglass.cli.doctor.app import report
 
     value = None if value_at_risk is None else _parse_amount(value_at_risk)

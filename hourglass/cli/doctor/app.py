@@ -14,6 +14,7 @@ import typer
 from rich.table import Column, Table
 from rich.text import Text
 
+from hourglass.checks.results import CheckResult, CheckStatus, Grade, compute_grade, stops
 from hourglass.cli.common.arguments import ConfigFile, parse_address_argument
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.network import NetworkOption, load_network
@@ -21,7 +22,6 @@ from hourglass.cli.common.output import UNLIMITED_WIDTH, Format, Output
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.screen import Screen, out
 from hourglass.cli.common.settings_models import load_settings_model
-from hourglass.cli.doctor.results import CheckResult, CheckStatus, Grade, compute_grade, stops
 from hourglass.project.name_clashes import INSTALL_ROOT, INTERNAL_PACKAGES
 from hourglass.settings.node_type import NodeType
 from hourglass.settings.usage_errors import invalid_config_error
@@ -129,8 +129,8 @@ def check_shadowed_packages() -> list[CheckResult]:
 
 
 async def _check_node(node: NodeType, config: ConfigFile) -> list[CheckResult]:
+    from hourglass.checks.node.checks import run_checks
     from hourglass.cli.common.log_setup import set_up_logs
-    from hourglass.cli.doctor.checks import run_checks
     from hourglass.cli.nodes.node_start import protect_process_memory
     from hourglass.settings.loading import check_settings, read_raw_node_settings
 
@@ -143,8 +143,8 @@ async def _check_node(node: NodeType, config: ConfigFile) -> list[CheckResult]:
 
 
 async def _check_network_contracts(network_file: Path | None, addresses: Sequence[str]) -> list[CheckResult]:
+    from hourglass.checks.contracts import check_network_contracts
     from hourglass.cli.common.sending import TerminalProgress
-    from hourglass.cli.doctor.contracts import check_network_contracts
 
     network = load_network(network_file)
     chain_ids = [str(network.chain.chain_id), *(str(other.chain_id) for other in network.chains)]

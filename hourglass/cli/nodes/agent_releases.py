@@ -13,6 +13,13 @@ from agent.config import AgentConfig
 from agent.releases.folder import DISK_FULL, CreatorFolder
 from agent.releases.policy import WAITING, Decision
 from agent.releases.port import ReleaseReport
+from agent.releases.review import (
+    Bundles,
+    KnownRelease,
+    new_permissions,
+    read_releases,
+    releases_setting,
+)
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.releases import Announcement
 from hourglass.cli.common.arguments import ConfigFile, parse_address_argument
@@ -20,13 +27,6 @@ from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.output import Format, Output, print_rows, print_wrapped
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.nodes.node_start import register_secrets_for_redaction
-from hourglass.cli.nodes.release_review import (
-    Bundles,
-    KnownRelease,
-    new_permissions,
-    read_releases,
-    releases_setting,
-)
 from hourglass.cli.nodes.remote_releases import RemoteAgent
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ConfigError, HourglassError

@@ -58,9 +58,9 @@ from hourglass.chain.destination_config import AgentChainConfig
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.http import open_rpc
 from hourglass.chain.loop_time import loop_time
+from hourglass.checks.node.releases import _check_directory
+from hourglass.checks.results import CheckStatus
 from hourglass.cli.common.output import Format
-from hourglass.cli.doctor.releases import _check_directory
-from hourglass.cli.doctor.results import CheckStatus
 from hourglass.cli.nodes import agent_releases
 from hourglass.errors import ChainError, ConfigError, HandlerError, RefusedError, ReleaseError
 from hourglass.localnet.full_node import PRUNED

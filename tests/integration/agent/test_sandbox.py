@@ -47,9 +47,9 @@ from agent.sandbox.quota import (
     TokenBucket,
     read_usage,
 )
-from hourglass.cli.doctor.resources import NodeResources
-from hourglass.cli.doctor.results import CheckStatus
-from hourglass.cli.doctor.sandbox import check_sandbox
+from hourglass.checks.node.resources import NodeResources
+from hourglass.checks.node.sandbox import check_sandbox
+from hourglass.checks.results import CheckStatus
 from hourglass.cli.local.handler_access import with_sandbox
 from hourglass.errors import ChainError, ConfigError, HandlerError
 from hourglass.localnet.local_network import NetworkPlan, OperatorPlan

@@ -21,7 +21,7 @@ from agent.host.supervisor import HOST_STARTS
 from agent.performers.probe import probe_sandbox
 from agent.self_check import workers
 from agent.self_check.workers import WorkerCheck
-from hourglass.cli.doctor import sandbox
+from hourglass.checks.node import sandbox
 from hourglass.errors import ConfigError, RefusedError
 from hourglass.reasons import Reason
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from hourglass.bls.signatures import default_backend, slow_backend_warning
-from hourglass.cli.doctor.results import CheckStatus
+from hourglass.checks.results import CheckStatus
 
 WITHOUT_MCL = (
     "import sys; sys.modules['mclbn256'] = sys.modules['wasmtime'] = None; "

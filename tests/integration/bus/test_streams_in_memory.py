@@ -24,8 +24,8 @@ from structlog.testing import capture_logs
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.permissions import stream_create_subject, stream_update_subject
-from hourglass.cli.doctor.bus import check_bus_server
-from hourglass.cli.doctor.results import CheckStatus
+from hourglass.checks.node.bus import check_bus_server
+from hourglass.checks.results import CheckStatus
 from hourglass.localnet.nats_server import NatsServer
 from hourglass.workflow.streams.series import MAX_TICKS
 from messages.subjects import (

@@ -13,8 +13,8 @@ from waiting import TIMEOUT_S, eventually
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.permissions import stream_create_subject
-from hourglass.cli.doctor.bus import check_bus_server
-from hourglass.cli.doctor.results import CheckResult, CheckStatus
+from hourglass.checks.node.bus import check_bus_server
+from hourglass.checks.results import CheckResult, CheckStatus
 from hourglass.localnet.nats_server import NatsServer
 from hourglass.workflow.identifiers import Address
 from messages.subjects import PHASES, RESPONSES, STREAMS

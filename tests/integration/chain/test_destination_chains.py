@@ -20,11 +20,11 @@ from hourglass.chain.destination_config import OtherChainConfig
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.reading.history_probes import pinned_read_age_s
 from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.checks.node.destination_chains import check_destination_chains
+from hourglass.checks.node.feeds import check_stream_feeds
+from hourglass.checks.node.resources import NodeResources, OpenedResource
+from hourglass.checks.results import CheckResult, CheckStatus
 from hourglass.cli.common.context import Context
-from hourglass.cli.doctor.destination_chains import check_destination_chains
-from hourglass.cli.doctor.feeds import check_stream_feeds
-from hourglass.cli.doctor.resources import NodeResources, OpenedResource
-from hourglass.cli.doctor.results import CheckResult, CheckStatus
 from hourglass.errors import ChainError, HourglassError
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.localnet.anvil import Anvil

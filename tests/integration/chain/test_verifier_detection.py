@@ -16,9 +16,9 @@ from agent.rules.checks import Identity
 from agent.self_check.membership import SetMembership
 from hourglass.chain.config import EigenLayerConfig
 from hourglass.chain.tables.eigenlayer import CORE_CONTRACTS, CoreContracts
+from hourglass.checks.node.checks import run_checks
+from hourglass.checks.results import CheckStatus
 from hourglass.cli.common.settings_models import load_settings_model
-from hourglass.cli.doctor.checks import run_checks
-from hourglass.cli.doctor.results import CheckStatus
 from hourglass.errors import ChainError, ConfigError
 from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.local_network import NetworkPlan, OperatorPlan, start_local

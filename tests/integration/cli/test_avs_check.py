@@ -19,15 +19,15 @@ from hourglass.avs.deployment import MACHINE, TIMELOCK
 from hourglass.certificate.digests import workflow_id
 from hourglass.certificate.table_rule import TableFacts
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.cli.app import app
-from hourglass.cli.avs import stake_checks
-from hourglass.cli.avs.files import load_avs
-from hourglass.cli.avs.stake_checks import (
+from hourglass.checks.avs import stake as stake_checks
+from hourglass.checks.avs.stake import (
     cheapest_quorum_loss,
     grade_concentration,
     grade_expiry,
     grade_value,
 )
+from hourglass.cli.app import app
+from hourglass.cli.avs.files import load_avs
 from hourglass.localnet.deployment import SETUP_GAS, DeploymentScript
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainId
 from hourglass.workflow.review.timing_warnings import MIN_CONFIRMATIONS

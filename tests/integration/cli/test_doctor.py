@@ -16,11 +16,11 @@ from faulty_endpoint import faulty_endpoint
 from hourglass.chain.calls import RegisterWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.checks.node import handlers, sandbox
+from hourglass.checks.node.checks import run_checks
+from hourglass.checks.results import CheckResult, CheckStatus, Grade, compute_grade
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.settings_models import load_settings_model
-from hourglass.cli.doctor import handlers, sandbox
-from hourglass.cli.doctor.checks import run_checks
-from hourglass.cli.doctor.results import CheckResult, CheckStatus, Grade, compute_grade
 from hourglass.devtools.bench.endpoint_proxy import endpoint_proxy
 from hourglass.localnet.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 from hourglass.project.workflow_files import load_workflow

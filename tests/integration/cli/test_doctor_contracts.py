@@ -24,10 +24,10 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.gas_deposits import build_call
 from hourglass.chain.quorum_limits import MAX_TABLE_AGE_S
 from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.checks.contracts import check_contracts
+from hourglass.checks.released_contracts import LOST_EVENTS
+from hourglass.checks.results import CheckStatus
 from hourglass.cli.app import app
-from hourglass.cli.doctor.contracts import check_contracts
-from hourglass.cli.doctor.released_contracts import LOST_EVENTS
-from hourglass.cli.doctor.results import CheckStatus
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.consumers import build_set_consumer_call
 from hourglass.localnet.anvil import Anvil

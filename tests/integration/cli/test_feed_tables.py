@@ -16,8 +16,8 @@ from hourglass.certificate.stream_proofs import StreamProof, StreamSource
 from hourglass.certificate.table_rule import Remedy, TableFacts, TableFault, judge_table
 from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.tables.acceptance import LATEST, TableChecker, TableId
+from hourglass.checks.contracts import check_contracts
 from hourglass.cli.common.network import load_network
-from hourglass.cli.doctor.contracts import check_contracts
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.stream_feed import build_update_call, read_table_limits
 from hourglass.localnet.rehearsal import STRATEGY

@@ -26,6 +26,7 @@ from agent.reading.other_endpoints import connect_other_chains, other_chain
 from agent.reading.read_limits import MAX_READS
 from agent.reading.read_point import ReadBlock, ReadPoint
 from agent.releases import policy
+from agent.releases.review import new_permissions
 from agent.sandbox.confinement import Confinement
 from agent.sandbox.quota import Quota
 from agent.sandbox.shared_slots import SharedSlots
@@ -33,7 +34,6 @@ from hourglass.chain.config import ChainConfig
 from hourglass.chain.destination_config import AgentChainConfig, check_watched_chains, destinations_of
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Block
-from hourglass.cli.nodes.release_review import new_permissions
 from hourglass.errors import ChainError, ReleaseError
 from hourglass.reasons import Reason
 from hourglass.releases.build import build_bundle

@@ -15,13 +15,14 @@ from release_samples import release
 
 from agent.egress.config import EgressConfig
 from agent.egress.gateway import Gateway
+from agent.releases import review as release_review
 from agent.releases.config import CreatorConfig, ReleasesConfig
 from agent.releases.folder import CreatorFolder, write_atomically
 from agent.releases.policy import Decision
 from hourglass.chain.contracts.releases import Announcement
+from hourglass.checks.node.releases import _check_egress
 from hourglass.cli.common.output import Format
-from hourglass.cli.doctor.releases import _check_egress
-from hourglass.cli.nodes import agent_releases, release_review
+from hourglass.cli.nodes import agent_releases
 from hourglass.errors import ConfigError
 from hourglass.testing.fakes.store import MemoryStore
 from hourglass.workflow.identifiers import Address, ChainTime

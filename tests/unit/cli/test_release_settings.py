@@ -7,7 +7,7 @@ import pytest
 import yaml
 
 from agent.config import AgentConfig
-from hourglass.cli.doctor.releases import _check_operator_sets
+from hourglass.checks.node.releases import _check_operator_sets
 from hourglass.cli.nodes.release_settings import SettingsFile
 from hourglass.errors import ConfigError
 from hourglass.settings.loading import load_node_settings

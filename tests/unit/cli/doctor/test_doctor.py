@@ -23,16 +23,16 @@ from hourglass.certificate.operator_set_checks import OperatorSetState
 from hourglass.chain.calls import FeeQuote
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.port import Block
+from hourglass.checks.node import account, clock, operator_sets
+from hourglass.checks.node.checks import CHECKS
+from hourglass.checks.node.journal import MEBIBYTE, check_disk_space, check_journal, evaluate_journal
+from hourglass.checks.node.keys import DAY_S, evaluate_expiry
+from hourglass.checks.node.operator_sets import check_table_freshness
+from hourglass.checks.node.resources import NodeKeys, NodeResources, OpenedResource
+from hourglass.checks.node.running_node import check_running_node
+from hourglass.checks.results import CheckResult, CheckStatus, Grade, compute_grade
 from hourglass.cli.app import app
-from hourglass.cli.doctor import account, clock, operator_sets
 from hourglass.cli.doctor import app as doctor_app
-from hourglass.cli.doctor.checks import CHECKS
-from hourglass.cli.doctor.journal import MEBIBYTE, check_disk_space, check_journal, evaluate_journal
-from hourglass.cli.doctor.keys import DAY_S, evaluate_expiry
-from hourglass.cli.doctor.operator_sets import check_table_freshness
-from hourglass.cli.doctor.resources import NodeKeys, NodeResources, OpenedResource
-from hourglass.cli.doctor.results import CheckResult, CheckStatus, Grade, compute_grade
-from hourglass.cli.doctor.running_node import check_running_node
 from hourglass.errors import HourglassError
 from hourglass.monitoring.readiness import Readiness, ReadinessCheck, readiness_report
 from hourglass.reasons import Reason

@@ -10,8 +10,8 @@ from hourglass.chain.config import ChainConfig
 from hourglass.chain.transactions.measured_gas import submission_gas
 from hourglass.chain.transactions.spending import UNPAID_PERCENT
 from hourglass.chain.transactions.storage_costs import read_storage_prices_or_default
-from hourglass.cli.doctor.resources import NodeResources
-from hourglass.cli.doctor.results import CheckResult, CheckStatus, passes, warns
+from hourglass.checks.node.resources import NodeResources
+from hourglass.checks.results import CheckResult, CheckStatus, passes, warns
 from hourglass.common.amounts import ETHER_DECIMALS, WEI_PER_ETHER, format_units, to_wei
 from hourglass.reasons import Reason
 

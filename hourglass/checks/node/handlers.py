@@ -12,8 +12,8 @@ from agent.sandbox.confinement import protected_paths
 from agent.signer.key_lock import get_lock_time
 from hourglass.chain.client import EvmChain
 from hourglass.chain.endpoints.block_ranges import read_in_ranges
-from hourglass.cli.doctor.resources import NodeKeys, NodeResources, OpenedResource
-from hourglass.cli.doctor.results import CheckResult, CheckStatus, fails, passes, unclear, warns
+from hourglass.checks.node.resources import NodeKeys, NodeResources, OpenedResource
+from hourglass.checks.results import CheckResult, CheckStatus, fails, passes, unclear, warns
 from hourglass.monitoring.status_client import fetch_status
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import BlockNumber

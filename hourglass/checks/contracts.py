@@ -17,7 +17,8 @@ from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.gas_deposits import CONTRACT, GAS_DEPOSITS, GasDeposits
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.tables.operator_sets import max_table_age
-from hourglass.cli.doctor.released_contracts import (
+from hourglass.checks.node.resources import NodeResources
+from hourglass.checks.released_contracts import (
     NO_TABLE_AGE,
     OLD_STATE_MACHINE,
     REPLACED_BUILDS,
@@ -26,9 +27,8 @@ from hourglass.cli.doctor.released_contracts import (
     Flaw,
     known_flaws,
 )
-from hourglass.cli.doctor.resources import NodeResources
-from hourglass.cli.doctor.results import CheckResult, passes, unclear, warns
-from hourglass.cli.doctor.verifier_tables import grade_table, read_feed_trust
+from hourglass.checks.results import CheckResult, passes, unclear, warns
+from hourglass.checks.verifier_tables import grade_table, read_feed_trust
 from hourglass.errors import HourglassError
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.extensions.fees.earlier.meter import StreamMeter

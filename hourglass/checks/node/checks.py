@@ -5,22 +5,22 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
-from hourglass.cli.doctor.account import check_account_balance
-from hourglass.cli.doctor.bus import check_bus_certificate, check_bus_permissions, check_bus_server
-from hourglass.cli.doctor.chain import (
+from hourglass.checks.contracts import CHECK_NAME, check_contract_versions
+from hourglass.checks.node.account import check_account_balance
+from hourglass.checks.node.bus import check_bus_certificate, check_bus_permissions, check_bus_server
+from hourglass.checks.node.chain import (
     check_aggregator_allowlisted,
     check_endpoint_limits,
     check_event_history,
     check_source_endpoints,
     check_state_machine,
 )
-from hourglass.cli.doctor.clock import check_clock
-from hourglass.cli.doctor.contracts import CHECK_NAME, check_contract_versions
-from hourglass.cli.doctor.destination_chains import check_destination_chains
-from hourglass.cli.doctor.feeds import check_stream_feeds
-from hourglass.cli.doctor.handlers import check_workflows
-from hourglass.cli.doctor.journal import check_journal
-from hourglass.cli.doctor.keys import (
+from hourglass.checks.node.clock import check_clock
+from hourglass.checks.node.destination_chains import check_destination_chains
+from hourglass.checks.node.feeds import check_stream_feeds
+from hourglass.checks.node.handlers import check_workflows
+from hourglass.checks.node.journal import check_journal
+from hourglass.checks.node.keys import (
     check_bls_backend,
     check_key_lock_folder,
     check_keys,
@@ -28,20 +28,20 @@ from hourglass.cli.doctor.keys import (
     check_tls_certificates,
     check_tokens,
 )
-from hourglass.cli.doctor.missing_settings import check_missing_contract_settings
-from hourglass.cli.doctor.operator_sets import check_operator_sets
-from hourglass.cli.doctor.performer import check_performer
-from hourglass.cli.doctor.releases import check_releases
-from hourglass.cli.doctor.resources import (
+from hourglass.checks.node.missing_settings import check_missing_contract_settings
+from hourglass.checks.node.operator_sets import check_operator_sets
+from hourglass.checks.node.performer import check_performer
+from hourglass.checks.node.releases import check_releases
+from hourglass.checks.node.resources import (
     NodeResources,
     OpenedResource,
     ResourceUnavailableError,
     Settings,
     open_resources,
 )
-from hourglass.cli.doctor.results import CheckResult, CheckStatus, unclear
-from hourglass.cli.doctor.running_node import check_running_node
-from hourglass.cli.doctor.sandbox import check_sandbox
+from hourglass.checks.node.running_node import check_running_node
+from hourglass.checks.node.sandbox import check_sandbox
+from hourglass.checks.results import CheckResult, CheckStatus, unclear
 from hourglass.errors import HourglassError
 from hourglass.settings.node_type import NodeType
 

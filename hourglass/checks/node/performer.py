@@ -5,8 +5,8 @@ from collections.abc import AsyncIterator
 
 from agent.config import AgentConfig
 from agent.performers.config import PerformerConfig
-from hourglass.cli.doctor.resources import NodeResources
-from hourglass.cli.doctor.results import CheckResult, fails, passes
+from hourglass.checks.node.resources import NodeResources
+from hourglass.checks.results import CheckResult, fails, passes
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error
 

@@ -6,7 +6,7 @@ from hourglass.certificate.table_rule import Remedy, TableFacts, TableLimits, ju
 from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.tables.acceptance import LATEST, TableChecker, TableId
-from hourglass.cli.doctor.results import CheckResult, CheckStatus, fails, passes, warns
+from hourglass.checks.results import CheckResult, CheckStatus, fails, passes, warns
 from hourglass.common.timestamps import format_timestamp
 from hourglass.extensions.delivery.contracts.stream_feed import read_table_limits
 from hourglass.reasons import Reason

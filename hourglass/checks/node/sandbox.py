@@ -10,8 +10,8 @@ from agent.host.supervisor import probe_host
 from agent.performers.probe import probe_sandbox
 from agent.releases.local_waiver import find_local_waiver
 from agent.sandbox.confinement import protected_paths, require_not_exposed, runtime_paths
-from hourglass.cli.doctor.resources import NodeResources
-from hourglass.cli.doctor.results import CheckResult, passes, warns
+from hourglass.checks.node.resources import NodeResources
+from hourglass.checks.results import CheckResult, passes, warns
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 

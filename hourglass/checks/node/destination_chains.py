@@ -14,11 +14,11 @@ from hourglass.chain.destination_config import (
     destinations_of,
 )
 from hourglass.chain.transactions.account import open_account
-from hourglass.cli.doctor.account import cost_of_result, evaluate_balance
-from hourglass.cli.doctor.chain import check_endpoints, endpoint_needs
-from hourglass.cli.doctor.resources import NodeResources
-from hourglass.cli.doctor.results import CheckResult, CheckStatus, fails, warns
-from hourglass.cli.doctor.verifier_tables import TrustedSet, check_trusted_set
+from hourglass.checks.node.account import cost_of_result, evaluate_balance
+from hourglass.checks.node.chain import check_endpoints, endpoint_needs
+from hourglass.checks.node.resources import NodeResources
+from hourglass.checks.results import CheckResult, CheckStatus, fails, warns
+from hourglass.checks.verifier_tables import TrustedSet, check_trusted_set
 from hourglass.errors import HourglassError
 from hourglass.extensions.delivery.contracts.remote_deliveries import (
     EvmRemoteDeliveries,

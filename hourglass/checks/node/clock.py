@@ -5,8 +5,8 @@ from collections.abc import AsyncIterator
 from contextlib import suppress
 
 from hourglass.bus.node_health import inspect_server
-from hourglass.cli.doctor.resources import NodeResources, ResourceUnavailableError
-from hourglass.cli.doctor.results import CheckResult, CheckStatus, passes, warns
+from hourglass.checks.node.resources import NodeResources, ResourceUnavailableError
+from hourglass.checks.results import CheckResult, CheckStatus, passes, warns
 from hourglass.errors import BusError, ChainError
 from hourglass.reasons import Reason
 from messages.node_permissions import STREAM_NAMES

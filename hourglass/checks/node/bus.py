@@ -6,10 +6,10 @@ from aggregator.config import AggregatorConfig
 from hourglass.bus.node_health import find_denied_subjects, inspect_server
 from hourglass.bus.permissions import ACK_V2_SERVER_VERSION, JS_API_PREFIX, Access, is_v2_ack_subject
 from hourglass.bus.server_version import UPGRADE_ADVICE, describe_outdated
-from hourglass.cli.doctor.keys import evaluate_expiry
-from hourglass.cli.doctor.operator_sets import active_operator_sets
-from hourglass.cli.doctor.resources import NodeResources
-from hourglass.cli.doctor.results import CheckResult, CheckStatus, passes, stops, warns
+from hourglass.checks.node.keys import evaluate_expiry
+from hourglass.checks.node.operator_sets import active_operator_sets
+from hourglass.checks.node.resources import NodeResources
+from hourglass.checks.results import CheckResult, CheckStatus, passes, stops, warns
 from hourglass.reasons import Reason
 from messages.node_permissions import STREAM_NAMES, StreamRights, agent_access, aggregator_access
 from messages.subjects import RESPONSES

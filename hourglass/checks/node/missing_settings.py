@@ -17,8 +17,8 @@ from hourglass.chain.contracts.create2 import FACTORY, compute_create2_address
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.reading.view_calls import ContractCalls
 from hourglass.chain.transactions.encoding import compute_create_address
-from hourglass.cli.doctor.resources import NodeResources
-from hourglass.cli.doctor.results import CheckResult, warns
+from hourglass.checks.node.resources import NodeResources
+from hourglass.checks.results import CheckResult, warns
 from hourglass.errors import ChainError
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 

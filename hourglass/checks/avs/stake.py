@@ -18,14 +18,14 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.tables.acceptance import LATEST, TableChecker, TableId
 from hourglass.chain.tables.operator_sets import operator_set_state, read_earlier_tables, require_table
-from hourglass.cli.avs.slashing_checks import (
+from hourglass.checks.avs.slashing import (
     describe_keyed_forgery,
     describe_tolerances,
     find_free_forgery,
     find_obstacle,
 )
-from hourglass.cli.doctor.results import CheckResult, CheckStatus, fails, passes, unclear, warns
-from hourglass.cli.doctor.verifier_tables import grade_table
+from hourglass.checks.results import CheckResult, CheckStatus, fails, passes, unclear, warns
+from hourglass.checks.verifier_tables import grade_table
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow

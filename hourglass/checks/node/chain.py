@@ -15,9 +15,9 @@ from hourglass.chain.endpoints.urls import mask_url
 from hourglass.chain.port import Block
 from hourglass.chain.reading.history_probes import keeps_logs_since_deployment
 from hourglass.chain.tasks.mailbox import open_mailbox
-from hourglass.cli.doctor.clock import read_bus_time
-from hourglass.cli.doctor.resources import NodeResources, ResourceUnavailableError
-from hourglass.cli.doctor.results import CheckResult, CheckStatus, fails, passes, stops, warns
+from hourglass.checks.node.clock import read_bus_time
+from hourglass.checks.node.resources import NodeResources, ResourceUnavailableError
+from hourglass.checks.results import CheckResult, CheckStatus, fails, passes, stops, warns
 from hourglass.errors import ChainError, ConfigError, HourglassError
 from hourglass.reasons import RETRYABLE_RPC_REASONS, Reason
 

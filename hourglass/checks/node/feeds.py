@@ -5,10 +5,10 @@ from contextlib import AsyncExitStack
 from dataclasses import replace
 
 from aggregator.config import AggregatorConfig
-from hourglass.cli.doctor.contracts import find_consumers
-from hourglass.cli.doctor.resources import NodeResources
-from hourglass.cli.doctor.results import CheckResult, CheckStatus
-from hourglass.cli.doctor.verifier_tables import check_trusted_set, read_feed_trust
+from hourglass.checks.contracts import find_consumers
+from hourglass.checks.node.resources import NodeResources
+from hourglass.checks.results import CheckResult, CheckStatus
+from hourglass.checks.verifier_tables import check_trusted_set, read_feed_trust
 from hourglass.errors import HourglassError
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.workflow.identifiers import Address

@@ -9,7 +9,7 @@ from hourglass.avs.slashing.exposure import Exposure, read_exposures
 from hourglass.avs.slashing.offences import find_excuse, kinds_acted_on
 from hourglass.chain.contracts.safe import SAFE
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.cli.doctor.results import CheckResult, fails, passes, warns
+from hourglass.checks.results import CheckResult, fails, passes, warns
 from hourglass.extensions.delivery.contracts.receivers import accepts_results
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, OperatorSetId, PhaseIndex

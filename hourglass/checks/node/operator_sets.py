@@ -11,9 +11,9 @@ from hourglass.chain.block_time import BlockSpan, estimate_span_start_block
 from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.chain.port import Block
 from hourglass.chain.tables.operator_sets import operator_set_state
-from hourglass.cli.doctor.resources import NodeResources
-from hourglass.cli.doctor.results import CheckResult, CheckStatus, fails, passes, warns
-from hourglass.cli.doctor.verifier_tables import grade_table
+from hourglass.checks.node.resources import NodeResources
+from hourglass.checks.results import CheckResult, CheckStatus, fails, passes, warns
+from hourglass.checks.verifier_tables import grade_table
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.execution.events import PhaseStarted

@@ -11,8 +11,8 @@ from aggregator.config import AggregatorConfig
 from aggregator.console.access import ConsoleAccess
 from aggregator.status.stream_report import MAX_WARNINGS
 from aggregator.status_types import StreamStatus
-from hourglass.cli.doctor.resources import NodeResources, Settings
-from hourglass.cli.doctor.results import CheckResult, CheckStatus, passes, warns
+from hourglass.checks.node.resources import NodeResources, Settings
+from hourglass.checks.results import CheckResult, CheckStatus, passes, warns
 from hourglass.errors import ConfigError
 from hourglass.monitoring.status_client import fetch_readiness, fetch_status, fetch_warnings
 from hourglass.reasons import Fault, Reason, reason_by_code

@@ -9,10 +9,10 @@ from hourglass.certificate.table_rule import TableLimits, table_lifetime
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.quorum_limits import DAY_S, MAX_TABLE_AGE_S
-from hourglass.cli.avs.stake_checks import read_latest_workflows
-from hourglass.cli.doctor.contracts import find_consumers
-from hourglass.cli.doctor.results import CheckResult, warns
-from hourglass.cli.doctor.verifier_tables import grade_table, read_feed_trust
+from hourglass.checks.avs.stake import read_latest_workflows
+from hourglass.checks.contracts import find_consumers
+from hourglass.checks.results import CheckResult, warns
+from hourglass.checks.verifier_tables import grade_table, read_feed_trust
 from hourglass.workflow.identifiers import OperatorSetId
 
 STRICTER_ADVICE = (

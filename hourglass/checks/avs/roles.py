@@ -9,7 +9,7 @@ from hourglass.avs.deployment import PERMISSIONS, TABLE_REGISTRY, TIMELOCK, AvsD
 from hourglass.avs.slashing.exposure import read_exposures
 from hourglass.chain.contracts.roles import role_name
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.cli.doctor.results import CheckResult, fails, passes, unclear, warns
+from hourglass.checks.results import CheckResult, fails, passes, unclear, warns
 from hourglass.common.keccak import keccak
 from hourglass.workflow.encoding.abi import decode
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, OperatorSetId

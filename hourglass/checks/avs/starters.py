@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator
 from itertools import product
 
 from hourglass.chain.client import EvmChain
-from hourglass.cli.doctor.results import CheckResult, fails, passes, warns
+from hourglass.checks.results import CheckResult, fails, passes, warns
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
 from hourglass.extensions.schedules.contracts.client import open_schedules
 from hourglass.operations.network_config import NetworkConfig

@@ -8,11 +8,11 @@ from agent.config import AgentConfig
 from agent.egress.config import EgressConfig
 from agent.releases.config import ReleasesConfig
 from agent.releases.policy import WAITING
+from agent.releases.review import KnownRelease, read_releases
 from agent.releases.seal import BYTES_PER_INODE
 from hourglass.bus.nats_store import NatsStore
-from hourglass.cli.doctor.resources import NodeResources
-from hourglass.cli.doctor.results import CheckResult, CheckStatus, passes, stops, warns
-from hourglass.cli.nodes.release_review import KnownRelease, read_releases
+from hourglass.checks.node.resources import NodeResources
+from hourglass.checks.results import CheckResult, CheckStatus, passes, stops, warns
 from hourglass.errors import HourglassError
 from hourglass.reasons import Reason, reason_by_code
 from hourglass.releases.limits import MIB

@@ -5,9 +5,9 @@ from collections.abc import AsyncIterator
 from hourglass.avs.deployment import AvsDeployment
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
-from hourglass.cli.avs.stake_checks import read_latest_workflows
-from hourglass.cli.doctor.contracts import find_consumers
-from hourglass.cli.doctor.results import CheckResult, passes, unclear, warns
+from hourglass.checks.avs.stake import read_latest_workflows
+from hourglass.checks.contracts import find_consumers
+from hourglass.checks.results import CheckResult, passes, unclear, warns
 from hourglass.extensions.delivery.contracts.trust_policy import policy_of
 from hourglass.operations.feeds.unguarded import REMEDY, RISK
 from hourglass.operations.review.timing_checks import check_timeouts

@@ -12,8 +12,8 @@ from aggregator.config import AggregatorConfig
 from aggregator.console.access import ConsoleAccess
 from hourglass.bls.selection import select_backend
 from hourglass.bls.signatures import SLOW_BACKEND_ADVICE, slow_backend_warning
-from hourglass.cli.doctor.resources import NetworkNodeConfig, NodeResources
-from hourglass.cli.doctor.results import CheckResult, CheckStatus, passes, stops, warns
+from hourglass.checks.node.resources import NetworkNodeConfig, NodeResources
+from hourglass.checks.results import CheckResult, CheckStatus, passes, stops, warns
 from hourglass.errors import ConfigError
 from hourglass.monitoring.alerts.webhook import Webhook
 from hourglass.reasons import Reason

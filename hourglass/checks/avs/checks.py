@@ -12,15 +12,15 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.gas_reserves import HALT_BALANCE_WEI
 from hourglass.chain.fees.tokens import ETHER
-from hourglass.cli.avs.feed_checks import check_feed_tables
-from hourglass.cli.avs.role_checks import check_contract_roles, check_delays, check_eigenlayer_roles
-from hourglass.cli.avs.slashing_checks import check_slashing
-from hourglass.cli.avs.stake_checks import StakeChecks
-from hourglass.cli.avs.starter_checks import check_listed_schedules
-from hourglass.cli.avs.workflow_checks import check_confirmations, check_consumers
-from hourglass.cli.doctor.account import LOW_BALANCE_WEI
-from hourglass.cli.doctor.contracts import CHECK_NAME, check_contracts
-from hourglass.cli.doctor.results import CheckResult, fails, passes, stops, unclear, warns
+from hourglass.checks.avs.feeds import check_feed_tables
+from hourglass.checks.avs.roles import check_contract_roles, check_delays, check_eigenlayer_roles
+from hourglass.checks.avs.slashing import check_slashing
+from hourglass.checks.avs.stake import StakeChecks
+from hourglass.checks.avs.starters import check_listed_schedules
+from hourglass.checks.avs.workflows import check_confirmations, check_consumers
+from hourglass.checks.contracts import CHECK_NAME, check_contracts
+from hourglass.checks.node.account import LOW_BALANCE_WEI
+from hourglass.checks.results import CheckResult, fails, passes, stops, unclear, warns
 from hourglass.errors import ConfigError, HourglassError
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.progress import Progress

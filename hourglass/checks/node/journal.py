@@ -8,8 +8,8 @@ from pathlib import Path
 from agent.journal.reader import JournalState, inspect_journal
 from agent.signer.key_lock import get_lock_time
 from aggregator.config import AggregatorConfig
-from hourglass.cli.doctor.resources import NodeKeys, NodeResources, OpenedResource
-from hourglass.cli.doctor.results import CheckResult, CheckStatus, fails, passes, stops, warns
+from hourglass.checks.node.resources import NodeKeys, NodeResources, OpenedResource
+from hourglass.checks.results import CheckResult, CheckStatus, fails, passes, stops, warns
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import HourglassError, SignerError
 from hourglass.reasons import Reason

@@ -1,0 +1,1 @@
+"""The checks of `hourglass avs check`, which `checks.py` lists."""
