@@ -58,7 +58,7 @@ compiled: .setup/contracts
 	@cd contracts && node_modules/.bin/forge build
 
 system-tools: .setup/dev ## Install the system programs that some tests need, such as Docker and Chromium, with apt
-	@PYTHONPATH=tests $(BIN)/python -m system_tools
+	@PYTHONPATH=tests $(BIN)/python -m support.system_tools
 
 lint: .setup/dev .setup/contracts .setup/typescript ## Check style, types and the import rules
 	$(BIN)/ruff check .

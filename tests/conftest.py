@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 import structlog
-from effort import PATIENCE
 from hypothesis import HealthCheck, settings
-from shared_chain import SharedChain
+from support.chain.shared_chain import SharedChain
+from support.effort import PATIENCE
 
 from hourglass.chain.endpoints.recursion_limit import preserve_recursion_limit
 from hourglass.common.logger import _setup_callbacks

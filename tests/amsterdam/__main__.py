@@ -5,7 +5,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from system_tools import UnavailableError, report
+from support.system_tools import UnavailableError, report
 
 HERE = Path(__file__).parent
 ROOT = HERE.parents[1]

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from system_tools import unavailable
-from waiting import TIMEOUT_S
+from support.system_tools import unavailable
+from support.waiting import TIMEOUT_S
 
 from hourglass.bls.signatures import SecretKey, default_backend, sign
 from hourglass.certificate.certificates import Certificate, certify

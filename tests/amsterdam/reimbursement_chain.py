@@ -7,7 +7,7 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Any
 
-from waiting import eventually
+from support.waiting import eventually
 
 from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.certificates import certify

@@ -11,9 +11,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from bench_keepers import assert_the_shipped_funding_acts_at_100_gwei
 from e2e import test_templates
 from integration.cli import test_change_account
+from support.projects.bench_keepers import assert_the_shipped_funding_acts_at_100_gwei
 
 from aggregator.extensions.delivery.jobs.stream_feeds import StreamFeedWork
 from aggregator.leader_rotation import LeaderRotation

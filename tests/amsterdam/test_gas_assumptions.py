@@ -5,8 +5,8 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 
 import pytest
-from fee_vaults import PRICES, set_schedule
-from shared_chain import evm
+from support.chain.fee_vaults import PRICES, set_schedule
+from support.chain.shared_chain import evm
 
 from hourglass.chain.calls import Call, CheckPhaseTimeout, ExecuteWorkflow, Receipt, RegisterWorkflow
 from hourglass.chain.fees.vault import FeeVault

@@ -12,9 +12,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from launch_guide import PRINTED, Reader, Terminal
-from pruned_geth import CHAIN_ID, Geth, start_geth
-from waiting import eventually
+from support.guides.launch_guide import PRINTED, Reader, Terminal
+from support.servers.pruned_geth import CHAIN_ID, Geth, start_geth
+from support.waiting import eventually
 
 from hourglass.avs.deployment import TABLE_REGISTRY
 from hourglass.certificate.ecdsa import address_of

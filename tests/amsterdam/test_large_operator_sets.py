@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 from eth_abi.abi import encode
-from waiting import TIMEOUT_S
+from support.waiting import TIMEOUT_S
 
 from hourglass.chain.calls import CallContract, ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.client import EvmChain

@@ -3,8 +3,8 @@
 from collections.abc import Callable
 
 import pytest
-from bench_keepers import UNTIL_KEEPER, earlier_form
-from margins import CHEAPEST, DEAREST, assert_everybody_gains_but_not_by_sending
+from support.projects.bench_keepers import UNTIL_KEEPER, earlier_form
+from support.projects.margins import CHEAPEST, DEAREST, assert_everybody_gains_but_not_by_sending
 
 from hourglass.devtools.bench.monthly_gas import SCENARIOS, measure_month
 from hourglass.devtools.bench.template_service import GWEI, GasMarket

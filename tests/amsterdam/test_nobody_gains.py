@@ -7,7 +7,7 @@ from typing import NamedTuple
 import pytest
 from amsterdam.reimbursed_calls import build_deposits_call, play, start_feed
 from amsterdam.reimbursement_chain import PRICE, Form, Loss, open_reimbursement_chain
-from reimbursing_functions import find_reimbursing_functions
+from support.chain.reimbursing_functions import find_reimbursing_functions
 
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
 from hourglass.chain.gas_limits import GAS_CAP

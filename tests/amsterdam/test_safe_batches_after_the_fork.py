@@ -4,8 +4,8 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from real_safe import RealSafe
-from safe_commands import SafeUser
+from support.chain.real_safe import RealSafe
+from support.chain.safe_commands import SafeUser
 
 from hourglass.chain.contracts.create2 import FACTORY
 from hourglass.chain.gas_limits import GAS_CAP, MAX_SIMULATION_GAS
@@ -38,7 +38,7 @@ async def test_a_safes_batches_are_split_and_reported_by_the_forks_gas(
         monkeypatch.delenv("HOURGLASS_ANVIL")  # the simulation runs on the real anvil
         deployed = await deploy_local(node, operator_registrations(), [THIRD_PARTY.address])
         # This node cannot place Safe's own factory, so Safe's contracts get other addresses.
-        monkeypatch.setattr("real_safe.SAFE_FACTORY", FACTORY)
+        monkeypatch.setattr("support.chain.real_safe.SAFE_FACTORY", FACTORY)
         safe = await RealSafe.deploy(node)
         monkeypatch.setattr("hourglass.operations.safe.simulation.MULTI_SEND_ADDRESSES", (safe.multi_send,))
         script = await DeploymentScript.for_account(node, deployed.admin)

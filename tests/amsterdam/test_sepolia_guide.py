@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from sepolia_guide import SepoliaReader, read_funding
+from support.guides.sepolia_guide import SepoliaReader, read_funding
 
 from hourglass.common.keccak import keccak
 

@@ -5,9 +5,9 @@ from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 from typing import Any
 
-import commands
 import pytest
 from e2e import test_devkit
+from support import commands
 
 from hourglass.chain.calls import ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.gas_limits import GAS_CAP

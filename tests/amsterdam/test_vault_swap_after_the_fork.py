@@ -4,7 +4,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from avs_launch import EARLIER_FEES, changes, start_launch
+from support.guides.avs_launch import EARLIER_FEES, changes, start_launch
 
 from hourglass.avs.default_fees import DEFAULT_FEES
 from hourglass.avs.deployment import MACHINE

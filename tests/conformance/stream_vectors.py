@@ -9,7 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-import samples
+from support import samples
 
 from hourglass.bls.signatures import sign
 from hourglass.certificate.certificates import certify

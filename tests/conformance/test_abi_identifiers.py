@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from eth_hash.auto import keccak
 from eth_utils.abi import abi_to_signature
-from vectors import load
+from support.vectors import load
 
 from hourglass.chain.reverts.other_errors import decode_external_error
 

@@ -3,10 +3,10 @@
 from typing import Any
 
 import pytest
-from bls_backends import BACKENDS
-from bn254 import verify_sum
 from eth_hash.auto import keccak
-from vectors import load, raw
+from support.nodes.bls_backends import BACKENDS
+from support.nodes.bn254 import verify_sum
+from support.vectors import load, raw
 
 from hourglass.bls.curve import (
     FIELD_MODULUS,

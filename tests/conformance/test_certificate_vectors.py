@@ -4,11 +4,11 @@ from functools import cache
 from typing import Any
 
 import pytest
-from bls_backends import BACKENDS, MCL_BUILDS
-from certificate_cases import verifier_accepts
 from eth_abi.abi import encode
 from eth_hash.auto import keccak
-from vectors import load, raw
+from support.cases.certificates import verifier_accepts
+from support.nodes.bls_backends import BACKENDS, MCL_BUILDS
+from support.vectors import load, raw
 
 from hourglass.bls.curve import Backend, G1Point
 from hourglass.bls.signatures import SecretKey, sign

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 import pytest_asyncio
 from eth_hash.auto import keccak
-from transactions import transact
-from waiting import eventually
+from support.chain.transactions import transact
+from support.waiting import eventually
 
 from hourglass.bls.signatures import SecretKey, default_backend, sign
 from hourglass.certificate.digests import key_registration_digest

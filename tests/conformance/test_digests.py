@@ -3,9 +3,9 @@
 from typing import Any
 
 import pytest
-from bls_backends import BACKENDS
 from eth_hash.auto import keccak
-from vectors import load, raw
+from support.nodes.bls_backends import BACKENDS
+from support.vectors import load, raw
 
 from hourglass.bls.curve import Backend
 from hourglass.bls.signatures import SecretKey, sign

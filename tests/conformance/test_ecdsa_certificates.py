@@ -3,7 +3,7 @@
 from typing import Any
 
 import pytest
-from vectors import load, raw
+from support.vectors import load, raw
 
 from hourglass.certificate.digests import ecdsa_domain_separator
 from hourglass.certificate.ecdsa import address_of, sign_digest

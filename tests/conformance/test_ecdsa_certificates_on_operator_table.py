@@ -10,8 +10,8 @@ import pytest
 import pytest_asyncio
 from eth_hash.auto import keccak
 from eth_utils.abi import abi_to_signature
-from transactions import transact
-from vectors import load, raw
+from support.chain.transactions import transact
+from support.vectors import load, raw
 
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.rpc import RpcRefusedError

@@ -4,7 +4,7 @@ import json
 from typing import Any
 
 import pytest
-from vectors import load
+from support.vectors import load
 
 from hourglass.bls.signatures import default_backend
 from hourglass.errors import ConfigError

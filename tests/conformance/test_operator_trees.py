@@ -3,7 +3,7 @@
 from typing import Any
 
 import pytest
-from vectors import load, raw
+from support.vectors import load, raw
 
 from hourglass.bls.curve import G1Point
 from hourglass.certificate.operator_table import LEAF_SALT, OperatorInfo, merkle_levels, root_from_proof

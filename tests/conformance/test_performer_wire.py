@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 from google.protobuf.message import Message
-from vectors import load, raw
+from support.vectors import load, raw
 
 from agent.performers.grpc import EXECUTE_TASK, HEALTH, START_SYNC
 from agent.performers.wire.performer_pb2 import StartSyncRequest, StartSyncResponse, TaskRequest, TaskResponse

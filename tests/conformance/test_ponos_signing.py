@@ -4,7 +4,6 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from bls_backends import BACKENDS, MCL_BUILDS
 from ponos.signed_messages import (
     ResultAuthentication,
     TaskSubmission,
@@ -14,7 +13,8 @@ from ponos.signed_messages import (
     require_version,
     sign_message,
 )
-from vectors import load, raw
+from support.nodes.bls_backends import BACKENDS, MCL_BUILDS
+from support.vectors import load, raw
 
 from hourglass.bls.curve import Backend
 from hourglass.bls.signatures import SecretKey, sign

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from ponos.signed_messages import ResultAuthentication, TaskSubmission, read_address, read_task_id
 from ponos.wire import SUBMIT_TASK, ExecutorResult, SignedSubmission
-from vectors import load, raw
+from support.vectors import load, raw
 
 from hourglass.errors import DecodeError
 from hourglass.reasons import Reason

@@ -3,7 +3,6 @@
 from typing import Any
 
 import pytest
-from bls_backends import BACKENDS
 from ponos.rfc9380 import (
     C1,
     C2,
@@ -18,7 +17,8 @@ from ponos.rfc9380 import (
     sign_rfc9380,
     verify_rfc9380,
 )
-from vectors import load, raw
+from support.nodes.bls_backends import BACKENDS
+from support.vectors import load, raw
 
 from hourglass.bls.curve import CURVE_B, FIELD_MODULUS, G1_IDENTITY, Backend, G1Point
 from hourglass.bls.signatures import SecretKey, verify

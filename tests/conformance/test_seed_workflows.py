@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 from eth_abi.abi import encode
-from vectors import load, raw
+from support.vectors import load, raw
 
 from hourglass.certificate.digests import PHASE_DEFINITION_ABI, phase_definition_tuple
 from hourglass.workflow.authoring.triggers import price_above

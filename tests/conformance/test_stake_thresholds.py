@@ -3,8 +3,8 @@
 from typing import Any
 
 import pytest
-from certificate_cases import verifier_accepts
-from vectors import load
+from support.cases.certificates import verifier_accepts
+from support.vectors import load
 
 from hourglass.certificate.stake_tally import missing_stake, quorum_reached
 from hourglass.workflow.identifiers import BasisPoints, StakeWeight

@@ -4,11 +4,11 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-import samples
 from conformance.stream_vectors import SOURCE, TABLES, build
 from eth_abi.packed import encode_packed
 from eth_hash.auto import keccak
-from vectors import load
+from support import samples
+from support.vectors import load
 
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.errors import RefusedError

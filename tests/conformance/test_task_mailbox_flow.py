@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 import pytest_asyncio
 from eth_hash.auto import keccak
-from vectors import load, raw
-from verifier import deploy, published
+from support.chain.verifier import deploy, published
+from support.vectors import load, raw
 
 from hourglass.bls.signatures import SecretKey, default_backend, sign
 from hourglass.certificate.certificates import certify

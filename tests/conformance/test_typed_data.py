@@ -3,11 +3,11 @@
 from typing import Any
 
 import pytest
-import samples
 from eth_account.messages import SignableMessage, _hash_eip191_message, encode_typed_data
 from eth_hash.auto import keccak
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from support import samples
 
 from hourglass.certificate.digests import (
     SignedObservation,

@@ -5,8 +5,8 @@ from contextlib import asynccontextmanager
 from typing import Any
 
 from playwright.async_api import Browser, BrowserContext, Page, async_playwright
-from system_tools import CHROMIUM, require
-from waiting import TIMEOUT_S
+from support.system_tools import CHROMIUM, require
+from support.waiting import TIMEOUT_S
 
 QUIET = (
     "--disable-gpu",

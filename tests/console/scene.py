@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
-from waiting import TIMEOUT_S, eventually
+from support.waiting import TIMEOUT_S, eventually
 
 from aggregator.api.server import serve_status
 from aggregator.approvals import Approvals

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 import yaml
-from closed_port import CLOSED_URL
-from commands import refusal, run
 from console.scene import Scene
+from support.closed_port import CLOSED_URL
+from support.commands import refusal, run
 
 pytestmark = [pytest.mark.processes, pytest.mark.asyncio(loop_scope="module")]
 

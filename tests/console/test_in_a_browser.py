@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 from console.browser import DESK, PHONE, Open, new_context, new_page
 from console.scene import HELD, Scene, scene, served
-from evidence_cases import equivocation
 from playwright.async_api import Browser, Page, Route, expect
-from waiting import TIMEOUT_S, eventually
+from support.cases.evidence import equivocation
+from support.waiting import TIMEOUT_S, eventually
 
 from aggregator.config import ConsoleConfig
 from hourglass import TaskContext, Workflow

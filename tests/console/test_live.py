@@ -10,7 +10,7 @@ from aiohttp import ClientSession
 from console.browser import Open
 from console.scene import HELD, Scene
 from playwright.async_api import expect
-from waiting import TIMEOUT_S
+from support.waiting import TIMEOUT_S
 
 from aggregator.console import routes
 from aggregator.console.rendering import render_chunks

@@ -7,7 +7,7 @@ from console.browser import DESK, PHONE, Open
 from console.test_in_a_browser import AXE, HOSTILE, SERIOUS
 from playwright.async_api import expect
 from simulation.console_visitor import open_memory_sources
-from waiting import eventually
+from support.waiting import eventually
 
 from aggregator.extensions.registry import aggregator_extensions
 from hourglass import Context, Workflow

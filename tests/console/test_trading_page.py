@@ -13,11 +13,11 @@ from pathlib import Path
 
 import pytest
 from aiohttp import web
-from commands import local_network
 from console.browser import TIMEOUT_MS, new_page
 from playwright.async_api import Browser, Page, expect
-from system_tools import unavailable
-from waiting import TIMEOUT_S, eventually
+from support.commands import local_network
+from support.system_tools import unavailable
+from support.waiting import TIMEOUT_S, eventually
 
 from hourglass.cli.common.network import load_network
 from hourglass.cli.local.declared_schedules import start_declared_schedules

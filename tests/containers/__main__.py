@@ -9,7 +9,7 @@ import sys
 from pathlib import Path
 
 from containers.engine import BUILD_IMAGES, BUILD_PREVIOUS_IMAGES, BUILT, engine, is_running
-from system_tools import CONTAINER_TOOLS, UnavailableError, install, report
+from support.system_tools import CONTAINER_TOOLS, UnavailableError, install, report
 
 HERE = Path(__file__).parent
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from system_tools import COMPOSE, require
+from support.system_tools import COMPOSE, require
 
 FOLDER = Path(__file__).parents[2] / "deploy" / "compose"
 NODES = (

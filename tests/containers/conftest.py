@@ -13,8 +13,8 @@ os.environ["TESTCONTAINERS_RYUK_DISABLED"] = "true"
 
 from containers.engine import BUILD_IMAGES, BUILD_PREVIOUS_IMAGES, BUILT, engine
 from containers.hosts import AGGREGATORS, API_PORT, CHAIN_PORT, HOSTS_TIMEOUT_S, Hosts
-from network_driver import NetworkDriver
-from system_tools import UnavailableError, unavailable
+from support.nodes.network_driver import NetworkDriver
+from support.system_tools import UnavailableError, unavailable
 
 from hourglass.chain.client import EvmChain
 from hourglass.localnet.anvil import DEFAULT_CHAIN_ID

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from system_tools import DOCKER, DOCKERD, INSTALL_COMMAND, UnavailableError
-from waiting import TIMEOUT_S, eventually_blocking
+from support.system_tools import DOCKER, DOCKERD, INSTALL_COMMAND, UnavailableError
+from support.waiting import TIMEOUT_S, eventually_blocking
 
 BUILD_IMAGES = Path(__file__).parents[2] / "deploy" / "build-images"
 BUILD_PREVIOUS_IMAGES = (BUILD_IMAGES, "--previous", "agent", "aggregator")

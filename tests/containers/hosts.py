@@ -13,11 +13,11 @@ from typing import Any
 
 import docker
 import yaml
-from account_keys import with_account_key
 from docker.models.containers import Container
+from support.nodes.account_keys import with_account_key
+from support.waiting import TIMEOUT_S, eventually_blocking
 from testcontainers.core.container import DockerContainer
 from testcontainers.core.network import Network
-from waiting import TIMEOUT_S, eventually_blocking
 
 from hourglass.bus.topology import MONITOR_PORT, Server
 from hourglass.localnet.development_chain import DevelopmentChain

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from containers.packet_queue import RESENT
-from system_tools import require_root, unavailable
+from support.system_tools import require_root, unavailable
 
 NETEM = ("tc", "qdisc", "add", "dev", "lo", "root", "netem")
 """Succeeds where the kernel has it."""

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from containers.conftest import FIGURE
 from containers.hosts import AGGREGATORS, OPERATORS, SERVERS, Hosts
-from network_driver import NetworkDriver
+from support.nodes.network_driver import NetworkDriver
 
 from hourglass.bus.topology import MONITOR_PORT
 from hourglass.workflow.execution.state import ExecutionStatus

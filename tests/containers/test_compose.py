@@ -10,8 +10,8 @@ from urllib.request import urlopen
 import pytest
 from containers.compose import NODES, Compose, compose_project
 from containers.hosts import HOSTS_TIMEOUT_S
-from waiting import TIMEOUT_S, eventually_blocking
-from wheel_samples import locked, write_wheel
+from support.cases.wheel_samples import locked, write_wheel
+from support.waiting import TIMEOUT_S, eventually_blocking
 
 from hourglass.localnet.nats_server import free_port
 

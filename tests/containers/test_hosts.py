@@ -11,7 +11,7 @@ import pytest
 from containers.conftest import FIGURE
 from containers.hosts import AGGREGATORS, AT_THE_SITE, OPERATORS, SERVED, SERVERS, SITE, Hosts
 from containers.links import slow_link
-from network_driver import NetworkDriver
+from support.nodes.network_driver import NetworkDriver
 
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId

@@ -11,7 +11,7 @@ import pytest
 from aiodocker.containers import DockerContainer
 from containers import links
 from containers.links import slow_link
-from foreign_performer_image import built
+from support.servers.foreign_performer_image import built
 
 pytestmark = pytest.mark.containers
 

@@ -9,10 +9,10 @@ from typing import Any
 
 import aiodocker
 import pytest
-from closed_port import CLOSED_ADDRESS
-from foreign_performer_image import built
-from performer_work import phase, task
-from waiting import TIMEOUT_S, eventually
+from support.cases.performer_work import phase, task
+from support.closed_port import CLOSED_ADDRESS
+from support.servers.foreign_performer_image import built
+from support.waiting import TIMEOUT_S, eventually
 
 from agent.performers.config import ContainerConfig, PerformerConfig
 from agent.performers.container import OWNER_LABEL, open_docker_engine

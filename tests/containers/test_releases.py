@@ -11,7 +11,6 @@ from itertools import groupby, pairwise, product
 from pathlib import Path
 from typing import Any
 
-import certified_ticks
 import docker
 import pytest
 import yaml
@@ -20,7 +19,8 @@ from containers.conftest import FIGURE
 from containers.hosts import HOSTS_TIMEOUT_S
 from docker.models.containers import Container
 from eth_account import Account
-from waiting import eventually
+from support.nodes import certified_ticks
+from support.waiting import eventually
 
 from hourglass.client import Client
 from hourglass.client.execution import Execution

@@ -15,13 +15,13 @@ from typing import Any
 import docker
 import pytest
 import yaml
-from avs_launch import EARLIER_FEES, Launch, start_launch
-from avs_operators import allocation, is_member, launch_another
 from containers.hosts import HARDENED, HOSTS_TIMEOUT_S, NODE_USER, WORKFLOWS
 from docker.models.containers import Container
-from network_driver import NetworkDriver
-from real_safe import RealSafe
-from secured_bus import secured_bus
+from support.chain.real_safe import RealSafe
+from support.guides.avs_launch import EARLIER_FEES, Launch, start_launch
+from support.guides.avs_operators import allocation, is_member, launch_another
+from support.nodes.network_driver import NetworkDriver
+from support.servers.secured_bus import secured_bus
 
 from hourglass.bus.secured_bus import BusMember
 from hourglass.chain.client import EvmChain

@@ -8,7 +8,7 @@ import pytest
 from containers.conftest import FIGURE
 from containers.hosts import AGGREGATORS, OPERATORS, Hosts
 from containers.workflows.watch import OVER
-from network_driver import NetworkDriver
+from support.nodes.network_driver import NetworkDriver
 
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.streams.series import decode_series

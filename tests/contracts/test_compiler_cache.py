@@ -7,7 +7,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from foundry import CONTRACTS
+from support.chain.foundry import CONTRACTS
 
 pytestmark = pytest.mark.processes
 

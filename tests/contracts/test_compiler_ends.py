@@ -7,7 +7,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from leftover_processes import until_gone
+from support.leftover_processes import until_gone
 
 CONTRACTS = Path(__file__).parents[2] / "contracts"
 COMPILE = 'exec 3<&0; ./solc --standard-json <&3 >/dev/null & echo "$!"; wait'

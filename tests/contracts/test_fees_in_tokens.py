@@ -5,7 +5,7 @@ from dataclasses import replace
 from types import ModuleType
 
 import pytest
-from fee_vaults import PRICES, create, open_vault, set_schedule
+from support.chain.fee_vaults import PRICES, create, open_vault, set_schedule
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain

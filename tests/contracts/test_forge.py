@@ -5,7 +5,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from effort import share
+from support.effort import share
 
 from hourglass.runtime.process_group import child_process_group
 

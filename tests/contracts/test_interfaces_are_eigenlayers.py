@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 from eth_utils.abi import abi_to_signature
-from vectors import load
+from support.vectors import load
 
 THEIRS: dict[str, dict[str, dict[str, str]]] = load("abi_identifiers")["contracts"]
 KINDS = {"function": "functions", "event": "events", "error": "errors"}

@@ -2,7 +2,7 @@
 
 import re
 
-from reimbursing_functions import CONTRACTS, find_reimbursing_functions
+from support.chain.reimbursing_functions import CONTRACTS, find_reimbursing_functions
 
 PAID_THROUGH = {
     "AtCostVault_settle": "WorkflowStateMachine_submitPhaseResult",

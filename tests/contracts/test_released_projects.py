@@ -7,7 +7,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from released_code import RELEASES, ROOT, generate_projects, releases_since, unpack_release
+from support.folders import ROOT
+from support.released_code import RELEASES, generate_projects, releases_since, unpack_release
 from typer.testing import CliRunner
 
 from hourglass.chain.contracts.builds import Build

@@ -5,7 +5,15 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 
 import pytest
-from local_network_driver import PACE, WEIGHTS, WORKFLOWS, LocalNetworkDriver, Start, Witnessing, witnessing
+from support.nodes.local_network_driver import (
+    PACE,
+    WEIGHTS,
+    WORKFLOWS,
+    LocalNetworkDriver,
+    Start,
+    Witnessing,
+    witnessing,
+)
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network

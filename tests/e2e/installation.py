@@ -8,9 +8,9 @@ import sys
 from pathlib import Path
 
 import pytest
-from guides import blocks
-from waiting import TIMEOUT_S
-from wheels import copied_source
+from support.guides.pages import blocks
+from support.machines.wheels import copied_source
+from support.waiting import TIMEOUT_S
 
 
 def split_readme_commands() -> tuple[str, str]:

@@ -17,8 +17,8 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 
 import structlog
-from commands import run
-from local_network_driver import WEIGHTS, LocalNetworkDriver, witnessing
+from support.commands import run
+from support.nodes.local_network_driver import WEIGHTS, LocalNetworkDriver, witnessing
 
 from hourglass.certificate.certificates import Certificate
 from hourglass.certificate.stream_proofs import StreamProof

@@ -22,9 +22,9 @@ from itertools import cycle, islice
 import httpx
 import structlog
 import yaml
-from local_network_driver import LocalNetworkDriver, Witness
-from secured_bus import SecuredBus, cluster, end, observer, secured_bus
-from waiting import eventually
+from support.nodes.local_network_driver import LocalNetworkDriver, Witness
+from support.servers.secured_bus import SecuredBus, cluster, end, observer, secured_bus
+from support.waiting import eventually
 
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.secured_bus import BusMember

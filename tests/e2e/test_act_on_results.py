@@ -11,12 +11,13 @@ from pathlib import Path
 
 import pytest
 import yaml
-from commands import Shell, local_network
-from fee_vaults import open_at_cost_vault
 from forked import search_path
-from foundry import COMPILER, Author, forge
-from guides import ROOT, blocks
-from waiting import TIMEOUT_S, eventually_blocking
+from support.chain.fee_vaults import open_at_cost_vault
+from support.chain.foundry import COMPILER, Author, forge
+from support.commands import Shell, local_network
+from support.folders import ROOT
+from support.guides.pages import blocks
+from support.waiting import TIMEOUT_S, eventually_blocking
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network, load_paying_account

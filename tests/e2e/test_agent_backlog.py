@@ -6,8 +6,8 @@ from collections.abc import Callable
 
 import pytest
 import yaml
-from faulty_endpoint import faulty_endpoint
-from local_network_driver import WORKFLOWS, LocalNetworkDriver
+from support.nodes.local_network_driver import WORKFLOWS, LocalNetworkDriver
+from support.servers.faulty_endpoint import faulty_endpoint
 
 from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.client import EvmChain

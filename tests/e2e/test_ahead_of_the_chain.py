@@ -6,7 +6,7 @@ from typing import Any, TypeVar
 
 import pytest
 import pytest_asyncio
-from local_network_driver import WORKFLOWS, LocalNetworkDriver, start_serving
+from support.nodes.local_network_driver import WORKFLOWS, LocalNetworkDriver, start_serving
 
 from hourglass.chain.block_time import MEDIAN_BLOCKS
 from hourglass.chain.calls import ExecuteWorkflow

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 import yaml
-from local_network_driver import LocalNetworkDriver
-from webhook_receiver import TOKEN, Pager, open_pager
+from support.nodes.local_network_driver import LocalNetworkDriver
+from support.servers.webhook_receiver import TOKEN, Pager, open_pager
 
 from aggregator.metrics import MIN_PHASE_SAMPLES
 from hourglass.chain.client import EvmChain

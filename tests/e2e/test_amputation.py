@@ -17,8 +17,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
-from local_network_driver import WORKFLOWS
-from network_driver import NetworkDriver
+from support.nodes.local_network_driver import WORKFLOWS
+from support.nodes.network_driver import NetworkDriver
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network

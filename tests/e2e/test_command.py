@@ -10,9 +10,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from commands import run
-from shell_completion import completed
-from waiting import TIMEOUT_S, eventually_blocking
+from support.commands import run
+from support.shell_completion import completed
+from support.waiting import TIMEOUT_S, eventually_blocking
 
 from hourglass.runtime.process_group import child_process_group
 

@@ -1,8 +1,8 @@
 """Conditions that the workflow's code gives, over real processes and the contracts."""
 
 import pytest
-from event_emitter import deploy_emitter, numbers
-from local_network_driver import WORKFLOWS, Start
+from support.chain.event_emitter import deploy_emitter, numbers
+from support.nodes.local_network_driver import WORKFLOWS, Start
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.transactions.sender import TransactionSender

@@ -6,11 +6,10 @@ from pathlib import Path
 from typing import Any
 
 import aiohttp
-import commands
 import pytest
-import samples
 import yaml
-from local_network_driver import LocalNetworkDriver, Start
+from support import commands, samples
+from support.nodes.local_network_driver import LocalNetworkDriver, Start
 
 from agent.config import AgentConfig
 from agent.signer.keys import open_keys

@@ -10,12 +10,12 @@ from typing import Any
 
 import pytest
 import yaml
-from commands import Shell, local_network
-from devkit_project import Project, context, printed, running
 from eth_abi.abi import encode
-from foundry import Author
+from support.chain.foundry import Author
+from support.commands import Shell, local_network
+from support.projects.devkit_project import Project, context, printed, running
+from support.waiting import eventually_blocking
 from typer.testing import CliRunner
-from waiting import eventually_blocking
 
 from hourglass.cli.app import app
 

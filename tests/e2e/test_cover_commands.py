@@ -6,9 +6,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from commands import Shell, local_network
-from fee_vaults import open_vault_of_network
-from waiting import eventually_blocking
+from support.chain.fee_vaults import open_vault_of_network
+from support.commands import Shell, local_network
+from support.waiting import eventually_blocking
 
 from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.client import EvmChain

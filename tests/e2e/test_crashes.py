@@ -4,7 +4,7 @@ import asyncio
 from pathlib import Path
 
 import pytest
-from local_network_driver import Start, Witnessing
+from support.nodes.local_network_driver import Start, Witnessing
 
 from hourglass.localnet.node_processes import NodeProcess
 from hourglass.workflow.execution.state import ExecutionStatus

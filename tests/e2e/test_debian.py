@@ -6,10 +6,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from guides import blocks
-from system_tools import MMDEBSTRAP, require
-from systemd_machine import QUICKSTART, Machine, as_root, booted
-from systemd_operator import SPEC, operator_on
+from support.guides.pages import blocks
+from support.machines.systemd_machine import QUICKSTART, Machine, as_root, booted
+from support.machines.systemd_operator import SPEC, operator_on
+from support.system_tools import MMDEBSTRAP, require
 
 from hourglass.workflow.execution.state import ExecutionStatus
 

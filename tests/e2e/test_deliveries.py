@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 import yaml
-from consumer_contracts import deploy, set_consumer
 from eth_hash.auto import keccak
-from local_network_driver import PACE, WORKFLOWS, LocalNetworkDriver
+from support.chain.consumer_contracts import deploy, set_consumer
+from support.nodes.local_network_driver import PACE, WORKFLOWS, LocalNetworkDriver
+from support.waiting import TIMEOUT_S
 from typer.testing import CliRunner
-from waiting import TIMEOUT_S
 
 from hourglass.chain.calls import CallContract, ExecuteWorkflow
 from hourglass.chain.client import EvmChain

@@ -8,10 +8,10 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
-from commands import local_network
-from faulty_endpoint import faulty_endpoint
 from forked import hourglass_program
-from waiting import eventually_blocking
+from support.commands import local_network
+from support.servers.faulty_endpoint import faulty_endpoint
+from support.waiting import eventually_blocking
 
 from hourglass.common.keccak import keccak
 from hourglass.localnet.anvil import Anvil

@@ -10,9 +10,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from closed_port import CLOSED_ADDRESS
-from commands import refusal
-from devkit_project import (
+from eth_abi.abi import encode
+from support.chain.transported_tables import GAS, SET, WHICH, Member, Transported
+from support.closed_port import CLOSED_ADDRESS
+from support.commands import refusal
+from support.projects.devkit_project import (
     AVS,
     KEYS,
     OPERATORS,
@@ -23,9 +25,7 @@ from devkit_project import (
     printed,
     running,
 )
-from eth_abi.abi import encode
-from transported_tables import GAS, SET, WHICH, Member, Transported
-from waiting import eventually
+from support.waiting import eventually
 
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.encoding.codec import load_contract

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 import yaml
-from commands import refusal
-from devkit_project import TEMPLATE, Project, context, printed
+from support.commands import refusal
+from support.projects.devkit_project import TEMPLATE, Project, context, printed
 
 pytestmark = pytest.mark.processes
 

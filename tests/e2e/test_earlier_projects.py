@@ -6,8 +6,8 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from guides import ROOT
-from system_tools import unavailable
+from support.folders import ROOT
+from support.system_tools import unavailable
 
 from hourglass.certificate.digests import definition_hash
 from hourglass.operations.project.settings import load_project

@@ -3,8 +3,8 @@
 from pathlib import Path
 
 import pytest
-from commands import local_network
-from waiting import eventually_blocking
+from support.commands import local_network
+from support.waiting import eventually_blocking
 
 pytestmark = pytest.mark.network
 

@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Literal
 
 import pytest
-from local_network_driver import WORKFLOWS, LocalNetworkDriver
+from support.nodes.local_network_driver import WORKFLOWS, LocalNetworkDriver
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network

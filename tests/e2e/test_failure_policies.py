@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 import pytest_asyncio
-from local_network_driver import WORKFLOWS, LocalNetworkDriver, start_serving
+from support.nodes.local_network_driver import WORKFLOWS, LocalNetworkDriver, start_serving
 
 from hourglass.chain.calls import CancelExecution
 from hourglass.chain.transactions.sender import TransactionSender

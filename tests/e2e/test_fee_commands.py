@@ -6,10 +6,18 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from commands import Shell, local_network
-from consumer_contracts import set_consumer
-from fee_vaults import MILLI_ETHER, PRICES, RECIPIENT, TERMS, create, open_vault_of_network, set_schedule
-from waiting import eventually_blocking
+from support.chain.consumer_contracts import set_consumer
+from support.chain.fee_vaults import (
+    MILLI_ETHER,
+    PRICES,
+    RECIPIENT,
+    TERMS,
+    create,
+    open_vault_of_network,
+    set_schedule,
+)
+from support.commands import Shell, local_network
+from support.waiting import eventually_blocking
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.vault import FeeVault

@@ -7,7 +7,7 @@ import pytest
 import yaml
 from e2e.test_alerts import until_told
 from e2e.test_stolen_creator_key import Drill, start_drill
-from webhook_receiver import TOKEN, Pager, open_pager
+from support.servers.webhook_receiver import TOKEN, Pager, open_pager
 
 from aggregator.extensions.delivery.audit.tick_record import AFTER_START_S
 from hourglass.bls.signatures import default_backend, sign

@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from foreign_performer import command
-from local_network_driver import WEIGHTS, WORKFLOWS, LocalNetworkDriver, Witnessing
+from support.nodes.local_network_driver import WEIGHTS, WORKFLOWS, LocalNetworkDriver, Witnessing
+from support.servers.foreign_performer import command
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.tasks.mailbox import EvmTaskMailbox, open_mailbox

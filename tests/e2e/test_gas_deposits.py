@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 import yaml
-from commands import run
 from e2e.long_stream import WORKFLOW
-from local_network_driver import LocalNetworkDriver
+from support.commands import run
+from support.nodes.local_network_driver import LocalNetworkDriver
+from support.waiting import TIMEOUT_S
 from typer.testing import CliRunner
-from waiting import TIMEOUT_S
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain

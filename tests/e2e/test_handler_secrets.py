@@ -6,10 +6,10 @@ import json
 from pathlib import Path
 
 import pytest
-from account_keys import use_account_key
-from foreign_performer import command
-from local_network_driver import LocalNetworkDriver
-from waiting import TIMEOUT_S
+from support.nodes.account_keys import use_account_key
+from support.nodes.local_network_driver import LocalNetworkDriver
+from support.servers.foreign_performer import command
+from support.waiting import TIMEOUT_S
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network

@@ -10,15 +10,15 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-import commands
 import pytest
 import pytest_asyncio
 import yaml
-from faulty_endpoint import FaultyEndpoint, faulty_endpoint
-from local_network_driver import WORKFLOWS, LocalNetworkDriver
-from served_signer import move_keys_out
-from waiting import TIMEOUT_S, eventually
-from webhook_receiver import TOKEN, Pager, open_pager
+from support import commands
+from support.nodes.local_network_driver import WORKFLOWS, LocalNetworkDriver
+from support.servers.faulty_endpoint import FaultyEndpoint, faulty_endpoint
+from support.servers.served_signer import move_keys_out
+from support.servers.webhook_receiver import TOKEN, Pager, open_pager
+from support.waiting import TIMEOUT_S, eventually
 
 from hourglass.bus.server_files import ServerFiles
 from hourglass.bus.topology import Server, Topology

@@ -11,10 +11,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
-from commands import READY
 from e2e.installation import copy_installation, split_readme_commands
-from guides import blocks
-from waiting import TIMEOUT_S, eventually_blocking
+from support.commands import READY
+from support.guides.pages import blocks
+from support.waiting import TIMEOUT_S, eventually_blocking
 
 pytestmark = pytest.mark.network
 

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 import yaml
-from commands import Shell, local_network
-from foundry import COMPILER, Author, forge
-from waiting import TIMEOUT_S, eventually_blocking
+from support.chain.foundry import COMPILER, Author, forge
+from support.commands import Shell, local_network
+from support.waiting import TIMEOUT_S, eventually_blocking
 
 from hourglass.cli.common.exit_codes import Exit
 

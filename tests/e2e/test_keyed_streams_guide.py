@@ -5,8 +5,8 @@ import json
 from pathlib import Path
 
 import pytest
-from commands import local_network
-from guides import blocks, done
+from support.commands import local_network
+from support.guides.pages import blocks, done
 
 from hourglass import key_id
 from hourglass.certificate.stream_proofs import StreamProof

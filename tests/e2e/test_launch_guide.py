@@ -9,8 +9,8 @@ from decimal import Decimal
 from pathlib import Path
 
 import pytest
-from launch_guide import Reader
-from operator_quickstart import QuickstartReader
+from support.guides.launch_guide import Reader
+from support.guides.operator_quickstart import QuickstartReader
 
 pytestmark = pytest.mark.network
 

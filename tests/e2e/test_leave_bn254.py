@@ -12,10 +12,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-import commands
 import pytest
 import yaml
-from local_network_driver import LocalNetworkDriver
+from support import commands
+from support.nodes.local_network_driver import LocalNetworkDriver
 
 from hourglass.chain.calls import ExecuteWorkflow, SetBn254End
 from hourglass.chain.client import EvmChain

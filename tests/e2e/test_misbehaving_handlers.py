@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from local_network_driver import Start
+from support.nodes.local_network_driver import Start
 
 from hourglass.workflow.execution.state import ExecutionStatus
 

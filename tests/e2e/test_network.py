@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 import pytest_asyncio
-from local_network_driver import WORKFLOWS, LocalNetworkDriver, Witness
-from waiting import TIMEOUT_S
+from support.nodes.local_network_driver import WORKFLOWS, LocalNetworkDriver, Witness
+from support.waiting import TIMEOUT_S
 
 from hourglass.bus.nats import NatsBus
 from hourglass.chain.client import EvmChain

@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 import yaml
-from commands import Shell
-from guides import blocks, done
-from local_network_driver import LocalNetworkDriver
-from release_samples import definition, release, source
-from waiting import TIMEOUT_S
+from support.cases.release_samples import definition, release, source
+from support.commands import Shell
+from support.guides.pages import blocks, done
+from support.nodes.local_network_driver import LocalNetworkDriver
+from support.waiting import TIMEOUT_S
 
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.nats_store import NatsStore

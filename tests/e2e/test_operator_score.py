@@ -7,11 +7,11 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Any
 
-import commands
 import pytest
 import yaml
-from local_network_driver import LocalNetworkDriver, Start
-from waiting import TIMEOUT_S
+from support import commands
+from support.nodes.local_network_driver import LocalNetworkDriver, Start
+from support.waiting import TIMEOUT_S
 
 from hourglass.certificate.operator_table import CurveType
 from hourglass.chain.client import EvmChain

@@ -4,9 +4,9 @@ import re
 from pathlib import Path
 
 import pytest
-from commands import Shell, local_network
-from guides import blocks, done
-from waiting import eventually_blocking
+from support.commands import Shell, local_network
+from support.guides.pages import blocks, done
+from support.waiting import eventually_blocking
 
 GUIDE = "docs/developers/other-chains.md"
 OWNER = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed"

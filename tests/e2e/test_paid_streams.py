@@ -11,10 +11,11 @@ from typing import Any
 import pytest
 from aiohttp import ClientSession
 from e2e.chaos.faults import paused
-from fee_vaults import PRICES, RECIPIENT
-from local_network_driver import WORKFLOWS
+from support.chain.earlier_vaults import vault_deployment
+from support.chain.fee_vaults import PRICES, RECIPIENT
+from support.nodes.local_network_driver import WORKFLOWS
+from support.waiting import TIMEOUT_S, eventually
 from typer.testing import CliRunner
-from waiting import TIMEOUT_S, eventually
 
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.chain.calls import CallContract
@@ -27,7 +28,6 @@ from hourglass.cli.app import app
 from hourglass.cli.common.aggregator_reports import fetch_phase_reports
 from hourglass.cli.common.network import load_network
 from hourglass.errors import ConfigError
-from hourglass.extensions.fees.earlier.deployment import vault_deployment
 from hourglass.extensions.fees.earlier.meter import Period, StreamId, StreamMeter, StreamRate
 from hourglass.localnet.development_chain import PUBLISH_S
 from hourglass.localnet.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local

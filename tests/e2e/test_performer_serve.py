@@ -10,14 +10,14 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-import commands
 import grpc
 import pytest
 from aiohttp import web
 from forked import hourglass_program
-from vectors import load, raw
-from waiting import TIMEOUT_S, eventually_blocking
-from web_server import listening
+from support import commands
+from support.servers.web_server import listening
+from support.vectors import load, raw
+from support.waiting import TIMEOUT_S, eventually_blocking
 
 from agent.performers.grpc import EXECUTE_TASK
 from agent.performers.wire.performer_pb2 import TaskRequest

@@ -4,9 +4,9 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-import bn254
 import pytest
-from local_network_driver import LocalNetworkDriver, Start, Witnessing
+from support.nodes import bn254
+from support.nodes.local_network_driver import LocalNetworkDriver, Start, Witnessing
 
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus

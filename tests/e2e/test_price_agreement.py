@@ -5,7 +5,7 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from local_network_driver import LocalNetworkDriver, Start
+from support.nodes.local_network_driver import LocalNetworkDriver, Start
 
 from hourglass.cli.local.dev import EXAMPLES, FEED_SEED
 from hourglass.testing.price_feed import NOISE_CENTS, SERIES_CENTS, serve_prices

@@ -4,8 +4,9 @@ from pathlib import Path
 
 import pytest
 from e2e.test_tutorial import OWN_CONTRACT, Terminal
-from guides import ROOT, blocks
-from waiting import TIMEOUT_S
+from support.folders import ROOT
+from support.guides.pages import blocks
+from support.waiting import TIMEOUT_S
 
 from hourglass.cli.local.fixed_addresses import compile_if_changed
 from hourglass.errors import ConfigError

@@ -14,10 +14,10 @@ from typing import Any
 
 import pytest
 import yaml
-from certified_ticks import certified_times
-from commands import refusal, run
-from local_network_driver import LocalNetworkDriver
-from waiting import TIMEOUT_S, eventually
+from support.commands import refusal, run
+from support.nodes.certified_ticks import certified_times
+from support.nodes.local_network_driver import LocalNetworkDriver
+from support.waiting import TIMEOUT_S, eventually
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network

@@ -7,8 +7,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from guides import blocks
-from waiting import TIMEOUT_S
+from support.guides.pages import blocks
+from support.waiting import TIMEOUT_S
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network

@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 import yaml
-from account_keys import use_account_key, with_account_key
-from commands import run
 from e2e.test_publish import accepting, author_on
 from e2e.test_update import unpack
+from support.commands import run
+from support.nodes.account_keys import use_account_key, with_account_key
 
 from hourglass.localnet.local_network import LocalNode, OperatorPlan
 from hourglass.runtime.process_group import child_process_group

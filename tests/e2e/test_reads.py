@@ -5,8 +5,8 @@ import json
 from pathlib import Path
 
 import pytest
-from commands import run
-from local_network_driver import Start
+from support.commands import run
+from support.nodes.local_network_driver import Start
 
 from hourglass.workflow.encoding.value_codecs import INTS
 from hourglass.workflow.execution.state import ExecutionStatus

@@ -5,8 +5,8 @@ import json
 from pathlib import Path
 
 import pytest
-from commands import run
-from local_network_driver import LocalNetworkDriver
+from support.commands import run
+from support.nodes.local_network_driver import LocalNetworkDriver
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 import yaml
-from bench_keepers import earlier_form
-from commands import Shell, local_network
 from earlier_templates import write_guarded_upkeep_project
-from waiting import TIMEOUT_S, eventually
+from support.commands import Shell, local_network
+from support.projects.bench_keepers import earlier_form
+from support.waiting import TIMEOUT_S, eventually
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig

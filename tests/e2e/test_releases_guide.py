@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 from e2e.test_tutorial import Terminal, wait_for_output
-from guides import blocks
-from waiting import TIMEOUT_S, eventually_blocking
+from support.guides.pages import blocks
+from support.waiting import TIMEOUT_S, eventually_blocking
 
 from hourglass.localnet.development_chain import DevelopmentChain
 

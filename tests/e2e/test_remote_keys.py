@@ -4,13 +4,12 @@ import asyncio
 from pathlib import Path
 from typing import Any
 
-import cerberus_server
 import pytest
-import web3signer_server
 import yaml
-from cerberus_server import API_KEY, MCL, PASSWORD, Cerberus
-from local_network_driver import Start, Witnessing
-from web3signer_server import Web3Signer
+from support.nodes.local_network_driver import Start, Witnessing
+from support.servers import cerberus_server, web3signer_server
+from support.servers.cerberus_server import API_KEY, MCL, PASSWORD, Cerberus
+from support.servers.web3signer_server import Web3Signer
 
 from hourglass.keystores.bn254 import read_keystore
 from hourglass.localnet.local_network import LocalNode

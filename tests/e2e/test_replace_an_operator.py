@@ -12,8 +12,8 @@ from string import Template
 from typing import Any
 
 import pytest
-from guides import blocks
-from local_network_driver import LocalNetworkDriver
+from support.guides.pages import blocks
+from support.nodes.local_network_driver import LocalNetworkDriver
 from typer.testing import CliRunner
 
 from hourglass.bls.signatures import SecretKey

@@ -6,9 +6,9 @@ from pathlib import Path
 from urllib.request import urlopen
 
 import pytest
-from commands import run
 from eth_hash.auto import keccak
-from local_network_driver import Start
+from support.commands import run
+from support.nodes.local_network_driver import Start
 
 from hourglass.cli.workflow.executing import last_result
 from hourglass.workflow.execution.state import ExecutionStatus

@@ -6,11 +6,11 @@ import random
 from functools import partial
 
 import pytest
-from event_emitter import deploy_emitter, numbers
-from event_schedules import due_occurrences, event_schedules
-from forged_requests import started_in
-from local_network_driver import WORKFLOWS, LocalNetworkDriver
 from rich.console import Console
+from support.cases.forged_requests import started_in
+from support.chain.event_emitter import deploy_emitter, numbers
+from support.chain.event_schedules import due_occurrences, event_schedules
+from support.nodes.local_network_driver import WORKFLOWS, LocalNetworkDriver
 
 from hourglass.chain.calls import CallContract, ExecuteWorkflow
 from hourglass.chain.client import EvmChain

@@ -5,9 +5,9 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
 import pytest
-from event_emitter import deploy_emitter, numbers
-from local_network_driver import WORKFLOWS, LocalNetworkDriver
-from released_schedules import deploy_released_schedules
+from support.chain.event_emitter import deploy_emitter, numbers
+from support.chain.released_schedules import deploy_released_schedules
+from support.nodes.local_network_driver import WORKFLOWS, LocalNetworkDriver
 
 from aggregator.extensions.schedules.jobs.payments import MAX_UNPAID_STARTS
 from hourglass.chain.calls import CallContract, ExecuteWorkflow

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 import yaml
-from local_network_driver import LocalNetworkDriver
+from support.nodes.local_network_driver import LocalNetworkDriver
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network

@@ -8,10 +8,10 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 import pytest
-from consumer_contracts import deploy_first_remote_deliveries
-from local_network_driver import WORKFLOWS, LocalNetworkDriver
+from support.chain.consumer_contracts import deploy_first_remote_deliveries
+from support.nodes.local_network_driver import WORKFLOWS, LocalNetworkDriver
+from support.waiting import TIMEOUT_S
 from typer.testing import CliRunner
-from waiting import TIMEOUT_S
 
 from hourglass import Consumer
 from hourglass.bus.config import BusConfig

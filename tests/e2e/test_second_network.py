@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 import yaml
-from commands import run
-from waiting import TIMEOUT_S, eventually
+from support.commands import run
+from support.waiting import TIMEOUT_S, eventually
 
 from hourglass.cli.local.dev import network_plan, serve_example_prices
 from hourglass.localnet.local_network import LocalNetwork, start_local

@@ -12,11 +12,11 @@ from typing import Any
 
 import pytest
 import yaml
-from closed_port import CLOSED_ADDRESS, CLOSED_PORT, CLOSED_URL
-from faulty_endpoint import FaultyEndpoint, faulty_endpoint
-from local_network_driver import LocalNetworkDriver, Start
-from served_signer import move_keys_out
-from waiting import TIMEOUT_S
+from support.closed_port import CLOSED_ADDRESS, CLOSED_PORT, CLOSED_URL
+from support.nodes.local_network_driver import LocalNetworkDriver, Start
+from support.servers.faulty_endpoint import FaultyEndpoint, faulty_endpoint
+from support.servers.served_signer import move_keys_out
+from support.waiting import TIMEOUT_S
 
 from hourglass.bls.signatures import default_backend
 from hourglass.errors import ConfigError

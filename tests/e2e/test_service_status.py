@@ -13,12 +13,12 @@ from pathlib import Path
 import httpx
 import pytest
 import yaml
-from closed_port import CLOSED_URL
-from commands import local_network, run
 from earlier_templates import write_guarded_upkeep_project
 from forked import hourglass_program
-from waiting import TIMEOUT_S, eventually
-from webhook_receiver import TOKEN, open_pager
+from support.closed_port import CLOSED_URL
+from support.commands import local_network, run
+from support.servers.webhook_receiver import TOKEN, open_pager
+from support.waiting import TIMEOUT_S, eventually
 
 from hourglass.client import Client, ServiceState
 from hourglass.common.keccak import keccak

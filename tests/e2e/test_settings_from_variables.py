@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 import yaml
-from closed_port import CLOSED_URL
-from local_network_driver import Start
+from support.closed_port import CLOSED_URL
+from support.nodes.local_network_driver import Start
 
 from agent.config import AgentConfig
 from hourglass.errors import ConfigError

@@ -6,8 +6,8 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
-from local_network_driver import LocalNetworkDriver, Start, Witnessing
-from served_signer import move_keys_out
+from support.nodes.local_network_driver import LocalNetworkDriver, Start, Witnessing
+from support.servers.served_signer import move_keys_out
 
 from hourglass.localnet.node_processes import NodeProcess
 from hourglass.workflow.execution.state import ExecutionStatus

@@ -8,9 +8,9 @@ from itertools import count
 from pathlib import Path
 
 import pytest
-from commands import run
-from local_network_driver import LocalNetworkDriver
-from waiting import TIMEOUT_S, eventually
+from support.commands import run
+from support.nodes.local_network_driver import LocalNetworkDriver
+from support.waiting import TIMEOUT_S, eventually
 
 from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.client import EvmChain

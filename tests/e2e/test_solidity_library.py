@@ -8,8 +8,8 @@ from pathlib import Path
 from zipfile import ZipFile
 
 import pytest
-from foundry import COMPILER, forge
-from wheels import built_wheel, copied_source
+from support.chain.foundry import COMPILER, forge
+from support.machines.wheels import built_wheel, copied_source
 
 from hourglass.errors import ConfigError
 from hourglass.operations.project.solidity import LIBRARY, install_library

@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from commands import run
-from local_network_driver import LocalNetworkDriver
+from support.commands import run
+from support.nodes.local_network_driver import LocalNetworkDriver
 from typer.testing import CliRunner
 
 from hourglass.chain.calls import Account, CallContract

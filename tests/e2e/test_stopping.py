@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 from e2e.workflows.steady import INTERVAL_S
-from local_network_driver import LocalNetworkDriver, Start, Witnessing
+from support.nodes.local_network_driver import LocalNetworkDriver, Start, Witnessing
 
 from hourglass.bus.nats import NatsBus
 from hourglass.monitoring.probe import check_node

@@ -7,10 +7,10 @@ from pathlib import Path
 import aiohttp
 import pytest
 import yaml
-from commands import run
 from e2e.test_alerts import until_told
-from local_network_driver import LocalNetworkDriver
-from webhook_receiver import TOKEN, open_pager
+from support.commands import run
+from support.nodes.local_network_driver import LocalNetworkDriver
+from support.servers.webhook_receiver import TOKEN, open_pager
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network

@@ -5,10 +5,10 @@ import time
 from pathlib import Path
 
 import pytest
-from commands import run
 from eth_hash.auto import keccak
-from local_network_driver import WORKFLOWS, LocalNetworkDriver
-from waiting import TIMEOUT_S
+from support.commands import run
+from support.nodes.local_network_driver import WORKFLOWS, LocalNetworkDriver
+from support.waiting import TIMEOUT_S
 
 from hourglass.bus.nats import NatsBus
 from hourglass.chain.calls import CallContract

@@ -8,10 +8,10 @@ from itertools import pairwise
 from pathlib import Path
 
 import pytest
-from commands import run
 from e2e.long_stream import running
-from effort import PATIENCE
-from local_network_driver import LocalNetworkDriver, Start, Witnessing
+from support.commands import run
+from support.effort import PATIENCE
+from support.nodes.local_network_driver import LocalNetworkDriver, Start, Witnessing
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.encoding.codec import load_contract

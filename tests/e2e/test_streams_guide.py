@@ -6,11 +6,11 @@ import re
 from pathlib import Path
 
 import pytest
-from commands import Shell, local_network
 from e2e.test_tutorial import Terminal, wait_for_output
-from foundry import Author
-from guides import blocks, done
-from waiting import eventually_blocking
+from support.chain.foundry import Author
+from support.commands import Shell, local_network
+from support.guides.pages import blocks, done
+from support.waiting import eventually_blocking
 
 from hourglass.cli.common.network import load_network, load_paying_account
 from hourglass.cli.local.code_changes import read_consumers

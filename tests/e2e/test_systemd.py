@@ -8,8 +8,8 @@ from contextlib import contextmanager
 import pytest
 import pytest_asyncio
 import yaml
-from systemd_machine import Machine, booted_with_checkout
-from systemd_operator import (
+from support.machines.systemd_machine import Machine, booted_with_checkout
+from support.machines.systemd_operator import (
     AGENT,
     AGENT_SETTINGS,
     AGGREGATOR,

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 from typing import Any
 
 import pytest
-from local_network_driver import WEIGHTS, WORKFLOWS, LocalNetworkDriver, Witnessing
+from support.nodes.local_network_driver import WEIGHTS, WORKFLOWS, LocalNetworkDriver, Witnessing
 
 from hourglass.certificate.operator_table import CurveType
 from hourglass.chain.client import EvmChain

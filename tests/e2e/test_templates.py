@@ -6,9 +6,9 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from commands import run
 from forked import hourglass_program
-from waiting import TIMEOUT_S
+from support.commands import run
+from support.waiting import TIMEOUT_S
 
 from hourglass.runtime.process_group import child_process_group
 

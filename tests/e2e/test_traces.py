@@ -4,8 +4,8 @@ import asyncio
 from pathlib import Path
 
 import pytest
-from local_network_driver import Start
-from trace_collector import Told, collecting
+from support.nodes.local_network_driver import Start
+from support.servers.trace_collector import Told, collecting
 
 from hourglass.cli.common.aggregator_reports import fetch_phase_reports
 from hourglass.workflow.execution.state import ExecutionStatus

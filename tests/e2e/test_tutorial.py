@@ -15,9 +15,10 @@ import pytest
 import yaml
 from e2e.installation import copy_installation, split_readme_commands
 from forked import search_path
-from foundry import COMPILER, Author, forge
-from guides import BLOCK, ROOT, blocks
-from waiting import TIMEOUT_S, eventually_blocking
+from support.chain.foundry import COMPILER, Author, forge
+from support.folders import ROOT
+from support.guides.pages import BLOCK, blocks
+from support.waiting import TIMEOUT_S, eventually_blocking
 
 from hourglass.runtime.process_group import child_process_group
 

@@ -5,8 +5,8 @@ import json
 from pathlib import Path
 
 import pytest
-from commands import Shell, local_network
-from waiting import eventually_blocking
+from support.commands import Shell, local_network
+from support.waiting import eventually_blocking
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network

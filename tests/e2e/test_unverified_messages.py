@@ -4,9 +4,9 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
 import pytest
-from forged_requests import publish, request_for, started_in, with_unsigned_certificate
-from local_network_driver import WORKFLOWS
-from waiting import eventually
+from support.cases.forged_requests import publish, request_for, started_in, with_unsigned_certificate
+from support.nodes.local_network_driver import WORKFLOWS
+from support.waiting import eventually
 
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus

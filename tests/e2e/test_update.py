@@ -17,9 +17,9 @@ from typing import Any
 import pytest
 import yaml
 from forked import hourglass_program
-from local_network_driver import Witness
-from system_tools import unavailable
-from waiting import TIMEOUT_S, eventually
+from support.nodes.local_network_driver import Witness
+from support.system_tools import unavailable
+from support.waiting import TIMEOUT_S, eventually
 
 from hourglass.bus.nats import NatsBus
 from hourglass.certificate.ecdsa import address_of

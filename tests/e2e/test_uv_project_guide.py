@@ -13,10 +13,10 @@ from pathlib import Path
 
 import pytest
 from e2e.test_tutorial import Terminal, wait_for_output
-from guides import blocks
-from waiting import TIMEOUT_S
-from wheel_samples import write_wheel
-from wheels import copied_source
+from support.cases.wheel_samples import write_wheel
+from support.guides.pages import blocks
+from support.machines.wheels import copied_source
+from support.waiting import TIMEOUT_S
 
 pytestmark = pytest.mark.network
 

@@ -11,11 +11,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from consumer_contracts import set_consumer
-from fee_vaults import TERMS, create, open_at_cost_vault
-from released_code import run_released, unpack_release
+from support.chain.consumer_contracts import set_consumer
+from support.chain.fee_vaults import TERMS, create, open_at_cost_vault
+from support.released_code import run_released, unpack_release
+from support.waiting import TIMEOUT_S, eventually
 from typer.testing import CliRunner
-from waiting import TIMEOUT_S, eventually
 
 from hourglass.chain.anvil.installation import find_anvil
 from hourglass.chain.client import EvmChain

@@ -1,7 +1,7 @@
 """The WebAssembly backend under the restrictions of the shipped units, on a real systemd."""
 
 import pytest
-from systemd_machine import UNITS, booted_with_checkout
+from support.machines.systemd_machine import UNITS, booted_with_checkout
 
 pytestmark = [pytest.mark.timeout(300)]
 

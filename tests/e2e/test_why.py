@@ -6,9 +6,9 @@ from pathlib import Path
 from typing import Any
 
 import aiohttp
-import commands
 import pytest
-from local_network_driver import LocalNetworkDriver, Start
+from support import commands
+from support.nodes.local_network_driver import LocalNetworkDriver, Start
 
 from hourglass.localnet.nats_server import authorize_nodes
 

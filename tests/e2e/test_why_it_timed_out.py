@@ -6,11 +6,11 @@ import signal
 from pathlib import Path
 from typing import Any
 
-import commands
 import pytest
 from forked import hourglass_program
-from local_network_driver import WEIGHTS, LocalNetworkDriver, Start
-from waiting import TIMEOUT_S
+from support import commands
+from support.nodes.local_network_driver import WEIGHTS, LocalNetworkDriver, Start
+from support.waiting import TIMEOUT_S
 
 from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.client import EvmChain

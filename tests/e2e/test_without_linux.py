@@ -10,11 +10,11 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from commands import READY, run
-from release_samples import source
-from waiting import TIMEOUT_S, eventually_blocking
-from wheel_samples import locked, write_wheel
-from without_linux import without_linux
+from support.cases.release_samples import source
+from support.cases.wheel_samples import locked, write_wheel
+from support.commands import READY, run
+from support.machines.without_linux import without_linux
+from support.waiting import TIMEOUT_S, eventually_blocking
 
 from hourglass.operations.project.templates import write_project
 from hourglass.project.contract_addresses import LOCAL_CHAIN

@@ -7,8 +7,8 @@ from typing import Any
 from xml.etree import ElementTree
 
 import pytest
-from commands import Shell, local_network, refusal, run
-from waiting import eventually_blocking
+from support.commands import Shell, local_network, refusal, run
+from support.waiting import eventually_blocking
 
 from hourglass.certificate.ecdsa import address_of
 

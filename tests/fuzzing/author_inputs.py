@@ -3,13 +3,13 @@
 from random import Random
 from typing import Any
 
-import samples
-from certificate_cases import Case, table_of
-from ecdsa_cases import EcdsaCase, ecdsa_table_of
 from fuzzing.changes import below, some_tree
 from fuzzing.engine import Target
 from fuzzing.forms import WORDS, Form
-from trigger_cases import DEPENDENCIES, TriggerCases
+from support import samples
+from support.cases.certificates import Case, table_of
+from support.cases.ecdsa import EcdsaCase, ecdsa_table_of
+from support.cases.triggers import DEPENDENCIES, TriggerCases
 
 from hourglass.bls.curve import G1_GENERATOR, G2_GENERATOR, G1Point, G2Point
 from hourglass.certificate.certificates import Certificate

@@ -10,10 +10,10 @@ from collections.abc import Awaitable, Callable
 from functools import cache
 from typing import Any
 
-import samples
 from eth_abi.abi import encode as abi_encode
 from fuzzing.engine import Target
 from fuzzing.forms import JSON_LINES
+from support import samples
 
 from hourglass.certificate.digests import (
     definition_hash,

@@ -5,13 +5,13 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-import devkit_project
-import samples
 import yaml
 from fuzzing.changes import below, some_text, some_tree
 from fuzzing.engine import Target
 from fuzzing.forms import JSON, TEXT, Form
 from pydantic import BaseModel
+from support import samples
+from support.projects import devkit_project
 
 from agent.config import AgentConfig, SignerConfig
 from aggregator.config import AggregatorConfig

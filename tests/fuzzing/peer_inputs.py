@@ -6,12 +6,12 @@ import zlib
 from pathlib import Path
 from typing import Any
 
-import samples
-import task_samples
 from eth_hash.auto import keccak
-from evidence_cases import ECDSA_TABLE, TASK_SLOT, equivocation
 from fuzzing.engine import Target
 from fuzzing.forms import JSON, MSGPACK, TEXT, Form
+from support import samples
+from support.cases import task_samples
+from support.cases.evidence import ECDSA_TABLE, TASK_SLOT, equivocation
 
 from agent.journal.interchange import JournalContents, decode_journal, encode_journal
 from agent.journal.port import JournalEntry

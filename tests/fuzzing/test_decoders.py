@@ -3,12 +3,12 @@
 from pathlib import Path
 
 import pytest
-from effort import EFFORT
 from fuzzing.__main__ import reported
 from fuzzing.changes import some_bytes
 from fuzzing.engine import MAX_INPUT_BYTES, Finding, HungError, Target, fuzz
 from fuzzing.forms import Form
 from fuzzing.targets import TARGETS
+from support.effort import EFFORT
 
 CPU_S = 4 * EFFORT
 """For each target. `python -m fuzzing` gives a minute and a million inputs to each."""

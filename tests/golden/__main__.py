@@ -14,7 +14,7 @@ from urllib.request import urlopen
 
 import yaml
 from golden.stored import DATA
-from local_network_driver import WEIGHTS, LocalNetworkDriver
+from support.nodes.local_network_driver import WEIGHTS, LocalNetworkDriver
 
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 import yaml
 from golden.stored import DATA, StoredBus, aggregator, chain
-from waiting import TIMEOUT_S
+from support.waiting import TIMEOUT_S
 
 from hourglass.bus.nats import NatsBus
 from hourglass.cli.app import main

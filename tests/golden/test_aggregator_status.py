@@ -3,9 +3,9 @@
 import json
 from collections.abc import Sequence
 
-import bn254
-import samples
 from golden.conftest import Same
+from support import samples
+from support.nodes import bn254
 
 from aggregator.attempt.events import (
     AttestationReceived,

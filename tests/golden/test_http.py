@@ -5,7 +5,7 @@ from typing import Any
 
 import aiohttp
 from golden.conftest import Same
-from waiting import eventually
+from support.waiting import eventually
 
 from hourglass import Context, Workflow
 from hourglass.testing.network import memory_network

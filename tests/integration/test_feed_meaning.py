@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock
 import pytest
 from earlier_templates import write_earlier_project
 from integration.test_shipped_settings import NAME, Feed, Service, service
-from shared_chain import evm
+from support.chain.shared_chain import evm
 from typer.testing import CliRunner
 
 from hourglass.chain.contracts.builds import Build

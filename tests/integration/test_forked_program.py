@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from forked import hourglass_program
-from waiting import TIMEOUT_S
+from support.waiting import TIMEOUT_S
 
 pytestmark = pytest.mark.processes
 

@@ -10,7 +10,7 @@ from unittest.mock import AsyncMock
 import pytest
 from integration import test_shipped_settings
 from integration.test_shipped_settings import ETHER, NAME, Feed, Service, launch_guide_feed, template_feed
-from shared_chain import evm
+from support.chain.shared_chain import evm
 
 from aggregator.config import AggregatorConfig
 from aggregator.extensions.delivery.jobs.halt_funds import HaltFunds

@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from leftover_processes import until_gone
+from support.leftover_processes import until_gone
 
 from hourglass.runtime.process_group import child_process_group
 

@@ -2,7 +2,7 @@
 
 import pytest
 from aiohttp import ClientSession
-from waiting import eventually
+from support.waiting import eventually
 
 from hourglass.devtools.bench.console import largest_execution_pages, measure_loop_stalls, steps
 from hourglass.devtools.bench.largest_execution import add_largest_execution

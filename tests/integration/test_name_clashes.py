@@ -5,8 +5,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from release_samples import source
-from waiting import TIMEOUT_S
+from support.cases.release_samples import source
+from support.waiting import TIMEOUT_S
 
 from agent.performers.python import PythonPerformer
 from hourglass.errors import ConfigError

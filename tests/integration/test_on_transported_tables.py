@@ -7,8 +7,8 @@ from random import Random
 from typing import Any
 
 import pytest
-from transported_tables import SET, Member, Transported, keys
-from waiting import eventually
+from support.chain.transported_tables import SET, Member, Transported, keys
+from support.waiting import eventually
 
 from agent import node as agent_node
 from agent.handlers import Handlers

@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock
 import pytest
 from integration.test_feed_meaning import edit, publish
 from integration.test_shipped_settings import Service, service
-from shared_chain import evm
+from support.chain.shared_chain import evm
 from typer.testing import CliRunner
 
 from hourglass.cli.app import app

@@ -16,9 +16,10 @@ from typing import Any
 
 import pytest
 import yaml
-from guides import ROOT, blocks
-from shared_chain import SharedChain, evm
-from transactions import transact
+from support.chain.shared_chain import SharedChain, evm
+from support.chain.transactions import transact
+from support.folders import ROOT
+from support.guides.pages import blocks
 from typer.testing import CliRunner
 
 from hourglass.bls.signatures import default_backend, sign

@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
-from bench_keepers import (
+from support.projects.bench_keepers import (
     act,
     assert_the_shipped_funding_acts_at_100_gwei,
     earlier_form,

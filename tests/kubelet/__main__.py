@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 
 from containers.engine import engine, is_running
-from system_tools import CONTAINER_TOOLS, UnavailableError, install, report
+from support.system_tools import CONTAINER_TOOLS, UnavailableError, install, report
 
 
 def main() -> int:

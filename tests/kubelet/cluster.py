@@ -11,9 +11,9 @@ from typing import Any
 
 import pytest
 from containers.compose import compose_project
-from helm import installed_helm
 from kubelet.programs import install_programs
-from waiting import TIMEOUT_S, eventually_blocking
+from support.machines.helm import installed_helm
+from support.waiting import TIMEOUT_S, eventually_blocking
 
 HERE = Path(__file__).parent
 CLUSTER_TIMEOUT_S = 2.5 * TIMEOUT_S

@@ -5,7 +5,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from system_tools import unavailable
+from support.system_tools import unavailable
 
 PACKAGES = Path(__file__).with_name("packages.txt")
 PREFIX = Path(__file__).parents[2] / ".setup" / "kubernetes"

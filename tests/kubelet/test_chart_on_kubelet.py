@@ -15,7 +15,7 @@ import pytest
 import yaml
 from containers.engine import BUILD_IMAGES, BUILT, is_running
 from kubelet.cluster import AGENT_IMAGE, CLUSTER_TIMEOUT_S, Cluster, output_of, run_in, running_cluster
-from system_tools import unavailable
+from support.system_tools import unavailable
 
 pytestmark = [pytest.mark.soak, pytest.mark.timeout(900)]
 

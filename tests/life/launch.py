@@ -9,7 +9,7 @@ from types import ModuleType
 
 import yaml
 from earlier_templates import write_guarded_upkeep_project
-from guides import uncomment_funding
+from support.guides.pages import uncomment_funding
 
 from hourglass.avs.config import FeesConfig
 from hourglass.avs.default_fees import DEFAULT_FEES

@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 from integration import test_shipped_settings as shipped
-from shared_chain import evm
-from transactions import transact
+from support.chain.shared_chain import evm
+from support.chain.transactions import transact
 
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.rpc import RpcRefusedError

@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from waiting import eventually, on_virtual_time
+from support.waiting import eventually, on_virtual_time
 
 from hourglass import Context, Workflow, always
 from hourglass.certificate.digests import definition_hash

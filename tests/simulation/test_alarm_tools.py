@@ -6,8 +6,8 @@ from simulation.injected.stage import Stage
 from simulation.keeper_network import keeper
 from simulation.test_replay import replayed, verdicts
 from simulation.virtual_http import on_virtual_time_with_http
+from support.waiting import on_virtual_time
 from unit.workflow.test_update_rules import TIERS, define
-from waiting import on_virtual_time
 
 from hourglass.errors import ConfigError
 from hourglass.operations.aggregator_features import check_aggregators

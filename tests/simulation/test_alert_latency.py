@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 from aiohttp import web
 from simulation.timed_network import TimedNetwork, account_of, timed_network
-from waiting import eventually, on_virtual_time
-from webhook_receiver import PATH, TOKEN, Pager
+from support.servers.webhook_receiver import PATH, TOKEN, Pager
+from support.waiting import eventually, on_virtual_time
 
 from aggregator.metrics import MIN_PHASE_SAMPLES
 from hourglass import Context, Workflow

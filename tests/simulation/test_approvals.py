@@ -6,7 +6,7 @@ from typing import Any
 
 import aiohttp
 import pytest
-from waiting import TIMEOUT_S, eventually
+from support.waiting import TIMEOUT_S, eventually
 
 from aggregator.approvals import MAX_CONTRACT_CHECKS
 from hourglass import Consumer, Context, Workflow, approved_by, contract_approval

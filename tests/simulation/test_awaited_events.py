@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Any
 
-from waiting import eventually, on_virtual_time
+from support.waiting import eventually, on_virtual_time
 
 from hourglass import Context, Workflow, any_of, chain_event, contract
 from hourglass.testing.fakes.chain.chain import MemoryChain

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 import pytest
-import samples
+from support import samples
 
 from aggregator.attempt.events import (
     AttestationReceived,

@@ -7,7 +7,7 @@ from itertools import count
 import pytest
 from simulation.injected.stage import Stage
 from simulation.virtual_http import on_virtual_time_with_http
-from waiting import on_virtual_time
+from support.waiting import on_virtual_time
 
 from agent.signer.signer import OperatorKeys
 from hourglass import Context, Workflow, stake_weighted_median

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 from eth_hash.auto import keccak
-from waiting import eventually, on_virtual_time
+from support.waiting import eventually, on_virtual_time
 
 from hourglass import (
     Condition,

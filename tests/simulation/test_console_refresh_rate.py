@@ -7,7 +7,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from system_tools import unavailable
+from support.system_tools import unavailable
 
 from aggregator.console import routes
 from hourglass.testing.virtual_time import run_simulated

@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from waiting import eventually, on_virtual_time
+from support.waiting import eventually, on_virtual_time
 
 from hourglass import Context, Workflow, delivered
 from hourglass.testing.consumers import DeliveredResult

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from simulation.virtual_http import on_virtual_time_with_http
-from waiting import eventually, on_virtual_time
+from support.waiting import eventually, on_virtual_time
 
 from hourglass import Context, Series, Workflow, median
 from hourglass.certificate.certification import verify_certificate_for_curve

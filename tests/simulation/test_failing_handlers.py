@@ -4,7 +4,7 @@ from collections import Counter
 from typing import Any
 
 import pytest
-from waiting import on_virtual_time
+from support.waiting import on_virtual_time
 
 from hourglass import Context, Workflow
 from hourglass.errors import HandlerError

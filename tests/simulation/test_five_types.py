@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 from simulation.virtual_http import on_virtual_time_with_http
-from waiting import eventually, on_virtual_time
+from support.waiting import eventually, on_virtual_time
 
 from hourglass import (
     Context,

@@ -9,11 +9,11 @@ from typing import Any
 
 import aiohttp
 import pytest
-from closed_port import CLOSED_PORT
 from prometheus_client.metrics_core import Metric
 from prometheus_client.parser import text_string_to_metric_families
 from simulation.injected.stage import is_ready
-from waiting import TIMEOUT_S, eventually
+from support.closed_port import CLOSED_PORT
+from support.waiting import TIMEOUT_S, eventually
 
 from agent.node import AgentNode
 from agent.telemetry.metrics import METRICS as AGENT_METRICS

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 from simulation.virtual_http import on_virtual_time_with_http
-from waiting import eventually, on_virtual_time
+from support.waiting import eventually, on_virtual_time
 
 from hourglass import Context, Workflow
 from hourglass.certificate.slots import ObservationSlot

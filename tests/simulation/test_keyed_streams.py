@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 from simulation.test_replay import running
-from waiting import eventually, on_virtual_time
+from support.waiting import eventually, on_virtual_time
 
 from aggregator.attempt.tree_recovery import TreeRecovery
 from aggregator.streams.latest import Streams

@@ -10,7 +10,7 @@ from simulation.injected.stage import Stage
 from simulation.test_replay import running
 from simulation.unequal_network import Chooser, first_round_of, propose_first, unequal_network
 from simulation.virtual_http import on_virtual_time_with_http
-from waiting import on_virtual_time
+from support.waiting import on_virtual_time
 
 from hourglass import Context, Workflow
 from hourglass.cli.executions.recorder import record

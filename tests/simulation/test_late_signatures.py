@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from waiting import on_virtual_time
+from support.waiting import on_virtual_time
 
 from hourglass import Context, Workflow
 from hourglass.certificate.certificates import Certificate

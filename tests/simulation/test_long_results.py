@@ -1,7 +1,7 @@
 """A result of which the contract keeps only the hash is shown all the same."""
 
 from eth_hash.auto import keccak
-from waiting import on_virtual_time
+from support.waiting import on_virtual_time
 
 from hourglass import Context, Workflow
 from hourglass.cli.workflow.executing import last_result

@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Any, cast
 
 import pytest
-from waiting import TIMEOUT_S, eventually, on_virtual_time
+from support.waiting import TIMEOUT_S, eventually, on_virtual_time
 
 from aggregator import leader_rotation as turns
 from aggregator.attempt.session import PhaseSession

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from waiting import eventually
+from support.waiting import eventually
 
 from hourglass import Call, Context, Workflow
 from hourglass.testing.network import memory_network

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 import grpc
 import pytest
 from grpc_health.v1.health_pb2 import HealthCheckResponse
-from waiting import on_virtual_time
+from support.waiting import on_virtual_time
 
 from agent.performers.config import PerformerConfig
 from agent.performers.grpc import EXECUTE_TASK, HEALTH, GrpcPerformer

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from e2e.workflows.in_a_row import mixed, row
 from simulation.timed_network import timed_network
-from waiting import eventually, on_virtual_time
+from support.waiting import eventually, on_virtual_time
 
 from hourglass import Context, Workflow
 from hourglass.chain.calls import ExecuteWorkflow

@@ -1,7 +1,7 @@
 """The test kit waits for single phases, and shows why a mock consumer failed."""
 
 import pytest
-from waiting import eventually, on_virtual_time
+from support.waiting import eventually, on_virtual_time
 
 from hourglass import Context, Workflow, delivered, result_above
 from hourglass.testing.consumers import DeliveredResult

@@ -5,7 +5,7 @@ from contextlib import suppress
 from typing import Any
 
 import pytest
-from waiting import eventually, on_virtual_time
+from support.waiting import eventually, on_virtual_time
 
 from hourglass import (
     ChainReadError,

@@ -4,7 +4,7 @@ from contextlib import suppress
 from typing import Any
 
 import pytest
-from waiting import on_virtual_time
+from support.waiting import on_virtual_time
 
 from agent.reading.read_limits import MAX_READS
 from hourglass import ChainReadError, Context, Workflow, median

@@ -6,9 +6,9 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from samples import BACKEND
 from simulation.test_five_types import WEIGHTS, oracle, pass_hour
-from waiting import eventually, on_virtual_time
+from support.samples import BACKEND
+from support.waiting import eventually, on_virtual_time
 
 from agent.handlers import Handlers
 from hourglass import Context, Weighed, Workflow, always, chain_event, reducer, stake_weighted_median

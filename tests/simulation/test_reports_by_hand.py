@@ -3,7 +3,7 @@
 import asyncio
 
 import aiohttp
-from waiting import eventually
+from support.waiting import eventually
 
 from hourglass import Context, Workflow
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import httpx
 import pytest
-from waiting import on_virtual_time
+from support.waiting import on_virtual_time
 
 from hourglass.project.workflow_files import load_file
 from hourglass.testing.consumers import DeliveredResult

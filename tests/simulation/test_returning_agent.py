@@ -5,8 +5,8 @@ from collections import Counter
 from typing import Any
 
 import pytest
-import samples
-from waiting import eventually, on_virtual_time
+from support import samples
+from support.waiting import eventually, on_virtual_time
 
 from agent.reading.slot_reader import SlotReader
 from agent.rules.expired_requests import EXPIRED_S, is_expired

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from simulation.keeper_network import CONSUMER, QUORUM, Run, now, simulate
 from simulation.unequal_network import SET
-from waiting import on_virtual_time
+from support.waiting import on_virtual_time
 
 from hourglass import Context, Workflow, found
 from hourglass.avs.slashing.offences import Kind

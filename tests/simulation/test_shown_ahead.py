@@ -8,7 +8,7 @@ from simulation.injected.earlier_release import make_earlier
 from simulation.injected.stage import Stage
 from simulation.test_replay import replayed
 from simulation.virtual_http import on_virtual_time_with_http
-from waiting import TIMEOUT_S, eventually, on_virtual_time
+from support.waiting import TIMEOUT_S, eventually, on_virtual_time
 
 from hourglass import Context, Workflow
 from hourglass.records.event_log import EventLog

@@ -12,10 +12,10 @@ from importlib import import_module
 from pathlib import Path
 
 import pytest
-import samples
-from effort import share
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from support import samples
+from support.effort import share
 from typer.testing import CliRunner
 
 from hourglass.cli.app import app

@@ -3,7 +3,7 @@
 import asyncio
 from pathlib import Path
 
-from waiting import on_virtual_time
+from support.waiting import on_virtual_time
 
 import hourglass
 from hourglass import Context, Phase, Workflow

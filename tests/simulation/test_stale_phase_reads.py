@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from typing import Any, cast
 
 import pytest
-from waiting import on_virtual_time
+from support.waiting import on_virtual_time
 
 from hourglass import Context, Workflow
 from hourglass.chain.port import Chain, ExecutionView, PhaseView

@@ -7,7 +7,7 @@ from typing import Any
 import aiohttp
 from jsonschema import Draft202012Validator
 from simulation.virtual_http import on_virtual_time_with_http
-from waiting import eventually
+from support.waiting import eventually
 
 from hourglass import Context, Workflow, median
 from hourglass.testing.network import memory_network

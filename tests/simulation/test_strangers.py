@@ -4,7 +4,7 @@ import asyncio
 from typing import Any
 
 import pytest
-from waiting import on_virtual_time
+from support.waiting import on_virtual_time
 
 from aggregator import node
 from aggregator.config import AggregatorConfig

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 from simulation.timed_network import timed_network
-from waiting import on_virtual_time
+from support.waiting import on_virtual_time
 
 from hourglass import Context, Workflow
 from messages import retention

@@ -9,7 +9,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 from simulation.timed_network import CHAIN_SETTINGS, timed_network
-from waiting import eventually, on_virtual_time
+from support.waiting import eventually, on_virtual_time
 
 from hourglass import Context, Workflow
 from hourglass.chain.executions.results import read_phase_result

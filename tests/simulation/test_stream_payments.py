@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 from simulation.seeds import last_good_first
+from support.waiting import eventually
 from typer.testing import CliRunner
-from waiting import eventually
 
 from aggregator.extensions.fees.earlier.refunds import RefundWork
 from aggregator.extensions.fees.earlier.settlements import SettlementWork

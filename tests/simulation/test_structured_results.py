@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Annotated
 
 import pytest
-from foundry import COMPILER, forge
-from waiting import TIMEOUT_S, eventually, on_virtual_time
+from support.chain.foundry import COMPILER, forge
+from support.waiting import TIMEOUT_S, eventually, on_virtual_time
 
 from hourglass import (
     Address,

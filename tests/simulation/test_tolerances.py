@@ -12,7 +12,7 @@ from simulation.injected.stage import Stage
 from simulation.seeds import last_good_first
 from simulation.test_replay import replayed, verdicts
 from simulation.virtual_http import on_virtual_time_with_http
-from waiting import eventually, on_virtual_time
+from support.waiting import eventually, on_virtual_time
 
 import hourglass
 from agent.verification import pipeline

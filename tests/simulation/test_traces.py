@@ -5,11 +5,11 @@ import subprocess
 import sys
 
 import pytest
-from closed_port import CLOSED_URL
 from simulation.virtual_http import on_virtual_time_with_http
 from structlog.testing import capture_logs
-from trace_collector import collecting
-from waiting import eventually
+from support.closed_port import CLOSED_URL
+from support.servers.trace_collector import collecting
+from support.waiting import eventually
 
 from hourglass import Context, Workflow, median, price_above
 from hourglass.monitoring import otlp

@@ -4,8 +4,8 @@ import asyncio
 from dataclasses import replace
 
 import pytest
-from forged_requests import publish, request_for, started_in, with_unsigned_certificate
-from waiting import eventually, on_virtual_time
+from support.cases.forged_requests import publish, request_for, started_in, with_unsigned_certificate
+from support.waiting import eventually, on_virtual_time
 
 from hourglass import Context, Workflow, stake_weighted_median
 from hourglass.certificate.phase_certificates import PhaseCertificate

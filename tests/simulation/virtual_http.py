@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from aiohttp import ClientConnectionError, ClientRequest, TCPConnector
 from simulation.memory_http import _Pipe
-from waiting import on_virtual_time
+from support.waiting import on_virtual_time
 
 from hourglass.monitoring import status_client
 from hourglass.runtime import http_fetch

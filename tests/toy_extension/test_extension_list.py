@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 from aiohttp import ClientSession
-from waiting import eventually
+from support.waiting import eventually
 
 from aggregator.extension import ExtensionFactory
 from aggregator.extensions.registry import aggregator_extensions

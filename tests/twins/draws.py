@@ -5,7 +5,7 @@ from typing import Any
 
 from eth_hash.auto import keccak
 from hypothesis import strategies as st
-from invalid_definitions import IMPOSSIBLE
+from support.cases.invalid_definitions import IMPOSSIBLE
 from twins.actions import (
     LONG_S,
     NEXT_RUN,

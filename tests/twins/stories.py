@@ -5,8 +5,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
-import bn254
 from eth_hash.auto import keccak
+from support.nodes import bn254
 from twins import actions
 from twins.actions import (
     NEXT_RUN,

@@ -1,4 +1,4 @@
-"""No test function sleeps on the real clock without a reason. `tests/waiting.py` describes the alternatives."""
+"""No test function sleeps on the real clock without a reason. `tests/support/waiting.py` describes the alternatives."""
 
 import ast
 from pathlib import Path

@@ -10,8 +10,9 @@ from zipfile import ZipFile
 
 import pytest
 import yaml
+from support.folders import ROOT
+from support.machines.wheels import built_wheel, copied_source, package_files
 from typer.testing import CliRunner
-from wheels import ROOT, built_wheel, copied_source, package_files
 
 import hourglass
 from hourglass.chain.anvil.installation import INTEGRITY, VERSION

@@ -3,9 +3,9 @@
 from pathlib import Path
 
 import pytest
-import system_tools
 from containers import __main__ as container_tests
-from system_tools import Tool, require
+from support import system_tools
+from support.system_tools import Tool, require
 
 MISSING = Tool(("no-such-program", "false plugin"), ("no-such-package",))
 

@@ -10,7 +10,7 @@ from unittest.mock import patch
 
 import pytest
 from earlier_templates import write_earlier_project, write_guarded_upkeep_project
-from guides import blocks, uncomment_funding
+from support.guides.pages import blocks, uncomment_funding
 
 from hourglass.certificate.digests import definition_hash
 from hourglass.chain.fees.measured_gas import SPONSORED_START

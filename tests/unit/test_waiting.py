@@ -4,8 +4,8 @@ import asyncio
 import socket
 
 import pytest
-from closed_port import CLOSED_PORT
-from waiting import eventually, eventually_blocking, on_virtual_time
+from support.closed_port import CLOSED_PORT
+from support.waiting import eventually, eventually_blocking, on_virtual_time
 
 
 @on_virtual_time

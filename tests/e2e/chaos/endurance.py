@@ -21,7 +21,7 @@ from e2e.chaos.byzantine_proxy import ByzantineProxy, open_byzantine_proxy
 from e2e.chaos.link import open_link
 from e2e.chaos.stage import LIAR, WEIGHTS, port_of, resident_mb
 from e2e.chaos.stream_readers import Auditor, Reader
-from local_network_driver import LocalNetworkDriver
+from support.nodes.local_network_driver import LocalNetworkDriver
 
 from agent.config import AgentConfig
 from agent.signer.keys import open_keys

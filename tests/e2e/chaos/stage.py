@@ -13,8 +13,8 @@ from pathlib import Path
 
 import yaml
 from e2e.chaos.link import Link, open_link
-from faulty_endpoint import FaultyEndpoint, faulty_endpoint
-from served_signer import move_keys_out
+from support.servers.faulty_endpoint import FaultyEndpoint, faulty_endpoint
+from support.servers.served_signer import move_keys_out
 
 from hourglass.errors import ConfigError
 from hourglass.localnet.local_network import (

@@ -9,7 +9,7 @@ from typing import Self
 import pytest
 from e2e.chaos.stage import Stage
 from e2e.chaos.story import story
-from waiting import eventually
+from support.waiting import eventually
 
 from hourglass.chain.calls import ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.client import EvmChain

@@ -12,11 +12,11 @@ from urllib.request import urlopen
 
 import yaml
 from e2e.flood import member
-from effort import PATIENCE
-from local_network_driver import WEIGHTS, LocalNetworkDriver
 from prometheus_client.parser import text_string_to_metric_families
-from waiting import TIMEOUT_S
-from webhook_receiver import TOKEN, Pager, open_pager
+from support.effort import PATIENCE
+from support.nodes.local_network_driver import WEIGHTS, LocalNetworkDriver
+from support.servers.webhook_receiver import TOKEN, Pager, open_pager
+from support.waiting import TIMEOUT_S
 
 from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.client import EvmChain

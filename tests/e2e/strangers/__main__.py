@@ -13,7 +13,7 @@ from e2e.strangers.attacks import ATTACKS, Attacker
 from e2e.strangers.service import ETHER, EVERY_S, Service, running
 from rich.console import Console
 from rich.table import Table
-from waiting import TIMEOUT_S
+from support.waiting import TIMEOUT_S
 
 from hourglass.cli.common.signals import run_until_signal
 

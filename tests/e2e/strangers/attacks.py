@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from e2e.strangers.service import COVERED_WEI, ETHER, INSURED_PAYLOAD, LIMITS, PREMIUM_BPS, Service
-from event_emitter import numbers
+from support.chain.event_emitter import numbers
 
 from hourglass.chain.calls import Account, Call, ExecuteWorkflow, Receipt
 from hourglass.chain.encoding.codec import load_contract

@@ -10,12 +10,12 @@ from pathlib import Path
 from statistics import median
 
 import yaml
-from consumer_contracts import deploy, set_consumer
-from event_emitter import deploy_emitter, numbers
-from fee_vaults import create
-from foundry import Author
-from local_network_driver import WORKFLOWS, LocalNetworkDriver
-from waiting import eventually
+from support.chain.consumer_contracts import deploy, set_consumer
+from support.chain.event_emitter import deploy_emitter, numbers
+from support.chain.fee_vaults import create
+from support.chain.foundry import Author
+from support.nodes.local_network_driver import WORKFLOWS, LocalNetworkDriver
+from support.waiting import eventually
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain

@@ -10,12 +10,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import samples
-from faulty_endpoint import faulty_endpoint
-from pruned_geth import CHAIN_ID, start_geth
-from shared_chain import SharedChain
-from system_tools import unavailable
-from waiting import TIMEOUT_S
+from support import samples
+from support.chain.shared_chain import SharedChain
+from support.servers.faulty_endpoint import faulty_endpoint
+from support.servers.pruned_geth import CHAIN_ID, start_geth
+from support.system_tools import unavailable
+from support.waiting import TIMEOUT_S
 
 from agent.host.chain_budget import BudgetedRpc, ChainBudget
 from agent.host.client import Host, HostedRpc

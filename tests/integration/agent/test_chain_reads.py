@@ -7,10 +7,10 @@ from dataclasses import replace
 from functools import partial
 
 import pytest
-from faulty_endpoint import FaultyEndpoint, faulty_endpoint
-from pacing import skip_time
-from shared_chain import SharedChain
-from waiting import TIMEOUT_S
+from support.chain.shared_chain import SharedChain
+from support.pacing import skip_time
+from support.servers.faulty_endpoint import FaultyEndpoint, faulty_endpoint
+from support.waiting import TIMEOUT_S
 
 from agent.conditions.view_conditions import NEVER, ViewCalls
 from agent.reading.chain_reads import ChainReads

@@ -5,10 +5,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import samples
-from pacing import record_calls, until_more
 from structlog.testing import capture_logs
-from waiting import TIMEOUT_S, eventually
+from support import samples
+from support.pacing import record_calls, until_more
+from support.waiting import TIMEOUT_S, eventually
 
 from agent.performers import code_files
 from agent.performers.code_files import NOT_RELOADED, OUTDATED, RELOADED, CodeFiles

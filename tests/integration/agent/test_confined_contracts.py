@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from confined_cases import confined_cases
+from support.cases.confined_handlers import confined_cases
 
 pytestmark = pytest.mark.processes
 

@@ -13,9 +13,9 @@ from typing import Any, cast
 from unittest.mock import AsyncMock, Mock
 
 import pytest
-import samples
 from aiohttp import web
-from waiting import TIMEOUT_S
+from support import samples
+from support.waiting import TIMEOUT_S
 
 from agent.conditions.condition import ConditionMet
 from agent.host.chain_budget import (

@@ -22,14 +22,14 @@ from urllib.parse import quote
 
 import httpx
 import pytest
-import samples
 import yaml
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
-from guides import blocks
-from performer_work import phase, task
 from structlog.testing import capture_logs
-from waiting import TIMEOUT_S, eventually
+from support import samples
+from support.cases.performer_work import phase, task
+from support.guides.pages import blocks
+from support.waiting import TIMEOUT_S, eventually
 
 from agent.egress.config import EgressConfig
 from agent.egress.egress import Egress, LocalEgress

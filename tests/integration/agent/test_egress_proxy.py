@@ -18,9 +18,9 @@ from typing import Any
 import pytest
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
-from connect_proxy import BASIC, PASSWORD, USER, Proxy, open_proxy
-from guides import blocks
 from structlog.testing import capture_logs
+from support.guides.pages import blocks
+from support.servers.connect_proxy import BASIC, PASSWORD, USER, Proxy, open_proxy
 
 from agent.egress.config import EgressConfig
 from agent.egress.egress import Egress, GatewayPort

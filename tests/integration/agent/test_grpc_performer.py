@@ -8,13 +8,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import samples
-from closed_port import CLOSED_ADDRESS
-from effort import PATIENCE
-from foreign_performer import foreign_performer
-from pacing import record_calls, skip_time, until_more
-from performer_work import TASK_HASH, phase, task, word
-from waiting import TIMEOUT_S, eventually
+from support import samples
+from support.cases.performer_work import TASK_HASH, phase, task, word
+from support.closed_port import CLOSED_ADDRESS
+from support.effort import PATIENCE
+from support.pacing import record_calls, skip_time, until_more
+from support.servers.foreign_performer import foreign_performer
+from support.waiting import TIMEOUT_S, eventually
 
 from agent.performers.config import PerformerConfig
 from agent.performers.grpc import MAX_MESSAGE_BYTES, MAX_RETRIES, GrpcPerformer

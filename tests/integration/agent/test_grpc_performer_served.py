@@ -8,8 +8,8 @@ from typing import Any
 
 import grpc
 import pytest
-from performer_work import TASK_HASH, phase, task, word
-from waiting import TIMEOUT_S, eventually
+from support.cases.performer_work import TASK_HASH, phase, task, word
+from support.waiting import TIMEOUT_S, eventually
 
 from agent.performers.config import PerformerConfig
 from agent.performers.grpc import EXECUTE_TASK, HEALTH, GrpcPerformer, build_task_request

@@ -10,9 +10,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from foreign_performer import command
-from performer_work import phase, task
-from waiting import TIMEOUT_S, eventually
+from support.cases.performer_work import phase, task
+from support.servers.foreign_performer import command
+from support.waiting import TIMEOUT_S, eventually
 
 from agent.performers.command import WRAPPER_SCRIPT
 from agent.performers.config import PerformerConfig

@@ -17,7 +17,7 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 from structlog.testing import capture_logs
-from waiting import TIMEOUT_S, eventually
+from support.waiting import TIMEOUT_S, eventually
 
 from agent.egress.config import EgressConfig
 from agent.egress.egress import Egress

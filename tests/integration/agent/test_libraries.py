@@ -12,7 +12,7 @@ import httpx
 import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestServer
-from confined_cases import confined_cases
+from support.cases.confined_handlers import confined_cases
 
 from agent.egress.config import EgressConfig
 from agent.egress.egress import Egress

@@ -11,12 +11,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import samples
-from effort import PATIENCE
 from eth_hash.auto import keccak
-from pacing import skip_time, until_more
 from structlog.testing import capture_logs
-from waiting import TIMEOUT_S, eventually
+from support import samples
+from support.effort import PATIENCE
+from support.pacing import skip_time, until_more
+from support.waiting import TIMEOUT_S, eventually
 
 from agent.performers.port import PerformerCall, Reduction
 from agent.performers.python import PythonPerformer

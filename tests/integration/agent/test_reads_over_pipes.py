@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-import samples
-from waiting import TIMEOUT_S
+from support import samples
+from support.waiting import TIMEOUT_S
 
 from agent.performers.port import PerformerCall
 from agent.performers.python import PythonPerformer

@@ -13,9 +13,9 @@ from contextlib import ExitStack, asynccontextmanager
 from pathlib import Path
 
 import pytest
-import samples
-from system_tools import unavailable
-from waiting import TIMEOUT_S
+from support import samples
+from support.system_tools import unavailable
+from support.waiting import TIMEOUT_S
 
 from agent.signer.client import RemoteSigner
 from agent.signer.config import RemoteSignerConfig
@@ -46,8 +46,8 @@ except ValidationError as error:
 SPECULATING_AGENT = """
 import sys
 sys.path[:0] = ["tests", "tests/unit/agent"]
-import samples
-from duty_driver import Operator
+from support import samples
+from support.nodes.duty_driver import Operator
 from test_duty_ahead import AHEAD, BEGAN, LATER, foretold, started
 from agent.journal.memory import MemoryJournal
 from agent.signer.signer import Signer

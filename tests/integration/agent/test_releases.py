@@ -20,17 +20,17 @@ from typing import Any
 from unittest.mock import AsyncMock, Mock
 
 import certifi
-import performer_work
 import pytest
-import samples
 from aiohttp import web
 from aiohttp.test_utils import TestClient, TestServer
-from pacing import until_more
 from packaging.tags import sys_tags
-from release_samples import hash_of, release, source
 from structlog.testing import capture_logs
-from waiting import TIMEOUT_S, eventually
-from wheel_samples import locked, write_wheel
+from support import samples
+from support.cases import performer_work
+from support.cases.release_samples import hash_of, release, source
+from support.cases.wheel_samples import locked, write_wheel
+from support.pacing import until_more
+from support.waiting import TIMEOUT_S, eventually
 
 from agent.host.client import Host
 from agent.host.supervisor import Supervisor

@@ -21,12 +21,12 @@ from unittest.mock import AsyncMock
 
 import msgpack
 import pytest
-import samples
-from closed_port import CLOSED_URL
-from effort import PATIENCE
 from structlog.testing import capture_logs
-from system_tools import SYSTEMD_ANALYZE, require, unavailable
-from waiting import TIMEOUT_S, eventually
+from support import samples
+from support.closed_port import CLOSED_URL
+from support.effort import PATIENCE
+from support.system_tools import SYSTEMD_ANALYZE, require, unavailable
+from support.waiting import TIMEOUT_S, eventually
 
 from agent.config import AgentConfig
 from agent.performers.opening import open_performer

@@ -4,7 +4,7 @@ import socket
 from pathlib import Path
 
 import pytest
-from confined_cases import confined_cases
+from support.cases.confined_handlers import confined_cases
 
 from hourglass.project.handler_sources import exception_text
 from hourglass.project.sandbox_errors import NO_ACCESS, NO_SOCKETS, NO_TEMPORARY_FILES

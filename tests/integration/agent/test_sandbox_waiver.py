@@ -5,10 +5,10 @@ from pathlib import Path
 from typing import Any, cast
 
 import pytest
-from closed_port import CLOSED_URL
-from release_samples import release, source
-from system_tools import unavailable
-from without_linux import without_sandbox
+from support.cases.release_samples import release, source
+from support.closed_port import CLOSED_URL
+from support.machines.without_linux import without_sandbox
+from support.system_tools import unavailable
 
 from agent.config import AgentConfig
 from agent.performers.probe import find_missing_sandbox

@@ -15,7 +15,7 @@ from typing import Any, cast
 from urllib.parse import quote
 
 import pytest
-import samples
+from support import samples
 
 from agent.egress import secret_history
 from agent.egress.config import EgressConfig

@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from closed_port import CLOSED_URL
-from secured_bus import AGGREGATOR, ALICE, EXECUTION, SET, end, next_of, observer, secured_bus
-from waiting import TIMEOUT_S, eventually
+from support.closed_port import CLOSED_URL
+from support.servers.secured_bus import AGGREGATOR, ALICE, EXECUTION, SET, end, next_of, observer, secured_bus
+from support.waiting import TIMEOUT_S, eventually
 
 from agent.bus_identity import resolve_bus_config
 from agent.config import AgentConfig

@@ -14,12 +14,12 @@ from unittest.mock import Mock
 
 import msgpack
 import pytest
-import samples
-from counting_key import CountingKey
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from pacing import skip_time
-from waiting import TIMEOUT_S, eventually
+from support import samples
+from support.nodes.counting_key import CountingKey
+from support.pacing import skip_time
+from support.waiting import TIMEOUT_S, eventually
 
 import agent.signer.server
 from agent.config import SignerConfig

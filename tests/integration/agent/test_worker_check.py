@@ -11,8 +11,8 @@ from typing import Any, cast
 from unittest.mock import AsyncMock
 
 import pytest
-from pacing import record_calls, until_more
-from waiting import eventually
+from support.pacing import record_calls, until_more
+from support.waiting import eventually
 
 from agent.config import AgentConfig
 from agent.host.client import Host

@@ -5,8 +5,8 @@ from collections.abc import AsyncIterator
 from random import Random
 
 import pytest
-from bls_backends import MCL, MCL_BUILDS, REFERENCE, WASM
-from effort import share
+from support.effort import share
+from support.nodes.bls_backends import MCL, MCL_BUILDS, REFERENCE, WASM
 
 from hourglass.bls.curve import (
     FIELD_MODULUS,

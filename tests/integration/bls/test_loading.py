@@ -4,7 +4,7 @@ import subprocess
 import sys
 
 import pytest
-from bls_backends import needs_native
+from support.nodes.bls_backends import needs_native
 
 pytestmark = pytest.mark.processes
 

@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from system_tools import unavailable
+from support.system_tools import unavailable
 
 from hourglass.common import mcl_wasm_package
 from hourglass.common.mcl_wasm_package import MODULE_FILE, find_module, install_command, read_module

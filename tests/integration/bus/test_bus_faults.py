@@ -13,12 +13,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from effort import PATIENCE
-from leftover_processes import pause
 from nats.aio.msg import Msg
-from secured_bus import publish_timeout
 from structlog.testing import capture_logs
-from waiting import TIMEOUT_S, eventually
+from support.effort import PATIENCE
+from support.leftover_processes import pause
+from support.servers.secured_bus import publish_timeout
+from support.waiting import TIMEOUT_S, eventually
 
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus

@@ -8,9 +8,9 @@ from pathlib import Path
 from typing import Protocol
 
 import pytest
-from closed_port import CLOSED_ADDRESS
-from secured_bus import publish_timeout
-from waiting import TIMEOUT_S, eventually, on_virtual_time
+from support.closed_port import CLOSED_ADDRESS
+from support.servers.secured_bus import publish_timeout
+from support.waiting import TIMEOUT_S, eventually, on_virtual_time
 
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus

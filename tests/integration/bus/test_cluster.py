@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from secured_bus import (
+from support.servers.secured_bus import (
     AGGREGATOR,
     ALICE,
     ELECTION_S,
@@ -26,7 +26,7 @@ from secured_bus import (
     secured_bus,
     until,
 )
-from waiting import TIMEOUT_S, eventually
+from support.waiting import TIMEOUT_S, eventually
 
 from hourglass.bus import nats_consumer
 from hourglass.bus.config import BusConfig

@@ -9,7 +9,7 @@ from typing import Any
 
 import nkeys
 import pytest
-from waiting import TIMEOUT_S
+from support.waiting import TIMEOUT_S
 
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from secured_bus import (
+from support.servers.secured_bus import (
     AGGREGATOR,
     ALICE,
     BOB,
@@ -24,7 +24,7 @@ from secured_bus import (
     site,
     until,
 )
-from waiting import TIMEOUT_S, eventually
+from support.waiting import TIMEOUT_S, eventually
 
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.node_health import find_denied_subjects

@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
-from secured_bus import (
+from support.servers.secured_bus import (
     AGGREGATOR,
     ALICE,
     SET,

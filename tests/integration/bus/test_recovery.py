@@ -10,7 +10,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from secured_bus import (
+from structlog.testing import capture_logs
+from support.servers.secured_bus import (
     AGGREGATOR,
     ALICE,
     ELECTION_S,
@@ -24,8 +25,7 @@ from secured_bus import (
     secured_bus,
     until,
 )
-from structlog.testing import capture_logs
-from waiting import eventually
+from support.waiting import eventually
 
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.port import Delivery

@@ -6,9 +6,9 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
-from secured_bus import ALICE, ELECTION_S, agent, aggregator, cluster, request, secured_bus
+from support.servers.secured_bus import ALICE, ELECTION_S, agent, aggregator, cluster, request, secured_bus
+from support.waiting import eventually
 from typer.testing import CliRunner
-from waiting import eventually
 
 from hourglass.bus.certificate_expiry import earliest_certificate_expiry
 from hourglass.bus.server_files import ServerFiles

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from secured_bus import (
+from support.servers.secured_bus import (
     AGGREGATOR,
     ALICE,
     BOB,
@@ -25,7 +25,7 @@ from secured_bus import (
     secured_bus,
     site,
 )
-from waiting import TIMEOUT_S, eventually
+from support.waiting import TIMEOUT_S, eventually
 
 from hourglass.bus.config import BusConfig, BusTlsConfig
 from hourglass.bus.nats import NatsBus

@@ -11,8 +11,8 @@ from unittest.mock import Mock
 
 import nats.js.errors
 import pytest
-from commands import run
-from secured_bus import (
+from support.commands import run
+from support.servers.secured_bus import (
     ALICE,
     BOB,
     ELECTION_S,
@@ -30,7 +30,7 @@ from secured_bus import (
     secured_bus,
     site,
 )
-from waiting import TIMEOUT_S
+from support.waiting import TIMEOUT_S
 
 from hourglass.bus.buckets import CHUNK_BYTES, MIB, Bucket, get_message
 from hourglass.bus.config import BusConfig

@@ -10,8 +10,9 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from effort import PATIENCE
-from secured_bus import (
+from structlog.testing import capture_logs
+from support.effort import PATIENCE
+from support.servers.secured_bus import (
     AGGREGATOR,
     ALICE,
     SecuredBus,
@@ -24,8 +25,7 @@ from secured_bus import (
     request,
     secured_bus,
 )
-from structlog.testing import capture_logs
-from waiting import TIMEOUT_S
+from support.waiting import TIMEOUT_S
 
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.nats_client import Error

@@ -7,7 +7,8 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from secured_bus import (
+from structlog.testing import capture_logs
+from support.servers.secured_bus import (
     AGGREGATOR,
     ALICE,
     BOB,
@@ -19,7 +20,6 @@ from secured_bus import (
     request,
     secured_bus,
 )
-from structlog.testing import capture_logs
 
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus

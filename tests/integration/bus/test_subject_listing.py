@@ -4,8 +4,8 @@ import asyncio
 from pathlib import Path
 
 import pytest
-from secured_bus import ALICE, SET, agent, aggregator, answer, cluster, secured_bus
-from waiting import TIMEOUT_S
+from support.servers.secured_bus import ALICE, SET, agent, aggregator, answer, cluster, secured_bus
+from support.waiting import TIMEOUT_S
 
 from aggregator.sources.stream_hints import list_stored_hints
 from hourglass.bus.nats import NatsBus

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 from nats.js.errors import APIError, Error
-from secured_bus import cluster, secured_bus
+from support.servers.secured_bus import cluster, secured_bus
 
 from hourglass.bus.buckets import CHUNK_BYTES, MIB, Bucket
 from hourglass.bus.nats_client import reason_for_error

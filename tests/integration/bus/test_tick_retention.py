@@ -7,8 +7,8 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from secured_bus import ALICE, agent, aggregator, answer, cluster, request, secured_bus
-from waiting import TIMEOUT_S, eventually
+from support.servers.secured_bus import ALICE, agent, aggregator, answer, cluster, request, secured_bus
+from support.waiting import TIMEOUT_S, eventually
 
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from secured_bus import (
+from support.servers.secured_bus import (
     AGGREGATOR,
     ALICE,
     BOB,

@@ -5,10 +5,10 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from cerberus_server import API_KEY, MCL, PASSWORD, TLS, Cerberus, response, serving
-from closed_port import CLOSED_ADDRESS
 from structlog.testing import capture_logs
-from waiting import TIMEOUT_S, eventually_blocking
+from support.closed_port import CLOSED_ADDRESS
+from support.servers.cerberus_server import API_KEY, MCL, PASSWORD, TLS, Cerberus, response, serving
+from support.waiting import TIMEOUT_S, eventually_blocking
 
 from hourglass.bls.curve import SUBGROUP_ORDER, G1Point, hash_to_g1
 from hourglass.bls.signatures import SecretKey, sign

@@ -11,7 +11,9 @@ from random import Random
 
 import pytest
 import pytest_asyncio
-from certificate_cases import (
+from hypothesis import HealthCheck, assume, given, settings
+from hypothesis import strategies as st
+from support.cases.certificates import (
     BACKEND,
     COLUMNS,
     LARGEST,
@@ -25,11 +27,8 @@ from certificate_cases import (
     table_of,
     verifier_accepts,
 )
-from effort import share
-from hypothesis import HealthCheck, assume, given, settings
-from hypothesis import strategies as st
-from spoiled_certificates import SPOILT, Spoil
-from verifier import (
+from support.cases.invalid_certificates import SPOILT, Spoil
+from support.chain.verifier import (
     UNREADABLE,
     WORD,
     Verifier,
@@ -39,6 +38,7 @@ from verifier import (
     judge,
     published,
 )
+from support.effort import share
 
 from hourglass.bls.curve import G1Point, G2Point
 from hourglass.bls.signatures import sign

@@ -8,12 +8,11 @@ from dataclasses import replace
 
 import pytest
 import pytest_asyncio
-from certificate_cases import verifier_accepts
-from ecdsa_cases import EcdsaCase, ecdsa_cases, ecdsa_table_of
-from effort import share
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from verifier import (
+from support.cases.certificates import verifier_accepts
+from support.cases.ecdsa import EcdsaCase, ecdsa_cases, ecdsa_table_of
+from support.chain.verifier import (
     UNREADABLE,
     WORD,
     Verifier,
@@ -22,6 +21,7 @@ from verifier import (
     encoded_by_mailbox,
     judge,
 )
+from support.effort import share
 
 from hourglass.certificate.digests import ecdsa_domain_separator
 from hourglass.certificate.ecdsa import SIGNATURE_BYTES

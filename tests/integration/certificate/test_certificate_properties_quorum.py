@@ -7,12 +7,20 @@ from dataclasses import dataclass
 
 import pytest
 import pytest_asyncio
-from certificate_cases import COLUMNS, Case, Weights, palettes, secret_key, table_of, verifier_accepts
-from effort import share
 from hypothesis import HealthCheck, assume, example, given, settings
 from hypothesis import strategies as st
-from verifier import published
-from waiting import TIMEOUT_S
+from support.cases.certificates import (
+    COLUMNS,
+    Case,
+    Weights,
+    palettes,
+    secret_key,
+    table_of,
+    verifier_accepts,
+)
+from support.chain.verifier import published
+from support.effort import share
+from support.waiting import TIMEOUT_S
 
 from hourglass.certificate.digests import phase_message_hash
 from hourglass.certificate.operator_table import OperatorTable

@@ -5,11 +5,11 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
 
-import commands
 import pytest
-from shared_chain import SharedChain
-from transactions import transact
-from waiting import TIMEOUT_S
+from support import commands
+from support.chain.shared_chain import SharedChain
+from support.chain.transactions import transact
+from support.waiting import TIMEOUT_S
 
 from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.digests import message_hash

@@ -3,7 +3,7 @@
 from collections.abc import AsyncIterator
 
 import pytest
-from shared_chain import SharedChain
+from support.chain.shared_chain import SharedChain
 
 from hourglass.testing.chain_under_test import ChainUnderTest, open_memory_chain
 

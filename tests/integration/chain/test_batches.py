@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Sequence
 from dataclasses import replace
 
-from waiting import TIMEOUT_S, eventually
+from support.waiting import TIMEOUT_S, eventually
 
 from hourglass.certificate.certificates import Certificate
 from hourglass.certificate.phase_certificates import PhaseCertificate

@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass
 
 import pytest
-from shared_chain import SharedChain, evm
+from support.chain.shared_chain import SharedChain, evm
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.builds import Build, builds_of, find_earlier_deployments, identify_deployment

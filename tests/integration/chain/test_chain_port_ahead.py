@@ -1,7 +1,7 @@
 """What the port promises of phases that have not started: asked of the twin and of a real chain alike."""
 
 import pytest
-from shared_chain import SharedChain, evm
+from support.chain.shared_chain import SharedChain, evm
 
 from agent.reading.slot_reader import SlotReader
 from hourglass.certificate.phase_certificates import PhaseCertificate

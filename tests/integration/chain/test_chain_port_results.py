@@ -3,10 +3,10 @@
 from collections.abc import Callable
 from dataclasses import replace
 
-import bn254
 import pytest
 from eth_hash.auto import keccak
-from waiting import eventually
+from support.nodes import bn254
+from support.waiting import eventually
 
 from hourglass.bls.curve import G1_IDENTITY, G2_IDENTITY, G1Point
 from hourglass.bls.signatures import default_backend

@@ -4,7 +4,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from invalid_definitions import IMPOSSIBLE, POSSIBLE
+from support.cases.invalid_definitions import IMPOSSIBLE, POSSIBLE
 
 from hourglass.certificate.digests import (
     definition_hash,

@@ -9,9 +9,9 @@ from functools import partial
 from typing import Any
 
 import pytest
-from pacing import skip_time
-from shared_chain import SharedChain
-from waiting import TIMEOUT_S
+from support.chain.shared_chain import SharedChain
+from support.pacing import skip_time
+from support.waiting import TIMEOUT_S
 
 from hourglass.chain.calls import CallContract, ExecuteWorkflow, FeeQuote
 from hourglass.chain.client import EvmChain

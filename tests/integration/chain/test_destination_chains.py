@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 import yaml
-from consumer_contracts import deploy
-from faulty_endpoint import FaultyEndpoint, faulty_endpoint
-from transported_tables import WHICH, Member, Transported, keys, operator
+from support.chain.consumer_contracts import deploy
+from support.chain.transported_tables import WHICH, Member, Transported, keys, operator
+from support.servers.faulty_endpoint import FaultyEndpoint, faulty_endpoint
 
 from hourglass.chain.block_time import MIN_BLOCK_S
 from hourglass.chain.calls import CallContract, RegisterWorkflow

@@ -4,7 +4,7 @@ import asyncio
 import json
 
 import pytest
-from waiting import TIMEOUT_S
+from support.waiting import TIMEOUT_S
 from websockets.asyncio.server import serve
 
 from hourglass.chain.endpoints.rpc import RpcRefusedError

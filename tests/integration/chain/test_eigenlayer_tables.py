@@ -3,10 +3,10 @@
 from collections.abc import AsyncIterator
 
 import pytest
-from faulty_endpoint import faulty_endpoint
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from transported_tables import SET, Member, Transported, keys, operator
+from support.chain.transported_tables import SET, Member, Transported, keys, operator
+from support.servers.faulty_endpoint import faulty_endpoint
 
 from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.certificates import certify

@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 from aiohttp import web
-from shared_chain import SharedChain
-from waiting import TIMEOUT_S
-from web_server import listening
+from support.chain.shared_chain import SharedChain
+from support.servers.web_server import listening
+from support.waiting import TIMEOUT_S
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig, EndpointConfig, HeadersConfig

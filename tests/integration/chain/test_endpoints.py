@@ -8,10 +8,10 @@ from functools import partial
 from typing import Any
 
 import pytest
-from faulty_endpoint import FaultyEndpoint, faulty_endpoint
-from pacing import skip_time
-from shared_chain import SharedChain
-from waiting import TIMEOUT_S, eventually
+from support.chain.shared_chain import SharedChain
+from support.pacing import skip_time
+from support.servers.faulty_endpoint import FaultyEndpoint, faulty_endpoint
+from support.waiting import TIMEOUT_S, eventually
 
 from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.client import EvmChain

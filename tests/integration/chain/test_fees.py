@@ -4,10 +4,10 @@ import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import replace
 
-import bn254
 import pytest
-from fee_vaults import MILLI_ETHER, PRICES, RECIPIENT, open_vault, raise_base_fee, set_schedule
-from shared_chain import SharedChain, evm
+from support.chain.fee_vaults import MILLI_ETHER, PRICES, RECIPIENT, open_vault, raise_base_fee, set_schedule
+from support.chain.shared_chain import SharedChain, evm
+from support.nodes import bn254
 
 from hourglass.chain.calls import CancelExecution, ExecuteWorkflow, Receipt, RegisterWorkflow
 from hourglass.chain.fees.vault import Escrow, FeeVault, Price

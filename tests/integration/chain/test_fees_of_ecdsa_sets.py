@@ -1,8 +1,8 @@
 """Operators whose keys are on secp256k1 earn what their phases pay: submitted, shared and taken out on a real chain."""
 
 import pytest
-from fee_vaults import MILLI_ETHER, PRICES, set_schedule
-from waiting import TIMEOUT_S
+from support.chain.fee_vaults import MILLI_ETHER, PRICES, set_schedule
+from support.waiting import TIMEOUT_S
 
 from hourglass.certificate.digests import phase_message_hash
 from hourglass.certificate.ecdsa import address_of, sign_digest

@@ -4,9 +4,9 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass, replace
 
 import pytest
-from fee_vaults import PRICES, open_vault
-from paying_at_cost import ETHER, GWEI, AtCost
-from shared_chain import SharedChain, evm
+from support.chain.at_cost_vault import ETHER, GWEI, AtCost
+from support.chain.fee_vaults import PRICES, open_vault
+from support.chain.shared_chain import SharedChain, evm
 
 from aggregator.config import AggregatorConfig
 from aggregator.sending.gas_cover import GasCover

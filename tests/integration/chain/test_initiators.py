@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
-from fee_vaults import PRICES, open_vault
-from shared_chain import SharedChain
+from support.chain.fee_vaults import PRICES, open_vault
+from support.chain.shared_chain import SharedChain
 
 from hourglass import Context, Workflow
 from hourglass.chain.calls import CallContract, ExecuteWorkflow

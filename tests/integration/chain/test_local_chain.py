@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from pacing import mine_until_done
-from waiting import TIMEOUT_S, eventually
+from support.pacing import mine_until_done
+from support.waiting import TIMEOUT_S, eventually
 
 from hourglass.bls.signatures import SecretKey
 from hourglass.chain.anvil.installation import find_anvil

@@ -5,8 +5,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from faulty_endpoint import faulty_endpoint
-from transported_tables import SET, keys, operator
+from support.chain.transported_tables import SET, keys, operator
+from support.servers.faulty_endpoint import faulty_endpoint
 
 from aggregator.sources.tasks import TaskResultSender
 from hourglass.bls.signatures import default_backend, sign

@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from waiting import TIMEOUT_S, eventually
+from support.waiting import TIMEOUT_S, eventually
 
 from hourglass import Context, Workflow
 from hourglass.chain.calls import CallContract

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 from aiohttp import web
-from waiting import TIMEOUT_S
-from web_server import listening
+from support.servers.web_server import listening
+from support.waiting import TIMEOUT_S
 
 from hourglass.chain.config import EndpointConfig
 from hourglass.chain.endpoints.opening import open_endpoint

@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 from functools import partial
 
 import pytest
-from pacing import mine_until_done
-from shared_chain import SharedChain
-from waiting import TIMEOUT_S, eventually
+from support.chain.shared_chain import SharedChain
+from support.pacing import mine_until_done
+from support.waiting import TIMEOUT_S, eventually
 
 from aggregator.leader_rotation import LeaderRotation, retry_forever
 from aggregator.sources.phases import PhaseSource

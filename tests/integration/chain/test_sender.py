@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from waiting import TIMEOUT_S, eventually, on_virtual_time
+from support.waiting import TIMEOUT_S, eventually, on_virtual_time
 
 from hourglass.chain.calls import CheckPhaseTimeout, ExecuteWorkflow, Receipt
 from hourglass.chain.transactions.plan import TransactionPlan

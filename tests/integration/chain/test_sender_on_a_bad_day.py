@@ -7,10 +7,10 @@ from dataclasses import dataclass
 from typing import TypeVar
 
 import pytest
-from faulty_endpoint import faulty_endpoint
-from pacing import mine_until_done, record_calls
-from shared_chain import SharedChain
-from waiting import TIMEOUT_S, eventually
+from support.chain.shared_chain import SharedChain
+from support.pacing import mine_until_done, record_calls
+from support.servers.faulty_endpoint import faulty_endpoint
+from support.waiting import TIMEOUT_S, eventually
 
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import (

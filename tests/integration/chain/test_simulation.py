@@ -3,7 +3,7 @@
 from collections.abc import AsyncIterator
 
 import pytest
-from shared_chain import SharedChain, evm
+from support.chain.shared_chain import SharedChain, evm
 
 from hourglass.certificate.digests import workflow_id
 from hourglass.chain.calls import Call, ExecuteWorkflow, RegisterWorkflow, SetPaused

@@ -3,7 +3,7 @@
 from typing import Any
 
 import pytest
-from shared_chain import SharedChain
+from support.chain.shared_chain import SharedChain
 
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.gas_limits import GAS_CAP, MAX_SIMULATION_GAS

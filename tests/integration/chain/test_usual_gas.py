@@ -7,8 +7,8 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from shared_chain import SharedChain, evm
-from waiting import TIMEOUT_S
+from support.chain.shared_chain import SharedChain, evm
+from support.waiting import TIMEOUT_S
 
 from hourglass.chain.calls import Receipt, SubmitPhaseResult
 from hourglass.chain.transactions.sender import TransactionSender

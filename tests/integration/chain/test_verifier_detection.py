@@ -7,10 +7,10 @@ from typing import cast
 
 import pytest
 import yaml
-from commands import run
-from faulty_endpoint import faulty_endpoint
-from shared_chain import SharedChain, evm
-from transported_tables import SET, Member, Transported, keys, operator
+from support.chain.shared_chain import SharedChain, evm
+from support.chain.transported_tables import SET, Member, Transported, keys, operator
+from support.commands import run
+from support.servers.faulty_endpoint import faulty_endpoint
 
 from agent.rules.checks import Identity
 from agent.self_check.membership import SetMembership

@@ -1,6 +1,6 @@
 """Many views share one request, and no contract can affect another's result."""
 
-from shared_chain import SharedChain
+from support.chain.shared_chain import SharedChain
 
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.encoding.view_batches import MAX_VIEWS

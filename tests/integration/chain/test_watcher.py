@@ -3,7 +3,7 @@
 import asyncio
 from contextlib import aclosing
 
-from waiting import TIMEOUT_S
+from support.waiting import TIMEOUT_S
 
 from hourglass.chain.calls import CallContract, ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.encoding.calldata import encode_calldata

@@ -8,12 +8,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import samples
 from aiohttp import web
-from shared_chain import SharedChain
 from structlog.testing import capture_logs
-from waiting import TIMEOUT_S
-from web3signer_server import Web3Signer, serving
+from support import samples
+from support.chain.shared_chain import SharedChain
+from support.servers.web3signer_server import Web3Signer, serving
+from support.waiting import TIMEOUT_S
 
 from hourglass.certificate.digests import (
     HashedDigest,

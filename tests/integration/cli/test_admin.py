@@ -5,10 +5,10 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 import pytest
-import released_machines
-from real_safe import RealSafe
-from safe_commands import DELAY_S, SafeUser, deploy_timelock, functions
-from shared_chain import SharedChain, evm
+from support.chain import released_machines
+from support.chain.real_safe import RealSafe
+from support.chain.safe_commands import DELAY_S, SafeUser, deploy_timelock, functions
+from support.chain.shared_chain import SharedChain, evm
 
 from hourglass.chain.contracts.roles import ROLES
 from hourglass.chain.contracts.upgrades import VERSIONS

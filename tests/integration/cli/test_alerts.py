@@ -3,11 +3,11 @@
 import asyncio
 from pathlib import Path
 
-import commands
 import pytest
 import yaml
-from closed_port import CLOSED_URL
-from webhook_receiver import PATH, TOKEN, open_pager
+from support import commands
+from support.closed_port import CLOSED_URL
+from support.servers.webhook_receiver import PATH, TOKEN, open_pager
 
 pytestmark = pytest.mark.processes
 

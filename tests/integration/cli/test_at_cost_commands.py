@@ -6,10 +6,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from consumer_contracts import deploy_burner
-from fee_market import ETHER, INTERVAL_S, Market, open_market
-from fee_vaults import TERMS, raise_base_fee
-from shared_chain import SharedChain, evm
+from support.chain.consumer_contracts import deploy_burner
+from support.chain.fee_market import ETHER, INTERVAL_S, Market, open_market
+from support.chain.fee_vaults import TERMS, raise_base_fee
+from support.chain.shared_chain import SharedChain, evm
 
 from hourglass import Context, Workflow
 from hourglass.chain.calls import CallContract

@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 import yaml
-from avs_launch import Launch, changes, join, start_launch, waits
-from faulty_endpoint import FaultyEndpoint, faulty_endpoint
-from real_safe import RealSafe
-from transactions import transact
-from waiting import eventually
+from support.chain.real_safe import RealSafe
+from support.chain.transactions import transact
+from support.guides.avs_launch import Launch, changes, join, start_launch, waits
+from support.servers.faulty_endpoint import FaultyEndpoint, faulty_endpoint
+from support.waiting import eventually
 
 from hourglass.avs.deployment import (
     MACHINE,

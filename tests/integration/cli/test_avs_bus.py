@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 import yaml
-from avs_launch import Launch, join, start_launch
-from guides import blocks
-from waiting import eventually
+from support.guides.avs_launch import Launch, join, start_launch
+from support.guides.pages import blocks
+from support.waiting import eventually
 
 from hourglass.avs.deployment import MANAGER
 from hourglass.certificate.ecdsa import address_of

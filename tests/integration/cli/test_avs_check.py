@@ -8,10 +8,10 @@ from typing import Any
 from unittest.mock import AsyncMock
 
 import pytest
-from avs_launch import Launch, join, start_launch
-from real_safe import RealSafe, published
-from released_schedules import FIRST as FIRST_SCHEDULES
-from transactions import transact
+from support.chain.real_safe import RealSafe, published
+from support.chain.released_schedules import FIRST as FIRST_SCHEDULES
+from support.chain.transactions import transact
+from support.guides.avs_launch import Launch, join, start_launch
 from typer.testing import CliRunner
 
 from hourglass.avs.control import Strength, find_control

@@ -8,8 +8,10 @@ from typing import Any
 
 import pytest
 import yaml
-from avs_launch import Launch, start_launch
-from avs_operators import (
+from support.chain.real_safe import RealSafe
+from support.closed_port import CLOSED_ADDRESS
+from support.guides.avs_launch import Launch, start_launch
+from support.guides.avs_operators import (
     allocation,
     first_run,
     is_member,
@@ -19,9 +21,7 @@ from avs_operators import (
     waits,
     words,
 )
-from closed_port import CLOSED_ADDRESS
-from real_safe import RealSafe
-from secured_bus import agent, aggregator, secured_bus
+from support.servers.secured_bus import agent, aggregator, secured_bus
 from typer.testing import CliRunner
 
 from agent.config import AgentConfig

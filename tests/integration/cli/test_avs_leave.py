@@ -8,10 +8,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from avs_launch import EARLIER_FEES, Launch, start_launch
-from avs_launch import join as join_with_own_tools
-from avs_operators import allocation, first_run, is_member, join, make_keystores_cheap, waits
-from real_safe import RealSafe
+from support.chain.real_safe import RealSafe
+from support.guides.avs_launch import EARLIER_FEES, Launch, start_launch
+from support.guides.avs_launch import join as join_with_own_tools
+from support.guides.avs_operators import allocation, first_run, is_member, join, make_keystores_cheap, waits
 from typer.testing import CliRunner
 
 from agent.config import AgentConfig

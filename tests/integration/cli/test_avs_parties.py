@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 import yaml
-from avs_launch import Launch, start_launch
+from support.guides.avs_launch import Launch, start_launch
 
 from aggregator.config import AggregatorConfig
 from hourglass.cli.common.network import load_network

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from avs_launch import Launch, changes, join, start_launch
+from support.guides.avs_launch import Launch, changes, join, start_launch
 from typer.testing import CliRunner
 
 from hourglass.avs.config import NATIVE_ETHER

@@ -15,13 +15,13 @@ from unittest.mock import AsyncMock, patch
 
 import pytest
 import yaml
-from avs_launch import Launch, changes, join, start_launch, waits
-from consumer_contracts import deploy_receiver
-from guides import ROOT
-from real_safe import RealSafe
-from system_tools import unavailable
+from support.chain.consumer_contracts import deploy_receiver
+from support.chain.real_safe import RealSafe
+from support.folders import ROOT
+from support.guides.avs_launch import Launch, changes, join, start_launch, waits
+from support.system_tools import unavailable
+from support.waiting import TIMEOUT_S
 from typer.testing import CliRunner
-from waiting import TIMEOUT_S
 
 from hourglass import Context, Workflow, found
 from hourglass.avs.deployment import MANAGER, TIMELOCK

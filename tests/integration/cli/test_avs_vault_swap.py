@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 import yaml
-from avs_launch import EARLIER_FEES, Launch, changes, start_launch, waits
-from real_safe import RealSafe
+from support.chain.real_safe import RealSafe
+from support.guides.avs_launch import EARLIER_FEES, Launch, changes, start_launch, waits
 
 from hourglass.avs.default_fees import DEFAULT_FEES
 from hourglass.avs.deployment import MACHINE

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 import yaml
-from transported_tables import Member, Transported, keys, operator
+from support.chain.transported_tables import Member, Transported, keys, operator
 from typer.testing import CliRunner
 
 from hourglass.chain.calls import CancelExecution, ExecuteWorkflow, RegisterWorkflow

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 import yaml
-from shared_chain import evm
+from support.chain.shared_chain import evm
 
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import Account

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 import yaml
-from consumer_contracts import deploy, deploy_first_deliveries, deploy_receiver, set_consumer
-from shared_chain import SharedChain
+from support.chain.consumer_contracts import deploy, deploy_first_deliveries, deploy_receiver, set_consumer
+from support.chain.shared_chain import SharedChain
 from typer.testing import CliRunner
 
 from hourglass.chain.client import EvmChain

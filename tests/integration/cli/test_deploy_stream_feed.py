@@ -8,9 +8,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import released_machines
 import yaml
-from shared_chain import SharedChain, evm
+from support.chain import released_machines
+from support.chain.shared_chain import SharedChain, evm
 from typer.testing import CliRunner
 
 from hourglass.bls.signatures import default_backend, sign

@@ -9,10 +9,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import released_machines
 import yaml
-from shared_chain import SharedChain, evm
-from transactions import transact
+from support.chain import released_machines
+from support.chain.shared_chain import SharedChain, evm
+from support.chain.transactions import transact
 from typer.testing import CliRunner
 
 from hourglass.chain.calls import Account, CallContract

@@ -3,9 +3,9 @@
 import json
 
 import pytest
-from devkit_project import KEYS, TEMPLATE, context
-from faulty_endpoint import faulty_endpoint
-from shared_chain import SharedChain
+from support.chain.shared_chain import SharedChain
+from support.projects.devkit_project import KEYS, TEMPLATE, context
+from support.servers.faulty_endpoint import faulty_endpoint
 
 from hourglass.cli.devkit.context import load_devkit_settings, read_context
 from hourglass.cli.devkit.deployment import deploy_l2

@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 import pytest_asyncio
 import yaml
-from closed_port import CLOSED_ADDRESS
-from commands import run
-from faulty_endpoint import faulty_endpoint
+from support.closed_port import CLOSED_ADDRESS
+from support.commands import run
+from support.servers.faulty_endpoint import faulty_endpoint
 
 from hourglass.chain.calls import RegisterWorkflow
 from hourglass.chain.client import EvmChain

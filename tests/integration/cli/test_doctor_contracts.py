@@ -9,11 +9,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import released_schedules
 import yaml
-from consumer_contracts import deploy, deploy_first_deliveries, deploy_receiver
-from released_machines import deploy_released, put_behind_proxy
-from shared_chain import SharedChain, evm
+from support.chain import released_schedules
+from support.chain.consumer_contracts import deploy, deploy_first_deliveries, deploy_receiver
+from support.chain.released_machines import deploy_released, put_behind_proxy
+from support.chain.shared_chain import SharedChain, evm
 from typer.testing import CliRunner
 
 from hourglass.chain.calls import CallContract, SetMaxTableAge

@@ -5,8 +5,8 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
-from declared_projects import PROJECT, Author, open_author
-from fee_vaults import open_at_cost_vault, open_vault
+from support.chain.fee_vaults import open_at_cost_vault, open_vault
+from support.projects.declared_projects import PROJECT, Author, open_author
 
 from hourglass.chain.calls import CallContract
 from hourglass.cli.common.network import load_network

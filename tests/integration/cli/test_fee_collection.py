@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 import yaml
-from fee_market import ETHER, RATE, Market, open_market
-from shared_chain import SharedChain, evm
+from support.chain.fee_market import ETHER, RATE, Market, open_market
+from support.chain.shared_chain import SharedChain, evm
 
 from hourglass.avs.config import FeesConfig
 from hourglass.certificate.digests import phase_definition_tuple

@@ -10,9 +10,9 @@ from typing import Any
 from unittest.mock import AsyncMock, patch
 
 import pytest
-from avs_launch import start_launch
 from integration.cli.test_avs_slashing import OPERATORS, PHASE, QUORUM, Drill, start_drill
-from waiting import TIMEOUT_S
+from support.guides.avs_launch import start_launch
+from support.waiting import TIMEOUT_S
 
 from aggregator.extensions.delivery.audit.feed_logs import READS_PER_BLOCK, FeedLogs
 from aggregator.extensions.delivery.audit.findings import Findings

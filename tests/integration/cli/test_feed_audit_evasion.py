@@ -7,7 +7,6 @@ from typing import Any
 from unittest.mock import AsyncMock, patch
 
 import pytest
-from avs_launch import start_launch
 from integration.cli.test_avs_slashing import OPERATORS, Drill, start_drill
 from integration.cli.test_feed_audit import (
     IMPOSTOR,
@@ -18,6 +17,7 @@ from integration.cli.test_feed_audit import (
     single,
 )
 from structlog.testing import capture_logs
+from support.guides.avs_launch import start_launch
 
 from aggregator.extensions.delivery.audit import feed_logs, job
 from aggregator.extensions.delivery.audit.genuine_feeds import RuntimeTemplate

@@ -7,8 +7,8 @@ from typing import Any
 from unittest.mock import patch
 
 import pytest
-from avs_launch import start_launch
 from integration.cli.test_avs_slashing import DAY_S, ETHER, OPERATORS, QUORUM, Drill, start_drill, workflow
+from support.guides.avs_launch import start_launch
 
 from hourglass.avs.deployment import MANAGER
 from hourglass.certificate.digests import definition_hash

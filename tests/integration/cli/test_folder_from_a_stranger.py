@@ -12,9 +12,9 @@ from pathlib import Path
 from threading import Thread
 
 import pytest
-from commands import refusal, run
-from evidence_cases import equivocation
-from shell_completion import completed
+from support.cases.evidence import equivocation
+from support.commands import refusal, run
+from support.shell_completion import completed
 
 from hourglass.certificate.evidence_file import encode_evidence
 from hourglass.cli.app import main

@@ -4,9 +4,9 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from avs_launch import start_launch
 from integration.cli.test_avs_slashing import start_drill
 from integration.cli.test_feed_audit import FORGERS
+from support.guides.avs_launch import start_launch
 
 from hourglass import Call, Context, Workflow
 from hourglass.certificate.stream_proofs import StreamProof, StreamSource

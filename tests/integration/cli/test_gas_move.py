@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 import yaml
-from shared_chain import SharedChain, evm
+from support.chain.shared_chain import SharedChain, evm
 from typer.testing import CliRunner
 
 from hourglass.chain.calls import Call

@@ -9,12 +9,12 @@ from typing import Any
 import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestServer
-from closed_port import CLOSED_URL
-from cron_lines import cron_mail
-from real_safe import RealSafe
-from safe_commands import DELAY_S, SafeUser, deploy_timelock
-from shared_chain import SharedChain
-from waiting import eventually
+from support.chain.real_safe import RealSafe
+from support.chain.safe_commands import DELAY_S, SafeUser, deploy_timelock
+from support.chain.shared_chain import SharedChain
+from support.closed_port import CLOSED_URL
+from support.guides.cron_lines import cron_mail
+from support.waiting import eventually
 
 from hourglass.certificate.digests import definition_hash, phase_definition_tuple
 from hourglass.chain.calls import Account

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 import yaml
-from declared_projects import CHAINS, Author, open_author
 from integration.cli.test_release_close import connect, ether_in, install_vault, said, wait_until
+from support.projects.declared_projects import CHAINS, Author, open_author
 
 from hourglass.operations.feeds.site import open_site
 from hourglass.operations.project.templates import TEMPLATES

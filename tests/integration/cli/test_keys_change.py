@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 import typer
 import yaml
-from transported_tables import SET, WHICH, Member, Transported, keys, operator
+from support.chain.transported_tables import SET, WHICH, Member, Transported, keys, operator
 
 from hourglass.bls.signatures import SecretKey
 from hourglass.cli.common.context import Context

@@ -8,10 +8,10 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
-from avs_launch import start_launch
-from real_safe import RealSafe
-from safe_commands import SafeUser
-from shared_chain import SharedChain
+from support.chain.real_safe import RealSafe
+from support.chain.safe_commands import SafeUser
+from support.chain.shared_chain import SharedChain
+from support.guides.avs_launch import start_launch
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.create2 import FACTORY

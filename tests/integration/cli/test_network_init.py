@@ -9,8 +9,8 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 
 import pytest
-from commands import run
-from waiting import eventually
+from support.commands import run
+from support.waiting import eventually
 
 from hourglass.localnet.anvil import Anvil
 

@@ -7,10 +7,10 @@ from typing import Any
 from unittest.mock import AsyncMock
 
 import pytest
-from declared_projects import SOURCE, Author, Interrupted, open_author
-from fee_vaults import open_at_cost_vault, open_vault
-from released_schedules import deployed_beside
-from safe_commands import functions
+from support.chain.fee_vaults import open_at_cost_vault, open_vault
+from support.chain.released_schedules import deployed_beside
+from support.chain.safe_commands import functions
+from support.projects.declared_projects import SOURCE, Author, Interrupted, open_author
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.contracts.builds import Build

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 import yaml
-from shared_chain import SharedChain
+from support.chain.shared_chain import SharedChain
 from typer.testing import CliRunner
 
 from hourglass.chain.destination_config import WatchedChainConfig

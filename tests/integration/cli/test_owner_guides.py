@@ -8,9 +8,9 @@ from string import Template
 from typing import Any
 
 import pytest
-from avs_launch import join, start_launch
-from guides import blocks
-from real_safe import RealSafe
+from support.chain.real_safe import RealSafe
+from support.guides.avs_launch import join, start_launch
+from support.guides.pages import blocks
 from typer.testing import CliRunner
 
 from hourglass.cli.app import app

@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from real_safe import RealSafe
-from safe_commands import SafeUser
+from support.chain.real_safe import RealSafe
+from support.chain.safe_commands import SafeUser
 from unit.workflow.test_update_rules import define, hourly
 
 from hourglass.bls.signatures import SecretKey

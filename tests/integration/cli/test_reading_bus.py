@@ -3,9 +3,9 @@
 from pathlib import Path
 
 import pytest
-from closed_port import CLOSED_URL
-from secured_bus import publish_timeout
-from waiting import TIMEOUT_S
+from support.closed_port import CLOSED_URL
+from support.servers.secured_bus import publish_timeout
+from support.waiting import TIMEOUT_S
 
 from hourglass.bus.port import StreamReader
 from hourglass.cli.common.node_network import AgentNetwork

@@ -7,9 +7,9 @@ from pathlib import Path
 from unittest.mock import AsyncMock
 
 import pytest
-from commands import refusal, run
-from release_samples import release, source
-from wheel_samples import locked, write_wheel
+from support.cases.release_samples import release, source
+from support.cases.wheel_samples import locked, write_wheel
+from support.commands import refusal, run
 
 from hourglass.errors import ReleaseError
 from hourglass.operations.releases import rehearsal

@@ -9,10 +9,11 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from closed_port import CLOSED_URL
-from declared_projects import CHAINS, Author, Interrupted, feeds_of, open_author
-from fee_vaults import PRICES, open_at_cost_vault
-from safe_commands import functions
+from support.chain.earlier_vaults import VaultDeployment
+from support.chain.fee_vaults import PRICES, open_at_cost_vault
+from support.chain.safe_commands import functions
+from support.closed_port import CLOSED_URL
+from support.projects.declared_projects import CHAINS, Author, Interrupted, feeds_of, open_author
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.contracts.create2 import compute_create2_address
@@ -24,7 +25,6 @@ from hourglass.cli.common.sending import open_silent_payer
 from hourglass.client import Client
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ConfigError
-from hourglass.extensions.fees.earlier.deployment import VaultDeployment
 from hourglass.extensions.fees.earlier.meter import StreamRate
 from hourglass.extensions.insurance.contract import EvmCover
 from hourglass.operations.closing.service import close_workflows

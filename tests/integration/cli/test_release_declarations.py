@@ -11,9 +11,18 @@ from typing import Any
 from unittest.mock import AsyncMock
 
 import pytest
-from declared_projects import CHAINS, PROJECT, SOURCE, Author, Interrupted, feeds_of, open_author
-from fee_vaults import PRICES, create, open_vault
-from safe_commands import functions
+from support.chain.earlier_vaults import VaultDeployment
+from support.chain.fee_vaults import PRICES, create, open_vault
+from support.chain.safe_commands import functions
+from support.projects.declared_projects import (
+    CHAINS,
+    PROJECT,
+    SOURCE,
+    Author,
+    Interrupted,
+    feeds_of,
+    open_author,
+)
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.contracts.create2 import compute_create2_address
@@ -26,7 +35,6 @@ from hourglass.client import Client
 from hourglass.client.progress import ClientProgress
 from hourglass.errors import ChainError, ConfigError
 from hourglass.extensions.delivery.contracts.remote_deliveries import EvmRemoteDeliveries
-from hourglass.extensions.fees.earlier.deployment import VaultDeployment
 from hourglass.extensions.fees.earlier.meter import StreamRate
 from hourglass.operations.releases.publishing import publish_project
 from hourglass.operations.releases.rollback import roll_back

@@ -12,9 +12,9 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from edited_projects import EMITTER, ETHER, Editor, Interrupted, every, on_event, open_editor
-from real_safe import RealSafe
-from shared_chain import SharedChain
+from support.chain.real_safe import RealSafe
+from support.chain.shared_chain import SharedChain
+from support.projects.edited_projects import EMITTER, ETHER, Editor, Interrupted, every, on_event, open_editor
 from typer.testing import CliRunner, Result
 
 from hourglass import Workflow

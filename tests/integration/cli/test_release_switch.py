@@ -12,9 +12,9 @@ from unittest.mock import AsyncMock
 
 import pytest
 import yaml
-from fee_vaults import PRICES, open_vault, set_schedule
-from real_safe import RealSafe
-from shared_chain import SharedChain
+from support.chain.fee_vaults import PRICES, open_vault, set_schedule
+from support.chain.real_safe import RealSafe
+from support.chain.shared_chain import SharedChain
 from typer.testing import CliRunner
 
 from hourglass.chain.calls import Call, CallContract, CheckPhaseTimeout, ExecuteWorkflow, Receipt

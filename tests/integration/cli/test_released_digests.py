@@ -10,8 +10,8 @@ from typing import Any
 from unittest.mock import AsyncMock
 
 import pytest
-from commands import run
-from released_code import generate_projects, releases_since, run_released, unpack_release
+from support.commands import run
+from support.released_code import generate_projects, releases_since, run_released, unpack_release
 
 from hourglass.certificate.digests import definition_hash
 from hourglass.errors import ConfigError

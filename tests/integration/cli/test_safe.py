@@ -5,11 +5,11 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
-from faulty_endpoint import faulty_endpoint
-from fee_vaults import open_vault
-from real_safe import RealSafe
-from safe_commands import SafeUser, functions
-from shared_chain import SharedChain
+from support.chain.fee_vaults import open_vault
+from support.chain.real_safe import RealSafe
+from support.chain.safe_commands import SafeUser, functions
+from support.chain.shared_chain import SharedChain
+from support.servers.faulty_endpoint import faulty_endpoint
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import yaml
 from click.testing import Result
-from released_schedules import deployed_beside
-from shared_chain import SharedChain
+from support.chain.released_schedules import deployed_beside
+from support.chain.shared_chain import SharedChain
 from typer.testing import CliRunner
 
 from hourglass.chain.contracts.builds import Build

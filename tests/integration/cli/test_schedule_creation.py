@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 import yaml
 from click.testing import Result
-from faulty_endpoint import faulty_endpoint
-from fee_vaults import PRICES, open_vault
-from shared_chain import SharedChain, evm
+from support.chain.fee_vaults import PRICES, open_vault
+from support.chain.shared_chain import SharedChain, evm
+from support.servers.faulty_endpoint import faulty_endpoint
 from typer.testing import CliRunner
 
 from hourglass.chain.calls import Account

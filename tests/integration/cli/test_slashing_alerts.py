@@ -12,15 +12,15 @@ from unittest.mock import AsyncMock, Mock, patch
 
 import pytest
 import yaml
-from avs_launch import start_launch
-from avs_operators import first_run, join
-from closed_port import CLOSED_ADDRESS
-from cron_lines import cron_mail
 from forked import hourglass_program
 from integration.cli.test_avs_slashing import DAY_S, RECIPIENT, WINDOW_S, Drill, start_drill
+from support.closed_port import CLOSED_ADDRESS
+from support.guides.avs_launch import start_launch
+from support.guides.avs_operators import first_run, join
+from support.guides.cron_lines import cron_mail
+from support.servers.webhook_receiver import TOKEN, Pager, open_pager
+from support.waiting import TIMEOUT_S, eventually
 from typer.testing import CliRunner
-from waiting import TIMEOUT_S, eventually
-from webhook_receiver import TOKEN, Pager, open_pager
 
 from agent.slashing.notices import ACCUSED, MAX_NOTICES, SLASHER_CHANGED, SLASHER_PENDING, SlashingNotices
 from agent.slashing.watch import SetWatch

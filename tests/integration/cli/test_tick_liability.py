@@ -3,9 +3,9 @@
 from pathlib import Path
 
 import pytest
-from avs_launch import start_launch
 from integration.cli.test_avs_slashing import start_drill
 from integration.cli.test_feed_audit import FORGERS, Oracle, build_workflow, single
+from support.guides.avs_launch import start_launch
 
 from hourglass.avs.slashing.tick_liability import choose_terms
 from hourglass.certificate.submitted_ticks import find_ticks

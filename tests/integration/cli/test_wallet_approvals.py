@@ -12,8 +12,8 @@ import pytest
 import yaml
 from eth_account import Account
 from eth_account.messages import encode_defunct
-from released_machines import put_behind_proxy
-from shared_chain import SharedChain, evm
+from support.chain.released_machines import put_behind_proxy
+from support.chain.shared_chain import SharedChain, evm
 from typer.testing import CliRunner
 
 from hourglass import approved_by, contract_approval

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 import yaml
-from local_network_driver import WORKFLOWS
-from shared_chain import SharedChain
+from support.chain.shared_chain import SharedChain
+from support.nodes.local_network_driver import WORKFLOWS
 from typer.testing import CliRunner
 
 from hourglass.chain.encoding.codec import load_contract

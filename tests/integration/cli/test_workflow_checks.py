@@ -4,8 +4,8 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from fee_vaults import PRICES, open_vault, set_schedule
-from shared_chain import SharedChain, evm
+from support.chain.fee_vaults import PRICES, open_vault, set_schedule
+from support.chain.shared_chain import SharedChain, evm
 
 from hourglass import Context, Workflow
 from hourglass.chain.calls import SetBn254End, SetPaused

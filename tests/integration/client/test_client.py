@@ -5,10 +5,10 @@ from contextlib import aclosing
 from pathlib import Path
 
 import pytest
-from client_programs import agree, certify, client_of, oracle, update, url_of
 from eth_account import Account as EthAccount
-from faulty_endpoint import faulty_endpoint
-from waiting import TIMEOUT_S, eventually
+from support.projects.client_programs import agree, certify, client_of, oracle, update, url_of
+from support.servers.faulty_endpoint import faulty_endpoint
+from support.waiting import TIMEOUT_S, eventually
 from web3 import AsyncHTTPProvider, AsyncWeb3, WebSocketProvider
 from web3.middleware import SignAndSendRawMiddlewareBuilder
 

@@ -3,8 +3,8 @@
 from collections.abc import AsyncIterator
 
 import pytest
-from client_programs import TIMEOUT_S, agree, certify, client_of, oracle, update, url_of
-from faulty_endpoint import faulty_endpoint
+from support.projects.client_programs import TIMEOUT_S, agree, certify, client_of, oracle, update, url_of
+from support.servers.faulty_endpoint import faulty_endpoint
 from web3._utils.http_session_manager import HTTPSessionManager
 
 from hourglass import Context, NoResultError, Workflow

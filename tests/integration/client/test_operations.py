@@ -8,10 +8,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from fee_vaults import open_vault
-from real_safe import RealSafe
-from safe_commands import SafeUser
-from shared_chain import SharedChain
+from support.chain.fee_vaults import open_vault
+from support.chain.real_safe import RealSafe
+from support.chain.safe_commands import SafeUser
+from support.chain.shared_chain import SharedChain
 
 from hourglass import Consumer, Context, Workflow
 from hourglass.chain.calls import CallContract

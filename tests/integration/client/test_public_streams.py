@@ -14,9 +14,9 @@ from functools import partial
 from typing import Any
 
 import pytest
-import samples
 from aiohttp import ClientResponse, ClientSession, TCPConnector
-from waiting import TIMEOUT_S, eventually
+from support import samples
+from support.waiting import TIMEOUT_S, eventually
 
 from aggregator.api import stream_routes
 from aggregator.api.public_streams import serve_public_streams

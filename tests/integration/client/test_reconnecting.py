@@ -5,9 +5,9 @@ from contextlib import aclosing
 from pathlib import Path
 
 import pytest
-from client_programs import agree, certify, client_of, oracle
-from pacing import record_calls
-from waiting import TIMEOUT_S, eventually
+from support.pacing import record_calls
+from support.projects.client_programs import agree, certify, client_of, oracle
+from support.waiting import TIMEOUT_S, eventually
 
 from hourglass.client.cursor import Cursor
 from hourglass.errors import ChainError

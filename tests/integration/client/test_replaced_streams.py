@@ -9,10 +9,10 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-import samples
 from aiohttp import ClientSession
-from pacing import skip_time
-from waiting import TIMEOUT_S, eventually
+from support import samples
+from support.pacing import skip_time
+from support.waiting import TIMEOUT_S, eventually
 
 from aggregator.api.public_streams import serve_public_streams
 from aggregator.api.stream_readers import StreamReaders

@@ -8,7 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 from aiohttp import web
-from waiting import TIMEOUT_S
+from support.waiting import TIMEOUT_S
 
 from hourglass.monitoring import request_limits
 from hourglass.monitoring.config import ApiConfig

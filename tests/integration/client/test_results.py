@@ -6,10 +6,10 @@ from contextlib import aclosing
 from typing import Any
 
 import pytest
-from client_programs import agree, certify, client_of, oracle, update
-from pacing import record_calls, until_more
-from waiting import TIMEOUT_S as HANG_TIMEOUT_S
-from waiting import eventually
+from support.pacing import record_calls, until_more
+from support.projects.client_programs import agree, certify, client_of, oracle, update
+from support.waiting import TIMEOUT_S as HANG_TIMEOUT_S
+from support.waiting import eventually
 
 from hourglass import Workflow, median
 from hourglass.client import Client, Execution, Result

@@ -6,9 +6,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from real_safe import RealSafe
-from shared_chain import SharedChain
-from waiting import TIMEOUT_S
+from support.chain.real_safe import RealSafe
+from support.chain.shared_chain import SharedChain
+from support.waiting import TIMEOUT_S
 
 from hourglass import Context, Workflow
 from hourglass.client import Client

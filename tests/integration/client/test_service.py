@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 import yaml
-from real_safe import RealSafe
-from shared_chain import SharedChain
+from support.chain.real_safe import RealSafe
+from support.chain.shared_chain import SharedChain
 
 from hourglass import Context, Workflow
 from hourglass.chain.client import EvmChain

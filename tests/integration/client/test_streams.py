@@ -11,13 +11,13 @@ from typing import Any
 from unittest.mock import AsyncMock
 
 import pytest
-import samples
 from aiohttp import ClientSession, web
-from closed_port import CLOSED_URL
-from stream_feeds import FeedChain
+from support import samples
+from support.chain.stream_feeds import FeedChain
+from support.closed_port import CLOSED_URL
+from support.servers.web_server import listening
+from support.waiting import TIMEOUT_S
 from typer.testing import CliRunner
-from waiting import TIMEOUT_S
-from web_server import listening
 
 from aggregator.api.stream_readers import StreamReaders
 from aggregator.api.stream_routes import StreamRoutes

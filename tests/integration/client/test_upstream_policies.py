@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 import yaml
-from shared_chain import SharedChain
+from support.chain.shared_chain import SharedChain
 
 from hourglass import Context, Workflow
 from hourglass.chain.calls import CallContract, ExecuteWorkflow

@@ -5,8 +5,8 @@ from pathlib import Path
 from statistics import fmean
 
 import pytest
-from bench_keepers import KEEPER, UNTIL_KEEPER, earlier_form
-from margins import CHEAPEST, DEAREST, assert_everybody_gains_but_not_by_sending
+from support.projects.bench_keepers import KEEPER, UNTIL_KEEPER, earlier_form
+from support.projects.margins import CHEAPEST, DEAREST, assert_everybody_gains_but_not_by_sending
 
 from hourglass.chain.fees.measured_gas import SPONSORED_START
 from hourglass.chain.transactions.measured_gas import STORE_HASHES

@@ -1,7 +1,7 @@
 """`hourglass bench peers`: both ways lead to one certificate, and the contract takes it."""
 
 import pytest
-from verifier import NO_CERTIFICATE, Verifier
+from support.chain.verifier import NO_CERTIFICATE, Verifier
 
 from hourglass.bls.signatures import default_backend
 from hourglass.chain.encoding.codec import load_contract

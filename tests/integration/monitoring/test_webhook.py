@@ -10,8 +10,8 @@ from random import Random
 import pytest
 from prometheus_client.metrics_core import Metric as Family
 from structlog.testing import capture_logs
-from waiting import TIMEOUT_S, eventually
-from webhook_receiver import PATH, TOKEN, Pager, open_pager
+from support.servers.webhook_receiver import PATH, TOKEN, Pager, open_pager
+from support.waiting import TIMEOUT_S, eventually
 
 from aggregator.metrics import BALANCE, COMMON, EVIDENCE_AT
 from hourglass.errors import ConfigError, WebhookError

@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 from aiohttp import web
 from packaging.tags import sys_tags
-from web_server import listening
-from wheel_samples import locked, write_wheel
+from support.cases.wheel_samples import locked, write_wheel
+from support.servers.web_server import listening
 
 from hourglass.errors import ReleaseError
 from hourglass.reasons import Reason

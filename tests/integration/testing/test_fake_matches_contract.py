@@ -10,9 +10,9 @@ from collections.abc import Sequence
 from typing import get_args
 
 import pytest
-from effort import share
 from hypothesis import HealthCheck, given, seed, settings
 from hypothesis import strategies as st
+from support.effort import share
 from twins.actions import Action
 from twins.draws import actions, definitions
 from twins.pair import Pair, open_pair

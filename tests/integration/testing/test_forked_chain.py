@@ -5,9 +5,9 @@ import json
 from pathlib import Path
 
 import pytest
-from faulty_endpoint import faulty_endpoint
-from shared_chain import SharedChain, evm
-from waiting import eventually
+from support.chain.shared_chain import SharedChain, evm
+from support.servers.faulty_endpoint import faulty_endpoint
+from support.waiting import eventually
 
 from hourglass.chain.anvil.system_slots import BLOCK_HASHES
 from hourglass.chain.endpoints.http import open_rpc

@@ -5,8 +5,8 @@ from collections.abc import AsyncIterator
 
 import pytest
 import pytest_asyncio
-from pacing import record_calls, until_more
-from waiting import TIMEOUT_S, eventually
+from support.pacing import record_calls, until_more
+from support.waiting import TIMEOUT_S, eventually
 
 from hourglass.localnet import development_chain
 from hourglass.localnet.anvil import Anvil

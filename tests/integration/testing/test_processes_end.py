@@ -6,8 +6,8 @@ import signal
 from pathlib import Path
 
 import pytest
-from leftover_processes import is_there
-from waiting import eventually_blocking
+from support.leftover_processes import is_there
+from support.waiting import eventually_blocking
 
 from hourglass.errors import ConfigError
 from hourglass.localnet import forked_nodes

@@ -4,8 +4,8 @@ from dataclasses import dataclass
 from typing import Any
 
 import pytest
-from shared_chain import evm
-from waiting import on_virtual_time
+from support.chain.shared_chain import evm
+from support.waiting import on_virtual_time
 
 from hourglass.localnet.anvil import Anvil
 from hourglass.testing.chain_under_test import ChainUnderTest

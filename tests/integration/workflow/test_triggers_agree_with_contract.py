@@ -9,8 +9,8 @@ from importlib import resources
 from random import Random
 
 import pytest
-from transactions import transact
-from trigger_cases import DEPENDENCIES, TriggerCases
+from support.cases.triggers import DEPENDENCIES, TriggerCases
+from support.chain.transactions import transact
 
 from hourglass.certificate.ecdsa import recover_signer
 from hourglass.chain.encoding.codec import load_contract

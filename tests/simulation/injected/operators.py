@@ -5,8 +5,8 @@ from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field, replace
 
-from closed_port import CLOSED_ADDRESS
 from simulation.injected.stage import Stage
+from support.closed_port import CLOSED_ADDRESS
 
 from agent.handlers import Handlers
 from agent.performers.config import PerformerConfig

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from simulation.injected.stage import Stage
-from waiting import eventually
+from support.waiting import eventually
 
 from hourglass import Context, Reducer, Workflow, identical, stake_weighted_median
 from hourglass.reasons import Reason

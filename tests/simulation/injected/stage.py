@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from functools import partial
 
 import aiohttp
-from waiting import eventually
+from support.waiting import eventually
 
 from agent.handlers import Handlers
 from agent.node import AgentNode

@@ -6,8 +6,8 @@ from functools import partial
 from typing import Any, cast
 
 import pytest
-import samples
 from eth_hash.auto import keccak
+from support import samples
 
 from agent.conditions.condition import ConditionMet, evaluate_condition
 from agent.conditions.event_search import SearchCache

@@ -5,9 +5,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import samples
 from pydantic import ValidationError
 from structlog.testing import capture_logs
+from support import samples
 
 from agent.config import SignerConfig
 from agent.self_check.outdated_peers import WARN_FOR_S, OutdatedPeers

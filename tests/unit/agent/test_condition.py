@@ -8,8 +8,8 @@ from typing import Any, cast
 from unittest.mock import AsyncMock
 
 import pytest
-import samples
 from eth_hash.auto import keccak
+from support import samples
 
 from agent.conditions.condition import ConditionMet, evaluate_condition
 from agent.conditions.event_search import SearchCache

@@ -4,8 +4,8 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-import samples
-from duty_driver import ME, Operator
+from support import samples
+from support.nodes.duty_driver import ME, Operator
 
 from agent.conditions.condition import ConditionMet
 from agent.releases.port import ReleaseId

@@ -10,12 +10,12 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-import samples
-from duty_driver import ME, WAITS, Answering, Operator
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
-from waiting import on_virtual_time
+from support import samples
+from support.nodes.duty_driver import ME, WAITS, Answering, Operator
+from support.waiting import on_virtual_time
 
 from agent import node as agent_node
 from agent.duty import Duty

@@ -5,7 +5,7 @@ from itertools import count
 from pathlib import Path
 
 import pytest
-import samples
+from support import samples
 
 from agent.journal.sqlite import Journal
 from hourglass.errors import SignerError

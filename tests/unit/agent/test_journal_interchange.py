@@ -4,10 +4,10 @@ import json
 from pathlib import Path
 
 import pytest
-import samples
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from task_samples import SLOT as TASK_SLOT
+from support import samples
+from support.cases.task_samples import SLOT as TASK_SLOT
 
 from agent.journal.interchange import JournalContents, decode_journal, encode_journal, journal_contents, merge
 from agent.journal.sqlite import Journal

@@ -5,7 +5,7 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-import samples
+from support import samples
 
 from agent.journal import sqlite as journal
 from agent.journal.sqlite import Journal, sqlite_version_hint, strip_strict_if_unsupported

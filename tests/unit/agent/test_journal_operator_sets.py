@@ -6,7 +6,7 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
-import samples
+from support import samples
 
 from agent.journal.interchange import decode_journal, encode_journal, journal_contents, merge
 from agent.journal.sqlite import Journal

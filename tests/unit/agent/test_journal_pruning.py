@@ -6,9 +6,9 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-import samples
 from hypothesis import given
 from hypothesis import strategies as st
+from support import samples
 
 from agent.journal.interchange import decode_journal, encode_journal, journal_contents, merge
 from agent.journal.port import RETAINED_TICKS

@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from waiting import TIMEOUT_S
+from support.waiting import TIMEOUT_S
 
 from agent.journal import sqlite
 from agent.journal.reader import JournalState, inspect_journal

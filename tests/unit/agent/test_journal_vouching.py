@@ -10,9 +10,9 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
-import samples
 from structlog.testing import capture_logs
-from waiting import TIMEOUT_S
+from support import samples
+from support.waiting import TIMEOUT_S
 
 from agent.config import AgentConfig
 from agent.handlers import Handlers

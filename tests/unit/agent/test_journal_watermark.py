@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-import samples
+from support import samples
 
 from agent.journal.port import SlotJournal
 from agent.journal.reader import inspect_journal

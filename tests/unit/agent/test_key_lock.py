@@ -11,7 +11,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-import samples
+from support import samples
 
 from agent.signer.key_lock import get_lock_time, lock_keys
 from agent.signer.signer import OperatorKeys
@@ -22,7 +22,7 @@ from hourglass.workflow.identifiers import Address, OperatorSetId
 HOLDER = """
 import sys
 from pathlib import Path
-import samples
+from support import samples
 from agent.signer.key_lock import get_lock_time, lock_keys
 with lock_keys(samples.operator_keys(0), 1, Path(sys.argv[1])):
     print("held", flush=True)

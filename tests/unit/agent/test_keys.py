@@ -5,11 +5,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import samples
-from cerberus_server import API_KEY, MCL, PASSWORD, Cerberus, serving
-from closed_port import CLOSED_ADDRESS
-from web3signer_server import Web3Signer
-from web3signer_server import serving as serving_web3signer
+from support import samples
+from support.closed_port import CLOSED_ADDRESS
+from support.servers.cerberus_server import API_KEY, MCL, PASSWORD, Cerberus, serving
+from support.servers.web3signer_server import Web3Signer
+from support.servers.web3signer_server import serving as serving_web3signer
 
 from agent.config import AgentConfig
 from agent.journal.sqlite import Journal

@@ -8,8 +8,8 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-import samples
-from duty_driver import ME
+from support import samples
+from support.nodes.duty_driver import ME
 
 from agent import message_lanes
 from agent.message_lanes import (

@@ -11,8 +11,8 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestServer
-from release_samples import release, source
-from waiting import on_virtual_time
+from support.cases.release_samples import release, source
+from support.waiting import on_virtual_time
 
 from agent.duty import UNPUBLISHED_REASONS
 from agent.host.chain_budget import open_budgeted_rpc

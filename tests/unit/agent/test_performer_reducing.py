@@ -1,10 +1,10 @@
 """What the agent reduces for a performer of another language: as Python operators do, or not at all."""
 
 import pytest
-import samples
 from hypothesis import given
 from hypothesis import strategies as st
-from performer_work import word
+from support import samples
+from support.cases.performer_work import word
 
 from agent.performers.reducing import BUILTIN_REDUCERS, apply_builtin_reducer
 from hourglass.errors import HandlerError

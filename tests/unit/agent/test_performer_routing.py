@@ -6,9 +6,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import samples
-from closed_port import CLOSED_ADDRESS, CLOSED_URL
-from performer_work import phase, task, word
+from support import samples
+from support.cases.performer_work import phase, task, word
+from support.closed_port import CLOSED_ADDRESS, CLOSED_URL
 
 from agent.config import AgentConfig
 from agent.performers import opening

@@ -5,10 +5,9 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-import report_samples
-import samples
-import task_samples
-from duty_driver import ME, Operator
+from support import samples
+from support.cases import report_samples, task_samples
+from support.nodes.duty_driver import ME, Operator
 
 from agent.rules.checks import ChainSnapshot, Rejection, ReportSnapshot
 from agent.verification.pipeline import SigningPermit, verify

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-import samples
+from support import samples
 
 from agent.rules.proposal_conflicts import (
     MAX_CONFLICT_AGE_S,

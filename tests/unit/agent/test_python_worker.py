@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 import pytest
-import samples
+from support import samples
 
 from agent.performers import python_worker
 from hourglass import Context, Phase, Reducer, Weighed, Workflow, always, median

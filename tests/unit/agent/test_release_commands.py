@@ -11,7 +11,7 @@ from typing import Any
 from unittest.mock import AsyncMock
 
 import pytest
-from release_samples import release
+from support.cases.release_samples import release
 
 from agent.egress.config import EgressConfig
 from agent.egress.gateway import Gateway

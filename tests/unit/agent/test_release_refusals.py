@@ -3,7 +3,7 @@
 from unittest.mock import AsyncMock, Mock
 
 import pytest
-import samples
+from support import samples
 
 from agent import duty
 from agent.releases.port import ReleaseId

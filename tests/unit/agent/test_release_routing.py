@@ -5,7 +5,7 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
-import samples
+from support import samples
 
 from agent.handlers import Handlers, Invocation
 from agent.releases.port import NoReleases, ReleaseId

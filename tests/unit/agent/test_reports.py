@@ -5,8 +5,8 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 import pytest
-import report_samples
-import samples
+from support import samples
+from support.cases import report_samples
 
 from agent.reading.report_reader import ReportReader
 from agent.reports import ReportSigner

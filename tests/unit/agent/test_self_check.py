@@ -4,7 +4,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-import samples
+from support import samples
 
 from agent.rules.checks import Rejection
 from agent.self_check.membership import SetMembership

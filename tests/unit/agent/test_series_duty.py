@@ -4,8 +4,8 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-import samples
-from duty_driver import ME, WAITS, Answering, Operator
+from support import samples
+from support.nodes.duty_driver import ME, WAITS, Answering, Operator
 
 from agent.releases.port import ReleaseId
 from agent.rules.checks import ChainSnapshot, Rejection

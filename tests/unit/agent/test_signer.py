@@ -16,12 +16,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import samples
-from counting_key import CountingKey
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
-from waiting import eventually_blocking
+from support import samples
+from support.nodes.counting_key import CountingKey
+from support.waiting import eventually_blocking
 
 from agent.journal.port import JournalEntry
 from agent.journal.sqlite import Journal
@@ -37,7 +37,7 @@ SIGNING_CHILD = """
 import sys
 from pathlib import Path
 from typing import Any
-import samples
+from support import samples
 from agent.journal.sqlite import Journal
 from agent.signer.signer import Signer
 from dataclasses import dataclass, replace

@@ -8,9 +8,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import samples
-from counting_key import CountingKey
-from evidence_cases import across_rounds
+from support import samples
+from support.cases.evidence import across_rounds
+from support.nodes.counting_key import CountingKey
 
 from agent.journal.port import RETAINED_TICKS
 from agent.journal.pruning import DAY_S

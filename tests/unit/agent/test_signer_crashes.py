@@ -11,10 +11,10 @@ from pathlib import Path
 from typing import Any
 from unittest.mock import patch
 
-import samples
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
+from support import samples
 
 import agent.journal.sqlite
 from agent.journal.interchange import decode_journal, encode_journal, journal_contents, merge

@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import msgpack
 import pytest
-import samples
-import task_samples
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from support import samples
+from support.cases import task_samples
 
 from agent.signer.port import SigningHistory
 from agent.signer.unsigned import Deferral

@@ -10,10 +10,10 @@ from typing import Any
 from unittest.mock import AsyncMock, Mock, patch
 
 import pytest
-import samples
-from duty_driver import Operator
 from hypothesis import example, given
 from hypothesis import strategies as st
+from support import samples
+from support.nodes.duty_driver import Operator
 
 from agent.conditions.condition import ConditionMet, evaluate_condition
 from agent.conditions.event_search import SearchCache

@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
-import samples
-from counting_key import CountingKey
+from support import samples
+from support.nodes.counting_key import CountingKey
 
 from agent.journal.sqlite import Journal
 from agent.signer.queue import BATCH_WINDOW_S, SigningQueue

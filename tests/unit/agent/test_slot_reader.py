@@ -6,7 +6,7 @@ from types import SimpleNamespace
 from typing import Any, cast
 from unittest.mock import AsyncMock, Mock
 
-import samples
+from support import samples
 
 from agent.reading.slot_reader import SlotReader
 from agent.reading.stream_snapshots import CAUSE_REFRESH_S, MAX_AGE_S, REFRESH_S, UNFINALIZED_S

@@ -6,9 +6,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import samples
-from duty_driver import ME
 from structlog.testing import capture_logs
+from support import samples
+from support.nodes.duty_driver import ME
 
 from agent.handlers import Handlers
 from agent.journal.sqlite import Journal

@@ -9,7 +9,7 @@ from typing import Any, cast
 from unittest.mock import AsyncMock
 
 import pytest
-import samples
+from support import samples
 
 from agent.reading.slot_reader import SlotReader
 from agent.reading.state_changes import MACHINE, TIMEOUT_S

@@ -4,8 +4,8 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-import samples
-from duty_driver import Operator
+from support import samples
+from support.nodes.duty_driver import Operator
 
 from agent.rules.checks import ChainSnapshot
 from agent.ticks.keyed_ticks import KeyedTicks

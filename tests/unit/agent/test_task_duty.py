@@ -5,9 +5,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import samples
-import task_samples
-from duty_driver import Operator
+from support import samples
+from support.cases import task_samples
+from support.nodes.duty_driver import Operator
 
 from agent.journal.sqlite import Journal
 from agent.rules.checks import Identity

@@ -3,8 +3,8 @@
 from dataclasses import replace
 
 import pytest
-import samples
-from duty_driver import WAITS, Operator
+from support import samples
+from support.nodes.duty_driver import WAITS, Operator
 
 from agent.rules.checks import ChainSnapshot
 from agent.signer.port import SigningHistory

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-import samples
+from support import samples
 
 from agent.conditions.condition import evaluate_condition
 from agent.conditions.event_search import SearchCache

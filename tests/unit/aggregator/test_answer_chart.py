@@ -5,8 +5,8 @@ from time import process_time
 from typing import Any
 
 import pytest
-import samples
-from effort import PATIENCE
+from support import samples
+from support.effort import PATIENCE
 
 from aggregator.attempt.events import AttestationReceived, RefusalReceived
 from aggregator.attempt.timings import ResponseTimes

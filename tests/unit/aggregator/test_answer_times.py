@@ -1,6 +1,6 @@
 """When answers came: the first time each, of members alone, and never too many."""
 
-import samples
+from support import samples
 
 from aggregator.attempt.events import AttestationReceived, ObservationReceived, RefusalReceived
 from aggregator.attempt.timings import MIN_RESPONSES_PER_OPERATOR, ResponseTimes, short_hash

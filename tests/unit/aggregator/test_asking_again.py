@@ -5,9 +5,9 @@ from collections import Counter
 from typing import Any
 
 import pytest
-import samples
-import task_samples
 from structlog.testing import capture_logs
+from support import samples
+from support.cases import task_samples
 
 from aggregator.leader_rotation import LeaderRotation, retry_forever
 from aggregator.sources.phases import PhaseSource

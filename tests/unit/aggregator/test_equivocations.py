@@ -6,10 +6,10 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
 
-import bn254
 import pytest
-import samples
-from evidence_cases import equivocation
+from support import samples
+from support.cases.evidence import equivocation
+from support.nodes import bn254
 
 from aggregator.attempt.events import (
     AttestationReceived,

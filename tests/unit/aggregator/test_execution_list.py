@@ -1,7 +1,7 @@
 """The console's list of executions: what a search finds, and in which order."""
 
 import pytest
-import samples
+from support import samples
 
 from aggregator.console.execution_list import PAGE_SIZE, Search, search_executions
 from hourglass.workflow.execution.events import (

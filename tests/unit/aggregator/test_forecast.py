@@ -1,6 +1,6 @@
 """Whether a phase will make it, by who can still be expected to sign."""
 
-import samples
+from support import samples
 
 from aggregator.attempt.events import AttestationReceived, RefusalReceived
 from aggregator.attempt.timings import ResponseTimes

@@ -6,7 +6,7 @@ from typing import Any
 from unittest.mock import AsyncMock, Mock
 
 import pytest
-from waiting import on_virtual_time
+from support.waiting import on_virtual_time
 
 from aggregator.config import AggregatorConfig
 from aggregator.sending.gas_cover import HELD_TTL_S, MAX_TIMEOUT_DELAY_S, GasCover

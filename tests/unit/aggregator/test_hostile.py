@@ -3,12 +3,12 @@
 from dataclasses import replace
 from typing import Any
 
-import bn254
 import pytest
-import samples
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
+from support import samples
+from support.nodes import bn254
 
 from aggregator import session_driver as driving
 from aggregator.attempt.events import (

@@ -8,7 +8,7 @@ from itertools import pairwise
 from typing import Any
 
 from structlog.testing import capture_logs
-from waiting import eventually, on_virtual_time
+from support.waiting import eventually, on_virtual_time
 
 from aggregator.event_dispatcher import EventDispatcher
 from aggregator.leader_rotation import (

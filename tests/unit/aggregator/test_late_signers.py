@@ -5,8 +5,8 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-import samples
-from ecdsa_cases import ecdsa_table_of
+from support import samples
+from support.cases.ecdsa import ecdsa_table_of
 
 from aggregator.attempt.certifier import _is_grace_period_over
 from aggregator.attempt.collection import ResponseCollector

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
-import samples
+from support import samples
 
 from aggregator.attempt.events import AttestationReceived, RefusalReceived, SessionOpened
 from aggregator.attempt.session import PhaseSession

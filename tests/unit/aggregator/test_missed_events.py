@@ -4,8 +4,8 @@ import asyncio
 from collections.abc import Callable
 from typing import Any
 
-import samples
-from account_model import GWEI, AccountModel
+from support import samples
+from support.chain.account_model import GWEI, AccountModel
 
 from aggregator.attempt.events import ChainTimeAdvanced, SessionOpened
 from aggregator.attempt.session import PhaseSession

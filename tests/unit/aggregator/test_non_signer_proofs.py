@@ -3,7 +3,7 @@
 from collections.abc import Collection
 from typing import Any
 
-import samples
+from support import samples
 
 from aggregator.attempt.events import AttestationReceived, SessionOpened
 from aggregator.attempt.session import PhaseSession

@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-import samples
+from support import samples
 
 from aggregator.attempt.events import (
     ObservationReceived,

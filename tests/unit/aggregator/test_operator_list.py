@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, field
 
-import samples
+from support import samples
 
 from aggregator.attempt.events import AttestationReceived, SessionOpened
 from aggregator.attempt.session import PhaseSession

@@ -3,7 +3,7 @@
 from typing import Any
 
 import pytest
-import samples
+from support import samples
 
 from aggregator.console.formats import EXECUTIONS, INTERRUPTED, PHASES, Icon, phase_display_state
 from aggregator.console.overview import Events, build_gantt_chart

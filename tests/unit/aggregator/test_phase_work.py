@@ -3,8 +3,8 @@
 import asyncio
 from typing import Any
 
-import samples
-from waiting import on_virtual_time
+from support import samples
+from support.waiting import on_virtual_time
 
 from aggregator.attempt.terms import AttemptContext
 from aggregator.leader_rotation import LeaderRotation

@@ -4,7 +4,7 @@ import asyncio
 from types import SimpleNamespace
 from typing import Any
 
-from waiting import eventually, on_virtual_time
+from support.waiting import eventually, on_virtual_time
 
 from aggregator.leader_rotation import FailoverTracker
 from aggregator.metrics import AggregatorMetrics, operator_traffic_metrics

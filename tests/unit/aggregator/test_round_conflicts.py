@@ -5,8 +5,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import samples
-from evidence_cases import across_rounds, equivocation
+from support import samples
+from support.cases.evidence import across_rounds, equivocation
 
 from aggregator.attempt.events import (
     AttestationReceived,

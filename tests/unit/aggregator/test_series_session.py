@@ -3,9 +3,9 @@
 from dataclasses import replace
 from typing import Any
 
-import bn254
 import pytest
-import samples
+from support import samples
+from support.nodes import bn254
 
 from aggregator.attempt.collection import ResponseCollector
 from aggregator.attempt.events import (

@@ -4,10 +4,10 @@ import gc
 from dataclasses import replace
 from typing import Any
 
-import bn254
 import pytest
-import samples
-from ecdsa_cases import ecdsa_table_of
+from support import samples
+from support.cases.ecdsa import ecdsa_table_of
+from support.nodes import bn254
 
 from aggregator.attempt.collection import ResponseCollector
 from aggregator.attempt.events import (

@@ -3,10 +3,10 @@
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-import bn254
 import pytest
-import samples
 from structlog.testing import capture_logs
+from support import samples
+from support.nodes import bn254
 
 from agent.signer.signer import Signer
 from aggregator.attempt.events import (

@@ -4,13 +4,13 @@ import asyncio
 from dataclasses import replace
 from typing import Any
 
-import bn254
 import pytest
-import samples
-import task_samples
-from ecdsa_cases import ecdsa_table_of
 from structlog.testing import capture_logs
-from waiting import TIMEOUT_S
+from support import samples
+from support.cases import task_samples
+from support.cases.ecdsa import ecdsa_table_of
+from support.nodes import bn254
+from support.waiting import TIMEOUT_S
 
 from aggregator.attempt.events import (
     AttestationReceived,

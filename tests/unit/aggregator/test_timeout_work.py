@@ -3,7 +3,7 @@
 import asyncio
 from typing import Any
 
-import samples
+from support import samples
 
 from aggregator.leader_rotation import SESSION_RETRY_POLICY, LeaderRotation, RetryState, TimingConfig
 from aggregator.sources.port import OpenWork

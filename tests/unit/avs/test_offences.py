@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
-from guides import ROOT
+from support.folders import ROOT
 
 from hourglass import Context, Workflow, all_of, any_of, found, not_
 from hourglass.avs.slashing.offences import (

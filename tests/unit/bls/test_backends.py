@@ -1,10 +1,10 @@
 """Three backends that must agree on everything, and the checks on every point from outside."""
 
 import pytest
-from bls_backends import BACKENDS, MCL, MCL_BUILDS, REFERENCE, WASM, needs_native
-from bn254 import verify_sum
 from hypothesis import assume, example, given, settings
 from hypothesis import strategies as st
+from support.nodes.bls_backends import BACKENDS, MCL, MCL_BUILDS, REFERENCE, WASM, needs_native
+from support.nodes.bn254 import verify_sum
 
 from hourglass.bls.curve import (
     FIELD_MODULUS,

@@ -5,10 +5,10 @@ from collections.abc import Sequence
 from typing import Any
 
 import pytest
-from bls_backends import BACKENDS, MCL, MCL_BUILDS
-from bn254 import verify_sum
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from support.nodes.bls_backends import BACKENDS, MCL, MCL_BUILDS
+from support.nodes.bn254 import verify_sum
 
 from hourglass.bls.curve import (
     G1_GENERATOR,

@@ -4,7 +4,7 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from bls_backends import MCL_BUILDS, needs_native
+from support.nodes.bls_backends import MCL_BUILDS, needs_native
 
 from hourglass.bls.curve import G1_GENERATOR, Backend
 from hourglass.bls.selection import select_backend

@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from bls_backends import WASM
+from support.nodes.bls_backends import WASM
 
 from hourglass.bls import mcl_wasm
 from hourglass.bls.curve import G1_GENERATOR, G2_GENERATOR, SUBGROUP_ORDER

@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
-from secured_bus import ALICE, BOB, agent, aggregator
+from support.servers.secured_bus import ALICE, BOB, agent, aggregator
 
 from hourglass.bus.config import BusTlsConfig
 from hourglass.bus.node_keys import new_seed, public_key

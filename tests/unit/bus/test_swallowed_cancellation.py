@@ -6,7 +6,7 @@ from types import ModuleType
 import pytest
 from nats.aio import client, subscription, transport
 from nats.js import client as jetstream
-from waiting import on_virtual_time
+from support.waiting import on_virtual_time
 
 import hourglass.bus.nats_client  # noqa: F401 - it mends them
 

@@ -3,10 +3,10 @@
 from typing import Any
 
 import pytest
-import samples
-from certificate_cases import verifier_accepts
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from support import samples
+from support.cases.certificates import verifier_accepts
 
 from hourglass.bls.signatures import sign
 from hourglass.certificate.certificates import certify, verify_certificate

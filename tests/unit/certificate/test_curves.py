@@ -4,9 +4,9 @@ from collections.abc import Callable
 from typing import Any, cast
 
 import pytest
-import samples
 from hypothesis import given
 from hypothesis import strategies as st
+from support import samples
 
 from hourglass.bls.curve import G1Point
 from hourglass.bls.signatures import sign

@@ -3,10 +3,10 @@
 from contextlib import suppress
 
 import pytest
-from certificate_cases import Case, table_of
-from ecdsa_cases import EcdsaCase, ecdsa_table_of
 from hypothesis import given
 from hypothesis import strategies as st
+from support.cases.certificates import Case, table_of
+from support.cases.ecdsa import EcdsaCase, ecdsa_table_of
 
 from hourglass.certificate.certificates import Certificate
 from hourglass.certificate.ecdsa_table import EcdsaCertificate

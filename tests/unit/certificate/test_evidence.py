@@ -3,10 +3,10 @@
 from dataclasses import replace
 
 import pytest
-import samples
-from evidence_cases import ECDSA_TABLE, TASK_SLOT, elsewhere, equivocation, stated
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from support import samples
+from support.cases.evidence import ECDSA_TABLE, TASK_SLOT, elsewhere, equivocation, stated
 
 from hourglass.bls.curve import G1Point
 from hourglass.certificate.certification import AnyTable

@@ -4,8 +4,8 @@ import json
 from dataclasses import replace
 
 import pytest
-import samples
-from evidence_cases import ECDSA_TABLE, TASK_SLOT, across_rounds, equivocation
+from support import samples
+from support.cases.evidence import ECDSA_TABLE, TASK_SLOT, across_rounds, equivocation
 
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.evidence import Equivocation

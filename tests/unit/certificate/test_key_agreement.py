@@ -8,7 +8,7 @@ from random import Random
 from unittest.mock import patch
 
 import pytest
-import samples
+from support import samples
 
 from hourglass.certificate.key_agreement import KeyAgreement
 from hourglass.certificate.keyed_reduction import Report, could_gain_key, reduce_keyed

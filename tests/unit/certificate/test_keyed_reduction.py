@@ -3,9 +3,9 @@
 from dataclasses import replace
 
 import pytest
-import samples
 from hypothesis import assume, given
 from hypothesis import strategies as st
+from support import samples
 
 from hourglass import Weighed, key_id, stake_weighted_median
 from hourglass.certificate.keyed_reduction import decode_reports, reduce_keyed

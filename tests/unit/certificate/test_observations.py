@@ -4,8 +4,8 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-import samples
-from samples import INPUTS, OBSERVATION_SLOT, OPERATORS, SET, TABLE
+from support import samples
+from support.samples import INPUTS, OBSERVATION_SLOT, OPERATORS, SET, TABLE
 
 from hourglass.certificate.digests import SignedObservation, observation_digest
 from hourglass.certificate.observations import (

@@ -6,11 +6,11 @@ from itertools import combinations
 from typing import Any
 
 import pytest
-import samples
 import yaml
-from ecdsa_cases import ecdsa_table_of
 from hypothesis import given
 from hypothesis import strategies as st
+from support import samples
+from support.cases.ecdsa import ecdsa_table_of
 
 from hourglass.avs.config import OperatorSetConfig
 from hourglass.bls.curve import G1Point

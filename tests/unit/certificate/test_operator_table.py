@@ -3,9 +3,9 @@
 from dataclasses import replace
 
 import pytest
-import samples
 from hypothesis import given
 from hypothesis import strategies as st
+from support import samples
 
 from hourglass.bls.curve import G2_GENERATOR, G1Point
 from hourglass.certificate.operator_table import Operator, OperatorTable, root_from_proof

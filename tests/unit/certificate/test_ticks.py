@@ -2,11 +2,11 @@
 
 from dataclasses import replace
 
-import bn254
 import pytest
-import samples
 from hypothesis import given
 from hypothesis import strategies as st
+from support import samples
+from support.nodes import bn254
 
 from hourglass.bls.signatures import COEFFICIENT_BYTES
 from hourglass.certificate.certificates import verify_certificate

@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from effort import PATIENCE
 from eth_account import Account as EthAccount
+from support.effort import PATIENCE
 
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.transactions.account import load_account, open_account

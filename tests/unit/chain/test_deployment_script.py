@@ -5,8 +5,8 @@ from dataclasses import dataclass, field
 from typing import Any, cast
 
 import pytest
-from closed_port import CLOSED_URL
-from waiting import TIMEOUT_S
+from support.closed_port import CLOSED_URL
+from support.waiting import TIMEOUT_S
 
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import Account

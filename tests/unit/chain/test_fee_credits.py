@@ -3,7 +3,7 @@
 from typing import Any
 
 import pytest
-import samples
+from support import samples
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import load_contract

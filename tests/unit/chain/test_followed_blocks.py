@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from waiting import TIMEOUT_S
+from support.waiting import TIMEOUT_S
 
 from hourglass.bls.signatures import SecretKey, default_backend
 from hourglass.certificate.ecdsa import address_of

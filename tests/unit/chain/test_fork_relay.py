@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from typing import Any
 
 import pytest
-from waiting import on_virtual_time
+from support.waiting import on_virtual_time
 
 from hourglass.chain.anvil.relay import RETRY_S, read_for_fork
 from hourglass.chain.anvil.system_slots import (

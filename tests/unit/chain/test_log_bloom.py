@@ -2,7 +2,7 @@
 
 from typing import Any
 
-import samples
+from support import samples
 
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.encoding.log_bloom import read_bloom

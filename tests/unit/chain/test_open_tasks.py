@@ -4,9 +4,9 @@ from collections import Counter
 from dataclasses import replace
 
 import pytest
-import samples
 from hypothesis import given
 from hypothesis import strategies as st
+from support import samples
 
 from hourglass.certificate.digests import inputs_hash, message_hash, task_message_hash
 from hourglass.certificate.operator_table import CurveType

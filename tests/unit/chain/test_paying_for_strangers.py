@@ -6,9 +6,9 @@ from contextlib import suppress
 from dataclasses import replace
 
 import pytest
-from account_model import GAS, GWEI, AccountModel, Sent
 from hypothesis import given
 from hypothesis import strategies as st
+from support.chain.account_model import GAS, GWEI, AccountModel, Sent
 
 from hourglass.chain.calls import Call, CallContract, CheckPhaseTimeout
 from hourglass.chain.transactions.nonces import NonceTracker

@@ -3,7 +3,7 @@
 from typing import Any
 
 import pytest
-import samples
+from support import samples
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain

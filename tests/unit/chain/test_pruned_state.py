@@ -12,8 +12,8 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestServer
 from nats.aio.client import ServerVersion
+from support.waiting import on_virtual_time
 from unit.chain.test_table_copies import aggregator
-from waiting import on_virtual_time
 
 from agent.host.chain_budget import open_budgeted_rpc
 from agent.reading.call_chains import CallChains

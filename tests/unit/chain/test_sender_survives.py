@@ -6,10 +6,10 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from account_model import GAS, GWEI, AccountModel
 from eth_hash.auto import keccak
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from support.chain.account_model import GAS, GWEI, AccountModel
 
 from hourglass.chain.calls import (
     Call,

@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from waiting import on_virtual_time
+from support.waiting import on_virtual_time
 
 from hourglass.chain.endpoints.shared_reads import CachedRead, CoalescedReads
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from waiting import TIMEOUT_S
+from support.waiting import TIMEOUT_S
 
 from hourglass.chain.transactions.encoding import signed_transaction
 from hourglass.chain.transactions.plan import Transaction, TransactionPlan

@@ -3,9 +3,9 @@
 from dataclasses import replace
 
 import pytest
-import samples
-from certificate_cases import BACKEND, Case, table_of
-from ecdsa_cases import EcdsaCase, ecdsa_table_of
+from support import samples
+from support.cases.certificates import BACKEND, Case, table_of
+from support.cases.ecdsa import EcdsaCase, ecdsa_table_of
 
 from hourglass.certificate.certification import signers_of
 from hourglass.chain.encoding.codec import load_contract

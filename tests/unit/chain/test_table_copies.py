@@ -14,7 +14,7 @@ import pytest
 from aiohttp import ClientSession, web
 from aiohttp.test_utils import TestServer
 from eth_abi.abi import encode
-from waiting import on_virtual_time
+from support.waiting import on_virtual_time
 
 from aggregator.api.table_routes import MISS_BURST, MISS_INTERVAL_S, RESERVED_SETS, TableRoutes
 from hourglass.bls.signatures import SecretKey, default_backend

@@ -5,7 +5,7 @@ from itertools import accumulate
 from random import Random
 
 import pytest
-from waiting import on_virtual_time
+from support.waiting import on_virtual_time
 
 from hourglass.chain.block_time import DatedBlock
 from hourglass.chain.port import Block

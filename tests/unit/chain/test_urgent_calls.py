@@ -5,7 +5,7 @@ from contextlib import suppress
 from itertools import count
 
 import pytest
-from account_model import GAS, GWEI, AccountModel
+from support.chain.account_model import GAS, GWEI, AccountModel
 
 from aggregator.extensions.delivery.jobs.tracked_feed import MAX_VALUE_AGE_S
 from hourglass.chain.calls import Call, CallContract, FeeQuote, SigningAccount

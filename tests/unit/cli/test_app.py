@@ -7,7 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from closed_port import CLOSED_ADDRESS
+from support.closed_port import CLOSED_ADDRESS
 
 from hourglass.cli.app import main
 

@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from samples import MACHINE
+from support.samples import MACHINE
 
 pytestmark = pytest.mark.processes
 

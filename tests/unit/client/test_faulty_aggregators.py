@@ -9,11 +9,11 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-import samples
 from aiohttp import web
 from simulation.virtual_http import on_virtual_time_with_http
-from waiting import TIMEOUT_S
-from web_server import listening
+from support import samples
+from support.servers.web_server import listening
+from support.waiting import TIMEOUT_S
 
 from hourglass import Context, Workflow, key_id
 from hourglass.certificate.stream_proofs import StreamProof

@@ -13,8 +13,8 @@ from typing import Any
 import kubernetes_validate
 import pytest
 import yaml
-from helm import CHART, EXAMPLES, RELEASE, Helm, Manifest, installed_helm, values_of
 from pydantic import BaseModel
+from support.machines.helm import CHART, EXAMPLES, RELEASE, Helm, Manifest, installed_helm, values_of
 
 import hourglass
 from agent.config import AgentConfig, SignerConfig

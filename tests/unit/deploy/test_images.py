@@ -7,7 +7,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import pytest
-from system_tools import TINI, require, require_root
+from support.system_tools import TINI, require, require_root
 
 DOCKERFILE = Path(__file__).parents[3] / "deploy" / "Dockerfile"
 USER = 10_001

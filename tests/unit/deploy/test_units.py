@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 import typer.main
-from system_tools import SYSTEMD_ANALYZE, require
+from support.system_tools import SYSTEMD_ANALYZE, require
 
 from agent.config import AgentConfig
 from agent.egress.config import EgressConfig

@@ -8,8 +8,8 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
+from support.waiting import TIMEOUT_S
 from typer.testing import CliRunner
-from waiting import TIMEOUT_S
 
 from hourglass.cli.app import app
 

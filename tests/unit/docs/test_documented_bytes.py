@@ -3,8 +3,8 @@
 import re
 from pathlib import Path
 
-import samples
 from eth_hash.auto import keccak
+from support import samples
 
 from hourglass.bls.curve import hash_to_g1
 from hourglass.bls.signatures import sign

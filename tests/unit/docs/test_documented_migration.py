@@ -8,7 +8,7 @@ from typing import Any, get_args, get_origin
 import pytest
 import typer
 from pydantic import BaseModel
-from vectors import load
+from support.vectors import load
 
 from agent.config import AgentConfig
 from aggregator.config import AggregatorConfig

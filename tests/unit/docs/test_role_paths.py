@@ -5,7 +5,7 @@ import runpy
 from typing import Any
 
 import pytest
-from guides import ROOT
+from support.folders import ROOT
 
 
 @pytest.fixture

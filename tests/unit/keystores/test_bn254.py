@@ -8,11 +8,11 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from bls_backends import MCL
-from effort import PATIENCE
 from eth_hash.auto import keccak
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from support.effort import PATIENCE
+from support.nodes.bls_backends import MCL
 
 from hourglass.bls.curve import SUBGROUP_ORDER, compress_point
 from hourglass.bls.signatures import SecretKey

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-import samples
+from support import samples
 
 from hourglass.workflow.identifiers import Round, Tick
 from messages.retention import MIN_TTL_S, SAMPLE_PERIOD_S, SHARE_BYTES, TickRetention

@@ -7,10 +7,10 @@ from typing import Any
 
 import msgpack
 import pytest
-import report_samples
-import samples
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from support import samples
+from support.cases import report_samples
 
 from hourglass.certificate.digests import SignedObservation
 from hourglass.certificate.slots import ContractKind, ObservationSlot, Slot, report_slot, task_slot

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 import yaml
-from system_tools import PROMTOOL, require
+from support.system_tools import PROMTOOL, require
 
 from agent.telemetry.metrics import METRICS as AGENT_METRICS
 from aggregator.extensions.registry import METRICS as AGGREGATOR_METRICS

@@ -7,7 +7,7 @@ from typing import Any, cast
 
 import pytest
 from aiohttp import ClientSession, ClientTimeout, web
-from waiting import TIMEOUT_S
+from support.waiting import TIMEOUT_S
 
 from hourglass.monitoring import status_server
 from hourglass.monitoring.config import ApiConfig

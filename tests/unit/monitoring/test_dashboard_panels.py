@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 import yaml
-from system_tools import PROMTOOL, require
+from support.system_tools import PROMTOOL, require
 
 DASHBOARD = json.loads((Path(__file__).parents[3] / "deploy/monitoring/dashboard.json").read_text("utf-8"))
 PANELS = {panel["title"]: panel for panel in DASHBOARD["panels"] if "targets" in panel}

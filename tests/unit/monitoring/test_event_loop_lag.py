@@ -3,7 +3,7 @@
 import asyncio
 import time
 
-from waiting import eventually
+from support.waiting import eventually
 
 from hourglass.monitoring.event_loop import INTERVAL_S, WINDOW_S, EventLoopLag
 

@@ -9,8 +9,8 @@ from typing import Any, cast
 
 import pytest
 from aiohttp import ClientSession, web
-from trace_collector import collecting
-from webhook_receiver import TOKEN, open_pager
+from support.servers.trace_collector import collecting
+from support.servers.webhook_receiver import TOKEN, open_pager
 
 from agent.config import SignerConfig
 from aggregator.config import AggregatorConfig

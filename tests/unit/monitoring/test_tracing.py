@@ -4,12 +4,12 @@ import asyncio
 from pathlib import Path
 
 import pytest
-from closed_port import CLOSED_URL
 from pydantic import ValidationError
 from simulation.virtual_http import on_virtual_time_with_http
 from structlog.testing import capture_logs
-from trace_collector import collecting
-from waiting import eventually
+from support.closed_port import CLOSED_URL
+from support.servers.trace_collector import collecting
+from support.waiting import eventually
 
 from hourglass.errors import ConfigError
 from hourglass.monitoring import otlp

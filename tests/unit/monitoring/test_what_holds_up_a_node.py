@@ -5,11 +5,11 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
-import samples
-import task_samples
 from aiohttp import web
 from structlog.testing import capture_logs
-from web_server import listening
+from support import samples
+from support.cases import task_samples
+from support.servers.web_server import listening
 
 from agent.config import AgentConfig
 from agent.telemetry.refusal_log import RefusalLog

@@ -3,8 +3,8 @@
 from dataclasses import replace
 
 import pytest
-import samples
-from samples import OPERATORS, SET, TABLE
+from support import samples
+from support.samples import OPERATORS, SET, TABLE
 
 from hourglass.chain.contracts.releases import Announcement
 from hourglass.errors import ConfigError

@@ -3,7 +3,7 @@
 from typing import Any, cast
 
 import pytest
-import samples
+from support import samples
 
 from hourglass.errors import ChainError
 from hourglass.extensions.fees.earlier.shares import PhaseShares, Share

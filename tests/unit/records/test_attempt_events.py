@@ -3,7 +3,7 @@
 from dataclasses import replace
 from typing import Any
 
-from samples import DEADLINE, EXECUTION, INPUTS, PAYLOAD, STARTED, phase
+from support.samples import DEADLINE, EXECUTION, INPUTS, PAYLOAD, STARTED, phase
 
 from hourglass.records.attempt_events import AttemptEvents, PhaseInputs, reconstruct_attempts
 from hourglass.workflow.execution.events import (

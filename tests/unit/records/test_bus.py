@@ -5,7 +5,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, cast
 
 import pytest
-from participation_cases import answer, attempt, judged
+from support.cases.participation import answer, attempt, judged
 
 from hourglass.chain.port import Block
 from hourglass.chain.tasks.mailbox import EvmTaskMailbox

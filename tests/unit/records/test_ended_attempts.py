@@ -6,7 +6,7 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
-import samples
+from support import samples
 
 from hourglass.certificate.certification import AnyTable
 from hourglass.chain.port import Block

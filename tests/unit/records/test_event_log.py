@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Any, cast
 
 import pytest
-from samples import DEADLINE, EXECUTION
+from support.samples import DEADLINE, EXECUTION
 
 from hourglass.chain.port import Block, Chain
 from hourglass.errors import ChainError

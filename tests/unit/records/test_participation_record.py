@@ -3,9 +3,9 @@
 import json
 
 import pytest
-import samples
 from hypothesis import given
-from participation_cases import REQUEST, answer, attempt, honest, judged, ms, refused
+from support import samples
+from support.cases.participation import REQUEST, answer, attempt, honest, judged, ms, refused
 
 from hourglass.errors import DecodeError
 from hourglass.reasons import Reason

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 from rich.text import Text
-from samples import DEADLINE, EXECUTION, OPERATORS, STARTED, STARTED_AT, phase
+from support.samples import DEADLINE, EXECUTION, OPERATORS, STARTED, STARTED_AT, phase
 
 from hourglass.cli.executions.phase_tree import build_phase_tree
 from hourglass.records.phase_rows import phase_rows

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-from samples import EXECUTION
+from support.samples import EXECUTION
 
 from hourglass.errors import ConfigError
 from hourglass.records.answers import Source

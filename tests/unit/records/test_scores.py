@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from participation_cases import attempts, honest, judged
-from samples import OBSERVATION_SLOT, OPERATORS, SET
+from support.cases.participation import attempts, honest, judged
+from support.samples import OBSERVATION_SLOT, OPERATORS, SET
 
 from hourglass.records.scores import Score, Tier, compute_scores, percentile, tier_of
 from hourglass.records.standings import Latency, Participation, ParticipationOutcome

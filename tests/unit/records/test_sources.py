@@ -9,11 +9,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import samples
 from aiohttp import web
-from closed_port import CLOSED_URL
-from participation_cases import answer
-from samples import (
+from simulation.virtual_http import on_virtual_time_with_http
+from support import samples
+from support.cases.participation import answer
+from support.closed_port import CLOSED_URL
+from support.samples import (
     DEADLINE,
     EXECUTION,
     MACHINE,
@@ -26,8 +27,7 @@ from samples import (
     request,
     streaming,
 )
-from simulation.virtual_http import on_virtual_time_with_http
-from web_server import listening
+from support.servers.web_server import listening
 
 from hourglass.chain.config import ChainConfig
 from hourglass.cli.common.aggregator_reports import fetch_phase_reports

@@ -3,10 +3,10 @@
 from dataclasses import replace
 
 import pytest
-import samples
 from hypothesis import given
 from hypothesis import strategies as st
-from participation_cases import (
+from support import samples
+from support.cases.participation import (
     IN_TIME,
     MINED_S,
     OTHER,

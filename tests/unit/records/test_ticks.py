@@ -4,8 +4,8 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-import samples
-from samples import DEADLINE, EXECUTION, OPERATORS, STARTED_AT, WEIGHTS, phase
+from support import samples
+from support.samples import DEADLINE, EXECUTION, OPERATORS, STARTED_AT, WEIGHTS, phase
 
 from hourglass.reasons import Reason
 from hourglass.records.answers import NOTHING_KNOWN

@@ -5,10 +5,10 @@ import time
 from dataclasses import replace
 from typing import Any
 
-from effort import PATIENCE
 from hypothesis import given
 from hypothesis import strategies as st
-from samples import (
+from support.effort import PATIENCE
+from support.samples import (
     AGGREGATORS,
     DEADLINE,
     EXECUTION,

@@ -1,7 +1,7 @@
 """`hourglass why` shows the tracebacks of the operators that are failing."""
 
-import samples
-from samples import OPERATORS
+from support import samples
+from support.samples import OPERATORS
 
 from hourglass.records.answers import Problem, Source, responses_from_problems
 from hourglass.records.tracebacks import Traceback, group_tracebacks, parse_tracebacks

@@ -4,10 +4,10 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-import samples
 from hypothesis import given
 from hypothesis import strategies as st
-from samples import DEADLINE, EXECUTION, OPERATORS, STARTED_AT, TABLE, THRESHOLD, WEIGHTS, phase
+from support import samples
+from support.samples import DEADLINE, EXECUTION, OPERATORS, STARTED_AT, TABLE, THRESHOLD, WEIGHTS, phase
 
 from hourglass.certificate.stake_tally import missing_stake, quorum_reached
 from hourglass.reasons import Reason

@@ -8,7 +8,7 @@ from typing import Any
 
 import msgpack
 import pytest
-from samples import AGGREGATORS, BACKEND, OPERATORS, refusal, request
+from support.samples import AGGREGATORS, BACKEND, OPERATORS, refusal, request
 
 from hourglass.certificate.digests import proposal_digest
 from hourglass.certificate.ecdsa import sign_digest

@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-import samples
+from support import samples
 
 from hourglass.bls.signatures import sign
 from hourglass.certificate.certification import (

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import aiohttp
 import pytest
-from waiting import TIMEOUT_S
+from support.waiting import TIMEOUT_S
 
 from hourglass.runtime.address_guard import AddressGuard
 from hourglass.runtime.bounded_connector import MAX_RESPONSES, bounded_tls_context

@@ -9,7 +9,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import urlsplit
 
 import pytest
-from waiting import TIMEOUT_S
+from support.waiting import TIMEOUT_S
 
 from hourglass.monitoring.status_client import fetch_readiness, fetch_status
 from hourglass.runtime import http_fetch

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 from structlog.testing import capture_logs
-from waiting import TIMEOUT_S, eventually
+from support.waiting import TIMEOUT_S, eventually
 
 from agent.config import SignerConfig
 from agent.signer.keys import open_keys

@@ -3,9 +3,9 @@
 from dataclasses import replace
 
 import pytest
-import samples
 from hypothesis import given
 from hypothesis import strategies as st
+from support import samples
 
 from hourglass.testing.fakes.chain.after_deadline import DeadlineAction, action_after_deadline
 from hourglass.workflow.definition import PhaseOptions, TriggerMode

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from waiting import on_virtual_time
+from support.waiting import on_virtual_time
 
 from hourglass.errors import ChainError
 from hourglass.localnet.server_exits import supervise

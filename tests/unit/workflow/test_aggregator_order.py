@@ -1,9 +1,9 @@
 """Whose turn it is, computed alike by everybody."""
 
 import pytest
-import samples
 from hypothesis import given
 from hypothesis import strategies as st
+from support import samples
 
 from hourglass.workflow.execution.aggregator_order import (
     round_at,

@@ -9,7 +9,7 @@ from functools import partial
 from typing import Any
 
 import pytest
-from waiting import eventually
+from support.waiting import eventually
 
 from agent.performers.python_worker import encode_result
 from hourglass import (

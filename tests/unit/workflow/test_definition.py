@@ -4,7 +4,7 @@ from datetime import timedelta
 from typing import Any
 
 import pytest
-import samples
+from support import samples
 
 from hourglass import (
     Context,

@@ -5,9 +5,9 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-import samples
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from support import samples
 
 import hourglass
 from agent.performers import python_worker

@@ -4,9 +4,9 @@ from dataclasses import replace
 from random import Random
 
 import pytest
-import samples
 from hypothesis import given
 from hypothesis import strategies as st
+from support import samples
 
 from hourglass.workflow.definition import FailurePolicy, PhaseOptions, WorkflowDefinition
 from hourglass.workflow.execution.events import (

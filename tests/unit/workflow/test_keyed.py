@@ -5,9 +5,9 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-import samples
 from hypothesis import given
 from hypothesis import strategies as st
+from support import samples
 
 from hourglass import Context, Workflow, key_id, median
 from hourglass.certificate.digests import SignedObservation

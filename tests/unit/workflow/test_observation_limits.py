@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-import samples
+from support import samples
 
 from agent.performers.reducing import apply_builtin_reducer
 from aggregator.attempt.events import ChainTimeAdvanced, ObservationReceived, RecordProblem

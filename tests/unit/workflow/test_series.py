@@ -9,7 +9,7 @@ import pytest
 from eth_abi.abi import encode as abi_library_encode
 from hypothesis import given
 from hypothesis import strategies as st
-from vectors import load, raw
+from support.vectors import load, raw
 
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason

@@ -4,7 +4,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 import pytest
-import samples
+from support import samples
 
 from agent.performers.reducing import apply_builtin_reducer
 from hourglass import (

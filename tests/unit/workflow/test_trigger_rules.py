@@ -7,7 +7,7 @@ import pytest
 from eth_hash.auto import keccak
 from hypothesis import given
 from hypothesis import strategies as st
-from trigger_cases import LEAST, MOST, SECRETS, SIGNERS, TOPICS, TriggerCases, bad_signatures
+from support.cases.triggers import LEAST, MOST, SECRETS, SIGNERS, TOPICS, TriggerCases, bad_signatures
 
 from hourglass.certificate.ecdsa import recover_signer, sign_digest
 from hourglass.workflow.authoring.triggers import (

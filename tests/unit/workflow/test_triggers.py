@@ -10,8 +10,8 @@ from eth_abi.abi import encode as reference
 from eth_hash.auto import keccak
 from hypothesis import given
 from hypothesis import strategies as st
-from trigger_cases import DEPENDENCIES, LEAST, MOST, SIGNERS, TOPICS, TriggerCases, envelope
-from vectors import load, raw
+from support.cases.triggers import DEPENDENCIES, LEAST, MOST, SIGNERS, TOPICS, TriggerCases, envelope
+from support.vectors import load, raw
 
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.errors import DefinitionError

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from released_code import run_released, unpack_release
+from support.released_code import run_released, unpack_release
 
 from hourglass import Context, Workflow, key_id, moved_by
 from hourglass.errors import DefinitionError

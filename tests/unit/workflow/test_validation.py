@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-from invalid_definitions import IMPOSSIBLE, POSSIBLE, of
+from support.cases.invalid_definitions import IMPOSSIBLE, POSSIBLE, of
 
 from hourglass.errors import DefinitionError
 from hourglass.testing.chain_under_test import build_phase_definition

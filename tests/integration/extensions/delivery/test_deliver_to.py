@@ -4,8 +4,8 @@ from collections.abc import Sequence
 from functools import partial
 
 import pytest
-from consumer_contracts import deploy
-from shared_chain import SharedChain
+from support.chain.consumer_contracts import deploy
+from support.chain.shared_chain import SharedChain
 
 from hourglass import Consumer, Context, Workflow
 from hourglass.chain.client import EvmChain

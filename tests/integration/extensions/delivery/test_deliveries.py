@@ -4,10 +4,10 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass
 
 import pytest
-from closed_port import CLOSED_URL
-from consumer_contracts import deploy, set_consumer
-from shared_chain import SharedChain
-from waiting import TIMEOUT_S
+from support.chain.consumer_contracts import deploy, set_consumer
+from support.chain.shared_chain import SharedChain
+from support.closed_port import CLOSED_URL
+from support.waiting import TIMEOUT_S
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain

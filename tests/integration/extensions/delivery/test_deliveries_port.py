@@ -5,9 +5,9 @@ from dataclasses import dataclass
 from functools import partial
 
 import pytest
-from consumer_contracts import GAS_LIMIT, deploy, deploy_burner, deploy_receiver, set_consumer
-from shared_chain import SharedChain
-from waiting import TIMEOUT_S, eventually
+from support.chain.consumer_contracts import GAS_LIMIT, deploy, deploy_burner, deploy_receiver, set_consumer
+from support.chain.shared_chain import SharedChain
+from support.waiting import TIMEOUT_S, eventually
 
 from hourglass.chain.calls import Account, Receipt
 from hourglass.chain.client import EvmChain

@@ -3,9 +3,9 @@
 from dataclasses import dataclass, replace
 
 import pytest
-from forwarders import prove_tick
 from integration import test_shipped_settings as shipped
-from shared_chain import evm
+from support.chain.forwarders import prove_tick
+from support.chain.shared_chain import evm
 
 from hourglass import Call
 from hourglass.certificate.stream_proofs import StreamProof

@@ -4,9 +4,9 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass
 
 import pytest
-from consumer_contracts import deploy, deploy_first_deliveries, deploy_receiver, set_consumer
-from shared_chain import SharedChain
-from waiting import TIMEOUT_S
+from support.chain.consumer_contracts import deploy, deploy_first_deliveries, deploy_receiver, set_consumer
+from support.chain.shared_chain import SharedChain
+from support.waiting import TIMEOUT_S
 
 from hourglass.chain.calls import Account
 from hourglass.chain.client import EvmChain

@@ -4,11 +4,11 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass, replace
 
 import pytest
-from consumer_contracts import deploy, set_consumer
-from fee_vaults import MILLI_ETHER, PRICES, open_vault, raise_base_fee
-from paying_at_cost import ETHER, AtCost
-from shared_chain import SharedChain
-from waiting import TIMEOUT_S
+from support.chain.at_cost_vault import ETHER, AtCost
+from support.chain.consumer_contracts import deploy, set_consumer
+from support.chain.fee_vaults import MILLI_ETHER, PRICES, open_vault, raise_base_fee
+from support.chain.shared_chain import SharedChain
+from support.waiting import TIMEOUT_S
 
 from hourglass.chain.calls import Account, ExecuteWorkflow, Receipt
 from hourglass.chain.client import EvmChain

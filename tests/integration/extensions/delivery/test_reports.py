@@ -5,9 +5,9 @@ from dataclasses import dataclass
 from functools import partial
 
 import pytest
-from consumer_contracts import deploy
-from fee_vaults import create
-from shared_chain import SharedChain
+from support.chain.consumer_contracts import deploy
+from support.chain.fee_vaults import create
+from support.chain.shared_chain import SharedChain
 
 from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.certificates import Certificate, certify

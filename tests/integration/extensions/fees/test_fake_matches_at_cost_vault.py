@@ -10,8 +10,8 @@ from functools import partial
 from typing import Any
 
 import pytest
-from consumer_contracts import deploy_receiver, set_consumer
-from shared_chain import SharedChain, evm
+from support.chain.consumer_contracts import deploy_receiver, set_consumer
+from support.chain.shared_chain import SharedChain, evm
 
 from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.certificates import certify

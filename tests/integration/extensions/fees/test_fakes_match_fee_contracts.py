@@ -5,7 +5,8 @@ from dataclasses import astuple, dataclass, replace
 from typing import Any, cast
 
 import pytest
-from shared_chain import SharedChain, evm
+from support.chain.earlier_vaults import vault_deployment
+from support.chain.shared_chain import SharedChain, evm
 
 from aggregator.extensions.fees.earlier.calls import CorrectPeriod
 from hourglass.bls.signatures import default_backend, sign
@@ -19,7 +20,6 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.vault import FeeSchedule
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import RevertedError
-from hourglass.extensions.fees.earlier.deployment import vault_deployment
 from hourglass.extensions.fees.earlier.meter import Bill, Meter, Period, Progress, StreamId, StreamRate
 from hourglass.extensions.fees.earlier.meters import EvmMeters, Meters
 from hourglass.extensions.schedules.contracts.client import EvmSchedules

@@ -3,9 +3,17 @@
 from pathlib import Path
 
 import pytest
-from paying_at_cost import AtCost
-from shared_chain import SharedChain
-from vault_jobs import ACCOUNTS, ETHER, INTERVAL_S, STREAM, WEEK_S, open_scene, skip_delays_until_idle
+from support.chain.at_cost_vault import AtCost
+from support.chain.shared_chain import SharedChain
+from support.chain.vault_jobs import (
+    ACCOUNTS,
+    ETHER,
+    INTERVAL_S,
+    STREAM,
+    WEEK_S,
+    open_scene,
+    skip_delays_until_idle,
+)
 
 from aggregator.extensions.fees.record_store import FolderStore
 from hourglass.chain.calls import CallContract

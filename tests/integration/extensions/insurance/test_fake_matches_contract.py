@@ -4,8 +4,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass, replace
 
 import pytest
-from fee_vaults import create
-from shared_chain import SharedChain
+from support.chain.fee_vaults import create
+from support.chain.shared_chain import SharedChain
 
 from hourglass.chain.calls import CallContract, ExecuteWorkflow, SetMaxTableAge
 from hourglass.chain.client import EvmChain

@@ -3,8 +3,8 @@
 from dataclasses import replace
 
 import pytest
-from released_schedules import deployed_beside
-from shared_chain import SharedChain
+from support.chain.released_schedules import deployed_beside
+from support.chain.shared_chain import SharedChain
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain

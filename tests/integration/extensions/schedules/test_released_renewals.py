@@ -1,7 +1,7 @@
 """Nodes and commands keep using the renewal accounts that earlier releases created."""
 
 import pytest
-from shared_chain import SharedChain, evm
+from support.chain.shared_chain import SharedChain, evm
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.contracts.builds import Build

@@ -5,11 +5,11 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 
 import pytest
-from event_schedules import event_schedules
-from released_schedules import FIRST as FIRST_VERSION
-from released_schedules import SECOND as SECOND_VERSION
-from released_schedules import deployed_beside
-from shared_chain import SharedChain
+from support.chain.event_schedules import event_schedules
+from support.chain.released_schedules import FIRST as FIRST_VERSION
+from support.chain.released_schedules import SECOND as SECOND_VERSION
+from support.chain.released_schedules import deployed_beside
+from support.chain.shared_chain import SharedChain
 
 from agent.rules.starting_event_checks import StartingEventChecks
 from hourglass.chain.calls import CallContract

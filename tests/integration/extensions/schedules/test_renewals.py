@@ -12,13 +12,13 @@ from typing import Any
 
 import pytest
 import yaml
-from closed_port import CLOSED_URL
-from consumer_contracts import deploy
-from pacing import record_calls, skip_time, until_more
 from simulation.keeper_network import keeper
-from transported_tables import GAS, WHICH, Member, Transported, keys, operator
+from support.chain.consumer_contracts import deploy
+from support.chain.transported_tables import GAS, WHICH, Member, Transported, keys, operator
+from support.closed_port import CLOSED_URL
+from support.pacing import record_calls, skip_time, until_more
+from support.waiting import TIMEOUT_S, eventually
 from typer.testing import CliRunner
-from waiting import TIMEOUT_S, eventually
 
 from aggregator import node as aggregator_node
 from aggregator.extensions.registry import aggregator_extensions

@@ -10,8 +10,8 @@ from typing import Any, cast
 
 import pytest
 from cronsim import CronSim
-from event_schedules import due_occurrences
-from shared_chain import SharedChain
+from support.chain.event_schedules import due_occurrences
+from support.chain.shared_chain import SharedChain
 
 from hourglass import Context, Workflow
 from hourglass.chain.client import EvmChain

@@ -5,8 +5,8 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 import pytest
-from event_schedules import due_occurrences, event_schedules
-from shared_chain import SharedChain
+from support.chain.event_schedules import due_occurrences, event_schedules
+from support.chain.shared_chain import SharedChain
 
 from agent.rules.starting_event_checks import StartingEventChecks
 from aggregator.extensions.schedules.jobs.starts import MissedRuns

@@ -4,9 +4,9 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass
 
 import pytest
-from paying_at_cost import ETHER, GWEI, AtCost
-from released_schedules import deployed_beside
-from shared_chain import SharedChain, evm
+from support.chain.at_cost_vault import ETHER, GWEI, AtCost
+from support.chain.released_schedules import deployed_beside
+from support.chain.shared_chain import SharedChain, evm
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.contracts.builds import Build

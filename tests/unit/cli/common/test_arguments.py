@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 from aiohttp import web
-from closed_port import CLOSED_URL
-from web_server import listening
+from support.closed_port import CLOSED_URL
+from support.servers.web_server import listening
 
 from hourglass.chain.config import ChainConfig
 from hourglass.cli.common.arguments import (

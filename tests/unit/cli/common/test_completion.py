@@ -13,9 +13,9 @@ from threading import Thread
 
 import pytest
 import typer
-from closed_port import CLOSED_URL
-from commands import run
-from shell_completion import completed
+from support.closed_port import CLOSED_URL
+from support.commands import run
+from support.shell_completion import completed
 
 from hourglass.cli.app import app
 from hourglass.cli.commands import COMMANDS

@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
-from closed_port import CLOSED_URL
+from support.closed_port import CLOSED_URL
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.context import AccountContext, Context, wrap_command

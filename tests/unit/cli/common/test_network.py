@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from closed_port import CLOSED_URL
+from support.closed_port import CLOSED_URL
 
 from hourglass.certificate.ecdsa import address_of
 from hourglass.cli.common.network import (

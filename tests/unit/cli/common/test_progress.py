@@ -13,7 +13,7 @@ from types import SimpleNamespace
 
 import pytest
 from rich.console import Console
-from waiting import TIMEOUT_S
+from support.waiting import TIMEOUT_S
 
 from hourglass.cli.common import progress
 from hourglass.cli.common import screen as screens

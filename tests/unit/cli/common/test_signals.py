@@ -10,7 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
-from waiting import TIMEOUT_S
+from support.waiting import TIMEOUT_S
 
 from hourglass.cli.common import signals
 from hourglass.cli.common.signals import ShutdownRequest, run_until_signal

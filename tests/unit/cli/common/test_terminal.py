@@ -11,7 +11,7 @@ import pytest
 from rich.markup import escape
 from rich.table import Table
 from rich.text import Text
-from waiting import TIMEOUT_S
+from support.waiting import TIMEOUT_S
 
 from hourglass.cli.common.screen import Screen, out, parse_markup
 

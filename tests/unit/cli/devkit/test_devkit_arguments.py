@@ -7,7 +7,7 @@ The lists follow the callers of `CallTemplateScript`, and the `release` command,
 import subprocess
 
 import pytest
-from devkit_project import TEMPLATE
+from support.projects.devkit_project import TEMPLATE
 from typer.main import get_command
 
 from hourglass.cli.devkit.app import app

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 import yaml
-from devkit_project import AVS, KEYS, OPERATORS, TEMPLATE, context
 from eth_abi.abi import decode
+from support.projects.devkit_project import AVS, KEYS, OPERATORS, TEMPLATE, context
 
 from hourglass.cli.devkit.context import (
     DevkitContext,

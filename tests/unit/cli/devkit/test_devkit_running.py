@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from devkit_project import AVS, KEYS, OPERATORS, TEMPLATE, context
+from support.projects.devkit_project import AVS, KEYS, OPERATORS, TEMPLATE, context
 
 from agent.config import AgentConfig
 from aggregator.config import AggregatorConfig

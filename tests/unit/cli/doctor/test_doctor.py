@@ -8,12 +8,12 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
-import samples
 from aiohttp import web
 from fuzzing.operator_inputs import AGENT, AGGREGATOR, SIGNER
 from rich.console import Console
+from support import samples
+from support.servers.web_server import listening
 from typer.testing import CliRunner
-from web_server import listening
 
 from agent.config import AgentConfig, SignerConfig
 from agent.journal.reader import JournalState

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
-from stream_feeds import FeedChain
+from support.chain.stream_feeds import FeedChain
 
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.cli.executions.feed_updates import FeedUpdater

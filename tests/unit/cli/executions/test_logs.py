@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from waiting import TIMEOUT_S
+from support.waiting import TIMEOUT_S
 
 TALKER = """
 import resource

@@ -10,9 +10,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from cerberus_server import API_KEY, PASSWORD, Cerberus, serving
+from support.servers.cerberus_server import API_KEY, PASSWORD, Cerberus, serving
+from support.vectors import load
 from typer.testing import CliRunner, Result
-from vectors import load
 
 from hourglass.bls.signatures import SecretKey, default_backend
 from hourglass.certificate.digests import ecdsa_key_registration_digest

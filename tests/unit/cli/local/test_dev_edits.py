@@ -7,7 +7,7 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
-from waiting import on_virtual_time
+from support.waiting import on_virtual_time
 
 from agent.performers.code_files import NOT_RELOADED, RELOADED
 from hourglass import Context, Workflow

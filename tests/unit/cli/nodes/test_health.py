@@ -1,7 +1,7 @@
 """`hourglass health`, where there is no node."""
 
 import pytest
-from closed_port import CLOSED_ADDRESS, CLOSED_URL
+from support.closed_port import CLOSED_ADDRESS, CLOSED_URL
 from typer.testing import CliRunner
 
 from hourglass.cli.app import app

@@ -6,7 +6,7 @@ from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 
-import samples
+from support import samples
 from typer.testing import CliRunner
 
 from agent.journal.port import JournalEntry

@@ -4,7 +4,7 @@ import subprocess
 import sys
 
 import pytest
-from waiting import TIMEOUT_S
+from support.waiting import TIMEOUT_S
 
 CHILD = """
 import ctypes, resource, subprocess, sys

@@ -5,10 +5,10 @@ from pathlib import Path
 from unittest.mock import AsyncMock
 
 import pytest
-from closed_port import CLOSED_URL
-from commands import refusal, run
-from participation_cases import IN_TIME, REQUEST, answer, attempt, judged, ms, refused
-from samples import MACHINE, OPERATORS
+from support.cases.participation import IN_TIME, REQUEST, answer, attempt, judged, ms, refused
+from support.closed_port import CLOSED_URL
+from support.commands import refusal, run
+from support.samples import MACHINE, OPERATORS
 from typer.testing import CliRunner
 
 from hourglass.cli.app import app

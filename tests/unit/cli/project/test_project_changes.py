@@ -7,7 +7,7 @@ from typing import Any, cast
 from unittest.mock import AsyncMock
 
 import pytest
-from waiting import eventually, on_virtual_time
+from support.waiting import eventually, on_virtual_time
 
 from hourglass.chain.contracts.builds import Build
 from hourglass.chain.contracts.create2 import compute_create2_address

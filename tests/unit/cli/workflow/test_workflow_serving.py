@@ -4,8 +4,8 @@ from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 
 import pytest
-import samples
-from samples import OPERATORS, SET, TABLE
+from support import samples
+from support.samples import OPERATORS, SET, TABLE
 
 from hourglass.certificate.digests import definition_hash
 from hourglass.cli.workflow.serving_operators import evaluate_serving_stake, query_serving_operators

@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from closed_port import CLOSED_URL
+from support.closed_port import CLOSED_URL
 from typer.testing import CliRunner
 
 from hourglass.cli.app import app

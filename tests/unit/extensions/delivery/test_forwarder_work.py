@@ -7,7 +7,7 @@ from functools import partial
 from typing import Any
 
 import pytest
-from forwarders import prove_tick
+from support.chain.forwarders import prove_tick
 
 from aggregator.extensions.delivery.console_notes import describe_feeds
 from aggregator.extensions.delivery.jobs.stream_feeds import StreamFeedWork

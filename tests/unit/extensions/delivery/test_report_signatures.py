@@ -5,8 +5,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 
 import pytest
-import report_samples
-import samples
+from support import samples
+from support.cases import report_samples
 
 from aggregator.extensions.delivery.jobs.report_signatures import CertifiedReport, ReportSignatures
 from aggregator.leader_rotation import TimingConfig

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 import pytest
-import samples
+from support import samples
 
 from aggregator.event_dispatcher import EventDispatcher
 from aggregator.extensions.delivery.jobs.report_signatures import CertifiedReport

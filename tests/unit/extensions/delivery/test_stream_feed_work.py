@@ -7,8 +7,8 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
-import samples
-from stream_feeds import FeedChain
+from support import samples
+from support.chain.stream_feeds import FeedChain
 
 from aggregator.extensions.delivery.jobs.stream_feeds import StreamFeedWork
 from aggregator.extensions.delivery.jobs.tracked_feed import MAX_VALUE_AGE_S

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from samples import SLOT, TABLE, attestation
+from support.samples import SLOT, TABLE, attestation
 
 from aggregator.attempt.events import Decision
 from aggregator.extensions.fees.earlier.attendance import Attendance

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
-from samples import SLOT
+from support.samples import SLOT
 
 from aggregator.extensions.fees.earlier.refunds import FORGET_MISSING_S, RefundWork
 from aggregator.leader_rotation import LeaderRotation

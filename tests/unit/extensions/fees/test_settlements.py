@@ -8,7 +8,7 @@ from typing import Any
 from unittest.mock import AsyncMock
 
 import pytest
-from samples import INPUTS, SET, SLOT, TABLE, attestation
+from support.samples import INPUTS, SET, SLOT, TABLE, attestation
 
 from aggregator.attempt.events import Decision
 from aggregator.extensions.fees.earlier.calls import CloseBill, CorrectPeriod, MeterCall, SettlePeriod

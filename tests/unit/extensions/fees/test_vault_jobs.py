@@ -9,7 +9,7 @@ from typing import Any, cast
 from unittest.mock import AsyncMock, Mock, patch
 
 import pytest
-from vault_jobs import (
+from support.chain.vault_jobs import (
     ACCOUNTS,
     EVERYBODY,
     INTERVAL_S,
@@ -22,7 +22,7 @@ from vault_jobs import (
     open_scene,
     stream_of,
 )
-from waiting import on_virtual_time
+from support.waiting import on_virtual_time
 
 from aggregator.attempt.session import PhaseSession
 from aggregator.extensions.fees.attendance import Attendance
@@ -341,7 +341,7 @@ async def test_an_aggregator_cannot_make_an_operator_absent_by_leaving_it_out_of
         liar, honest = scene.nodes
         await liar.stop()
         await scene.run_task(liar)
-        with patch("vault_jobs.QUORUM", tuple(EVERYBODY)):
+        with patch("support.chain.vault_jobs.QUORUM", tuple(EVERYBODY)):
             await scene.run_task(honest)
         await honest.stop()
         await scene.advance(WEEK_S)

@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 from simulation.keeper_network import keeper
-from waiting import on_virtual_time
+from support.waiting import on_virtual_time
 
 from aggregator.extensions.schedules.jobs.forecasts import LOW_DEPOSIT_AGE_S, MAX_READS_PER_REFRESH, Forecasts
 from aggregator.extensions.schedules.table_needs import MAX_READS_PER_POLL, RETRY_S, ScheduleNeeds

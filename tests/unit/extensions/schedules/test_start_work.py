@@ -8,7 +8,7 @@ from typing import Any, cast
 
 import pytest
 import structlog
-from waiting import on_virtual_time
+from support.waiting import on_virtual_time
 
 from aggregator.extensions.schedules.jobs.payments import MAX_UNPAID_STARTS, PaymentWork
 from aggregator.extensions.schedules.jobs.starts import ScheduleSnapshot, StartWork, rotation_seed

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-from samples import phase, streaming
+from support.samples import phase, streaming
 
 from hourglass.certificate.table_rule import TableFacts, TableLimits
 from hourglass.chain.fees.at_cost import PayerAccount

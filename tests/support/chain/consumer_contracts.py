@@ -1,0 +1,70 @@
+"""Contracts that take certified results, deployed and named on a local chain as a workflow's creator would."""
+
+from support.chain.fee_vaults import create
+
+from hourglass.chain.calls import CallContract, SigningAccount
+from hourglass.chain.client import EvmChain
+from hourglass.chain.contracts.builds import Build
+from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.port import Chain
+from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.extensions.delivery.contracts.receivers import RESULT_CONSUMER_INTERFACE_ID
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, PhaseIndex, WorkflowId
+
+GAS_LIMIT = 300_000
+BURNER = bytes.fromhex("60003560e01c6301ffc9a714601057fe5b60043560e01c63ffffffff18151560005260206000f3")
+"""Says that it takes results (ERC-165), and uses up all gas that it gets for one."""
+RECEIVER = bytes.fromhex(
+    "5f3560e01c6301ffc9a714600f57005b60043560e01c8063ffffffff141590631a2b3c4d1415165f5260205ff3".replace(
+        "1a2b3c4d", RESULT_CONSUMER_INTERFACE_ID.hex()
+    )
+)
+"""Written for Chainlink's CRE: says so (ERC-165), is no IResultConsumer, and takes everything."""
+
+
+async def deploy(chain: EvmChain, admin: SigningAccount, contract: str, *arguments: object) -> Address:
+    """One of the ready-made consumers. The endpoint holds the admin's key."""
+    return await create(chain, admin, load_contract(contract).encode_creation_code(*arguments))
+
+
+async def deploy_burner(chain: EvmChain, admin: SigningAccount) -> Address:
+    """A consumer that uses up its gas."""
+    return await create(chain, admin, _returning(BURNER))
+
+
+async def deploy_receiver(chain: EvmChain, admin: SigningAccount) -> Address:
+    """A consumer written for CRE."""
+    return await create(chain, admin, _returning(RECEIVER))
+
+
+async def deploy_first_deliveries(chain: EvmChain, admin: SigningAccount) -> Address:
+    """The first release of `Deliveries`, which lets strangers have consumers written for CRE act."""
+    code = Build("Deliveries", "babd88a9").contract.encode_creation_code(str(chain.state_machine))
+    return await create(chain, admin, code)
+
+
+async def deploy_first_remote_deliveries(chain: EvmChain, admin: SigningAccount, *terms: object) -> Address:
+    """The first release of `RemoteDeliveries`, which has no limits and takes reports without an expiry."""
+    code = Build("RemoteDeliveries", "f1ac5e8d").contract.encode_creation_code(*terms)
+    return await create(chain, admin, code)
+
+
+def _returning(code: bytes) -> bytes:
+    """Creation code for this one, which follows its 11 bytes."""
+    return bytes([0x60, len(code)]) + bytes.fromhex("80600b6000396000f3") + code
+
+
+async def set_consumer(
+    chain: Chain,
+    deliveries: Address,
+    creator: SigningAccount,
+    workflow: WorkflowId,
+    phase: PhaseIndex,
+    consumer: Address | None,
+    gas_limit: int = GAS_LIMIT,
+) -> None:
+    """Name it, or nobody."""
+    data = load_contract("Deliveries").encode_call(
+        "setConsumer", workflow, phase, str(consumer or ZERO_ADDRESS), gas_limit
+    )
+    await TransactionSender(chain, creator).send(CallContract(deliveries, data))

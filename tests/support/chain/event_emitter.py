@@ -1,0 +1,27 @@
+"""A contract on a real chain that logs events when it is told to."""
+
+from eth_hash.auto import keccak
+from support.nodes.local_network_driver import LocalNetworkDriver
+
+from hourglass.localnet.deployment import DeploymentScript
+from hourglass.workflow.identifiers import Address
+
+
+async def deploy_emitter(play: LocalNetworkDriver, event: str) -> Address:
+    """Deploy a contract that logs this event for each of `count` numbers from `first` on: these two words call it."""
+    # first, first + count; then for each: mstore(0, first), log1(0, 32, event), first += 1; again while it is below.
+    begins, again = (
+        bytes.fromhex("5f3560203581015b815f527f"),
+        bytes.fromhex("60205fa1906001019080821060075700"),
+    )
+    runtime = begins + keccak(event.encode()) + again
+    creation = bytes([0x60, len(runtime), 0x80, 0x60, 9, 0x5F, 0x39, 0x5F, 0xF3]) + runtime
+    script = await DeploymentScript.for_account(play.network.anvil, play.admin)
+    emitter = script.create("a contract that logs", creation, 1_000_000)
+    await script.run()
+    return emitter
+
+
+def numbers(first: int, count: int = 1) -> bytes:
+    """What the contract is called with."""
+    return first.to_bytes(32, "big") + count.to_bytes(32, "big")

@@ -1,0 +1,95 @@
+"""A fee vault on a local chain, as a deployment of a user's own would have it."""
+
+from pathlib import Path
+
+from support.chain.transactions import transact
+
+from hourglass.avs.config import FeesConfig
+from hourglass.avs.default_fees import DEFAULT_FEES
+from hourglass.chain.calls import CallContract, SigningAccount
+from hourglass.chain.client import EvmChain
+from hourglass.chain.contracts.create2 import compute_create2_address, deploy_if_missing
+from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.fees.at_cost import AtCostVault
+from hourglass.chain.fees.vault import FeeSchedule, FeeVault
+from hourglass.chain.transactions.account import load_account
+from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.cli.common.network import load_network
+from hourglass.extensions.fees.earlier.vault import EarlierVault
+from hourglass.workflow.identifiers import Address
+
+RECIPIENT = Address(b"\x7e" * 20)
+MILLI_ETHER = 10**15
+PRICES = FeeSchedule(
+    token=None,
+    workflow_fee=3 * MILLI_ETHER,
+    pricer=None,
+    phase_fee=10 * MILLI_ETHER,
+    protocol_recipient=RECIPIENT,
+    protocol_bps=1_000,
+    max_gas_price_wei=0,
+    submitter_bounty=0,
+    gas_rate=0,
+)
+"""A tenth of a phase's fee is the protocol's, the rest the operators'."""
+TERMS = FeesConfig.model_validate(DEFAULT_FEES).terms(RECIPIENT)
+DEPLOY_GAS = 5_000_000
+BASE_FEE_WEI = 15 * 10**9
+
+
+async def raise_base_fee(chain: EvmChain) -> None:
+    """Make gas so dear that the tip is small beside it, for some twenty blocks: a larger tip is not paid back."""
+    await chain.rpc.request("anvil_setNextBlockBaseFeePerGas", hex(BASE_FEE_WEI))
+    await chain.rpc.request("evm_mine")
+
+
+async def open_vault(chain: EvmChain, admin: SigningAccount, schedule: FeeSchedule = PRICES) -> EarlierVault:
+    """Deploy a vault, set its prices, and have the state machine's new executions pay into it. The endpoint holds the
+    admin's key, as anvil does."""
+    (verifier,) = await chain.view(chain.machine, chain.state_machine, "verifier")
+    code = load_contract("FeeVault").encode_creation_code(str(chain.state_machine), verifier)
+    vault = EarlierVault(chain, await create(chain, admin, code))
+    await set_schedule(vault, admin, schedule)
+    chosen = chain.machine.encode_call("setFeeVault", str(vault.address))
+    await TransactionSender(chain, admin).send(CallContract(chain.state_machine, chosen))
+    return vault
+
+
+async def open_at_cost_vault(chain: EvmChain, admin: SigningAccount, key_registrar: Address) -> AtCostVault:
+    """Deploy a vault with a new AVS's prices, and make it the state machine's."""
+    sender, machine = TransactionSender(chain, admin), chain.state_machine
+
+    async def deploy(name: str, *arguments: Address) -> Address:
+        code = load_contract(name).encode_creation_code(machine, *arguments)
+        await deploy_if_missing(chain, sender, code)
+        return compute_create2_address(code)
+
+    modules = (
+        await deploy("VaultStarts"),
+        await deploy("VaultRecounts"),
+        await deploy("VaultPayouts", key_registrar),
+    )
+    vault = AtCostVault(chain, await deploy("AtCostVault", *modules))
+    await sender.send(vault.build_set_terms_call(TERMS))
+    await sender.send(CallContract(machine, chain.machine.encode_call("setFeeVault", vault.address)))
+    return vault
+
+
+async def open_vault_of_network(network_file: Path) -> None:
+    """The same for a running network, by the file that commands read."""
+    config = load_network(network_file)
+    assert config.key is not None
+    async with EvmChain.connect(config.chain) as chain:
+        await open_vault(chain, load_account(config.key))
+
+
+async def create(chain: EvmChain, admin: SigningAccount, code: bytes) -> Address:
+    """Run this code as a contract's creation; the contract's address. The endpoint holds the account's key."""
+    deployment = {"from": str(admin.address), "data": "0x" + code.hex(), "gas": hex(DEPLOY_GAS)}
+    receipt = await transact(chain.rpc, deployment)
+    return Address.parse(receipt["contractAddress"])
+
+
+async def set_schedule(vault: FeeVault, admin: SigningAccount, schedule: FeeSchedule) -> None:
+    """Charge so from now on."""
+    await TransactionSender(vault.chain, admin).send(EarlierVault.of(vault).build_set_schedule_call(schedule))

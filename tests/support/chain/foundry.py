@@ -1,0 +1,103 @@
+"""What authors of contracts do with Foundry and a chain's JSON-RPC: deploy, call, send."""
+
+import json
+import os
+import shlex
+import subprocess
+import urllib.request
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from eth_abi.abi import decode, encode
+from eth_hash.auto import keccak
+from support.folders import ROOT
+from support.waiting import TIMEOUT_S, eventually_blocking
+
+from hourglass.workflow.encoding.abi_signatures import parse_function_signature
+
+CONTRACTS = ROOT / "contracts"
+COMPILER = {"FOUNDRY_SOLC": str(CONTRACTS / "solc"), "FOUNDRY_OFFLINE": "true"}
+"""Whoever installs Foundry gets one with it, by way of the internet."""
+
+
+def forge() -> Path:
+    """The one that npm installed."""
+    (found,) = CONTRACTS.glob("node_modules/@foundry-rs/forge-*/bin/forge")
+    return found
+
+
+@dataclass(frozen=True, slots=True)
+class Author:
+    """Somebody with an account whose key anvil holds."""
+
+    rpc_url: str
+    account: str = "0xf39Fd6e51aad88F6F4ce6aB8827279cffFb92266"
+    """anvil's first, which also administers a local network."""
+
+    def create(self, folder: Path, contract: str, *arguments: str) -> str:
+        """Deploy `FILE.sol:NAME`; its address. `folder`: Foundry writes there."""
+        command = [forge(), "create", contract, "--json", "--broadcast", "--rpc-url", self.rpc_url]
+        command += ["--unlocked", "--from", self.account]
+        finished = subprocess.run(
+            [*command, *(("--constructor-args", *arguments) if arguments else ())],
+            cwd=folder,
+            env={**os.environ, **COMPILER},
+            capture_output=True,
+            text=True,
+            timeout=2 * TIMEOUT_S,
+            check=False,
+        )
+        assert finished.returncode == 0, finished.stdout + finished.stderr
+        return str(json.loads(finished.stdout)["deployedTo"])
+
+    def send(self, to: str, function: str, *arguments: object) -> None:
+        """A transaction, mined when this returns."""
+        call = {"from": self.account, "to": to, "data": _data(function, arguments)}
+        sent = self._ask("eth_sendTransaction", call)
+        eventually_blocking(lambda: self._ask("eth_getTransactionReceipt", sent), f"{function} to be mined")
+
+    def read(self, to: str, function: str, *arguments: object) -> Any:
+        """Call a view function and return its result as an unsigned integer."""
+        answer = self._ask("eth_call", {"to": to, "data": _data(function, arguments)}, "latest")
+        (number,) = decode(["uint256"], bytes.fromhex(answer[2:]))
+        return number
+
+    def set_balance(self, account: str, wei: int) -> None:
+        """Give an account this balance."""
+        self._ask("anvil_setBalance", account, hex(wei))
+
+    def count_reverted_transactions(self) -> int:
+        """Return the number of mined transactions that have reverted."""
+        blocks = map(hex, range(int(self._ask("eth_blockNumber"), 16) + 1))
+        return sum(
+            each["status"] != "0x1" for block in blocks for each in self._ask("eth_getBlockReceipts", block)
+        )
+
+    def cast(self, line: str) -> int | None:
+        """Perform a guide's `cast call`, or its `cast send` with `bytes` arguments. The tests do not install cast."""
+        program, action, to, function, *words = shlex.split(line, comments=True)
+        assert program == "cast"
+        if action == "call":
+            assert words == ["--rpc-url", self.rpc_url]
+            return int(self.read(to, function[: function.index(")") + 1]))
+        options = ["--rpc-url", self.rpc_url, "--unlocked", "--from", self.account]
+        assert (action, words[-len(options) :]) == ("send", options)
+        self.send(to, function, *(bytes.fromhex(word.removeprefix("0x")) for word in words[: -len(options)]))
+        return None
+
+    def _ask(self, method: str, *parameters: object) -> Any:
+        question = {"jsonrpc": "2.0", "id": 1, "method": method, "params": parameters}
+        asked = urllib.request.Request(
+            self.rpc_url, json.dumps(question).encode(), {"Content-Type": "application/json"}
+        )
+        with urllib.request.urlopen(asked, timeout=TIMEOUT_S) as got:
+            answer = json.load(got)
+        assert "result" in answer, answer
+        return answer["result"]
+
+
+def _data(function: str, arguments: tuple[object, ...]) -> str:
+    types = parse_function_signature(function).input_types
+    selector = keccak(function.encode())[:4]
+    return "0x" + (selector + encode(types, arguments)).hex()

@@ -1,0 +1,61 @@
+"""Runs an operator's `hourglass avs` commands against a launch."""
+
+from typing import Any
+
+import pytest
+from support.guides.avs_launch import Launch
+
+from hourglass.avs.deployment import MANAGER
+from hourglass.keystores import encryption
+from hourglass.localnet.rehearsal import STRATEGY
+
+
+def make_keystores_cheap(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Derive keystores' keys with the least work. Only this process can then read the keystores that it writes."""
+    derive = encryption._scrypt
+    monkeypatch.setattr(
+        encryption, "_scrypt", lambda password, salt, _n, *rest: derive(password, salt, 2, *rest)
+    )
+
+
+def words(launch: Launch, *more: str) -> list[str]:
+    folder = launch.file.parent
+    return ["avs", "join", str(folder / "invitation.yaml"), "--folder", str(folder / "operator"), *more]
+
+
+def first_run(launch: Launch, name: str = "operator-1") -> tuple[str, ...]:
+    key = str(launch.file.with_name(f"{name}.key"))
+    return "--rpc-url", launch.source.rpc_url, "--key", key, "--operator-set", "1"
+
+
+async def join(launch: Launch, *more: str) -> Any:
+    return await launch.command(*words(launch, "-y", *more))
+
+
+def waits(answer: Any) -> set[str]:
+    return {wait["for"] for wait in answer["waiting"]}
+
+
+async def allocation(launch: Launch, answer: Any, number: int = 1) -> int:
+    """Return the magnitude that is allocated once a pending change has taken effect."""
+    asked = "getAllocation", answer["operator"], (answer["avs"], number), STRATEGY
+    current, pending, _ = await launch.view(MANAGER, launch.rehearsal.addresses.allocation_manager, *asked)
+    return int(current + pending)
+
+
+async def is_member(launch: Launch, answer: Any, number: int = 1) -> bool:
+    asked = "isMemberOfOperatorSet", answer["operator"], (answer["avs"], number)
+    return bool(await launch.view(MANAGER, launch.rehearsal.addresses.allocation_manager, *asked))
+
+
+async def launch_another(launch: Launch, name: str, **settings: Any) -> Launch:
+    """Launch a second AVS on the same chains, from a folder of its own."""
+    folder = launch.file.parent / name
+    folder.mkdir()
+    for key in launch.file.parent.glob("*.key"):
+        (folder / key.name).symlink_to(key)
+    (folder / launch.file.name).write_bytes(launch.file.read_bytes())
+    other = Launch(launch.rehearsal, folder / launch.file.name)
+    other.edit(name=name, **settings)
+    await other.apply("owner")
+    return other

@@ -1,0 +1,37 @@
+"""Waits for processes to end or to pause."""
+
+import os
+import signal
+from pathlib import Path
+
+from support.waiting import eventually_blocking
+
+
+def until_gone(*pids: int) -> None:
+    """Wait for the end of processes that are no children of this one."""
+    eventually_blocking(
+        lambda: not any(map(is_there, pids)), "processes to end", details=lambda: list(filter(is_there, pids))
+    )
+
+
+def is_there(pid: int) -> bool:
+    """Does it run?"""
+    try:
+        os.kill(pid, 0)
+    except ProcessLookupError:
+        return False
+    return True
+
+
+def pause(pid: int) -> None:
+    """Send SIGSTOP, and wait until every thread has stopped. Until then, the process may still answer a request."""
+    os.kill(pid, signal.SIGSTOP)
+    threads = Path(f"/proc/{pid}/task")
+    eventually_blocking(lambda: all(map(_is_stopped, threads.glob("*/stat"))), f"process {pid} to stop")
+
+
+def _is_stopped(stat: Path) -> bool:
+    try:
+        return stat.read_text().rpartition(") ")[2][0] in "TZ"
+    except (FileNotFoundError, ProcessLookupError):  # The thread has ended.
+        return True

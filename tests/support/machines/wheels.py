@@ -1,0 +1,37 @@
+"""Wheels of this project, built away from it."""
+
+import os
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+from support.folders import ROOT
+
+FILES = ("git", "ls-files", "-z", "--cached", "--others", "--exclude-standard")
+BUILD = "import sys; from setuptools import build_meta; build_meta.build_wheel(sys.argv[1])"
+
+
+def copied_source(folder: Path) -> Path:
+    """A copy of what a clone has, without what was set up or built in it."""
+    listed = subprocess.run(FILES, cwd=ROOT, capture_output=True, text=True, check=True).stdout
+    for name in filter(None, listed.split("\0")):
+        if os.path.lexists(ROOT / name):
+            (folder / name).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(ROOT / name, folder / name, follow_symlinks=False)
+    return folder
+
+
+def built_wheel(source: Path, folder: Path) -> Path:
+    """The wheel, in this folder."""
+    subprocess.run([sys.executable, "-c", BUILD, str(folder)], cwd=source, capture_output=True, check=True)
+    (wheel,) = folder.glob("*.whl")
+    return wheel
+
+
+def package_files(source: Path) -> Iterator[str]:
+    """Every file of the packages, by its path in the wheel."""
+    for package in ("agent", "aggregator", "hourglass", "messages"):
+        for folder, _, names in os.walk(source / package, followlinks=True):
+            yield from (str(Path(folder, name).relative_to(source)) for name in names)

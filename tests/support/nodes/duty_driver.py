@@ -1,0 +1,174 @@
+"""Drives an operator's duty by hand: a test says what comes of each step, and may let any step wait."""
+
+from collections.abc import Coroutine
+from types import coroutine
+from typing import Any
+
+from support import samples
+
+from agent.conditions.condition import ConditionMet
+from agent.duty import Duty, Response
+from agent.rules.checks import AggregatorMessage, ChainSnapshot, Identity, Rejection
+from agent.signer.port import SigningHistory
+from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
+from agent.ticks.stream_values import StreamCount
+from hourglass.certificate.digests import SignedObservation
+from hourglass.certificate.slots import ObservationSlot
+from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import Tick
+from messages.types import Attestation, Observation, Refusal
+
+ME = Identity(samples.OPERATORS[0], samples.CHAIN_ID, samples.MACHINE)
+WAITS = object()
+"""The outcome of a step that has not ended."""
+Step = tuple[Any, ...]
+"""A method's name and its arguments."""
+
+
+class Answering:
+    """One message on its way through a duty."""
+
+    def __init__(self, work: Coroutine[Any, Any, None]) -> None:
+        self._work = work
+        self.step: Step | None = None
+        """The step that it waits for; None: it is answered."""
+        self.ends(None)
+
+    def ends(self, outcome: object) -> None:
+        """What came of the step that it waited for."""
+        try:
+            self.step = self._work.send(outcome)
+        except StopIteration:
+            self.step = None
+
+
+@coroutine
+def _waiting(step: Step) -> Any:
+    return (yield step)
+
+
+class Operator:
+    """A duty and its `OperatorIO`: by default, every step ends well at once."""
+
+    def __init__(
+        self,
+        found: ChainSnapshot | Rejection | object = WAITS,
+        me: Identity = ME,
+        slot: ObservationSlot = samples.OBSERVATION_SLOT,
+        **outcomes: object,
+    ) -> None:
+        self.duty = Duty(me, self, slot)
+        self.signing = self
+        self.cause = None
+        """The outcome of `check_cause`."""
+        self.origins = []
+        self.conflicts = []
+        self.waits_s = []
+        """The delays after which it wanted to begin a tick."""
+        self.steps: list[Step] = []
+        """All that it did, except to publish and to report."""
+        self.published: list[Response] = []
+        self.reported: list[Rejection] = []
+        self.outcomes = {
+            "read_signed_history": SigningHistory(None, ()),
+            "read_snapshot": found,
+            "evaluate_condition": ConditionMet(),
+            "run_handler": b"result",
+            "reduce": (8).to_bytes(32, "big"),
+            "verify_tick_signatures": True,
+            "wait_for_leader": None,
+            "defer": None,
+            "observe": self._observation,
+            "attest": self._attestation,
+            **outcomes,
+        }
+        self.looks_again = False
+        self.counted = 0
+        """How many values its stream has had."""
+        self.built = ()
+        """The completed phases on which it has speculated."""
+        self.completed = None
+        """What a later phase was built on."""
+
+    def hears(self, message: AggregatorMessage) -> Answering:
+        """Let an aggregator send it a message."""
+        return Answering(self.duty.handle(message))
+
+    def looks(self, request: Any) -> Answering:
+        """Let the time come at which it looks at its condition again."""
+        return Answering(self.duty.poll_condition(request))
+
+    def did(self, name: str) -> list[Step]:
+        """All steps of this name."""
+        return [one for one in self.steps if one[0] == name]
+
+    @property
+    def names(self) -> list[str]:
+        """The names of its steps, in order."""
+        return [str(name) for name, *_ in self.steps]
+
+    @property
+    def reason(self) -> Reason:
+        """Why it did the latest thing not that it was asked for."""
+        return self.reported[-1].reason
+
+    @property
+    def refusals(self) -> list[str]:
+        """The codes that aggregators were told."""
+        return [one.reason_code for one in self.published if isinstance(one, Refusal)]
+
+    async def publish(self, answer: Response) -> None:
+        self.published.append(answer)
+
+    async def check_cause(self, origin):
+        self.origins.append(origin)
+        return self.cause
+
+    def check_release(self, release, definition_hash):
+        return self.outcomes.get("check_release")
+
+    def schedule_tick(self, request, after_s) -> None:
+        self.waits_s.append(after_s)
+
+    def record_conflict(self, conflict) -> None:
+        self.conflicts.append(conflict)
+
+    def record_speculation_base(self, execution, completed) -> None:
+        self.built += completed
+
+    def get_speculation_base(self, slot):
+        return self.completed
+
+    def record_stream_count(self, series: ObservationSlot, count: StreamCount) -> None:
+        assert series == self.duty.slot
+        self.counted = count.before(Tick(2**32))
+
+    def attach_values(self, attestation: Attestation) -> Attestation:
+        return attestation
+
+    def log_rejection(self, slot: ObservationSlot, objection: Rejection) -> None:
+        assert slot == self.duty.slot
+        self.reported.append(objection)
+
+    def poll_interval_s(self, *_: object) -> int | None:
+        return 5 if self.looks_again else None
+
+    def schedule_condition_poll(self, request, after_s) -> None:
+        assert self.looks_again
+
+    def __getattr__(self, name: str) -> Any:
+        async def step(*arguments: Any) -> Any:
+            self.steps.append((name, *arguments))
+            outcome = self.outcomes[name]
+            if outcome is WAITS:
+                return await _waiting((name, *arguments))
+            return outcome(*arguments) if callable(outcome) else outcome
+
+        return step
+
+    def _observation(self, unsigned: UnsignedObservation) -> Observation:
+        signed = SignedObservation(self.duty.identity.operator, unsigned.value, b"signature")
+        return Observation(unsigned.slot, unsigned.operator_set, unsigned.inputs_hash, signed)
+
+    def _attestation(self, unsigned: UnsignedAttestation) -> Attestation:
+        return unsigned.with_signature(self.duty.identity.operator, b"signature")

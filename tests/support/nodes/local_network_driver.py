@@ -1,0 +1,115 @@
+"""A local network of real processes under test: its driver, and a witness of its attestations."""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from typing import Any, Protocol
+
+from support.folders import TESTS
+from support.nodes.network_driver import NetworkDriver
+from support.waiting import eventually
+
+from hourglass.bus.config import BusConfig
+from hourglass.bus.nats import NatsBus
+from hourglass.chain.client import EvmChain
+from hourglass.cli.common.network import load_network
+from hourglass.localnet.deployment import OperatorSetRef
+from hourglass.localnet.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
+from hourglass.localnet.node_processes import NodeProcess
+from hourglass.operations.network_config import NetworkConfig
+from hourglass.workflow.identifiers import Address
+from messages.subjects import RESPONSES
+from messages.types import Attestation
+from messages.wire import decode
+
+WORKFLOWS = TESTS / "e2e" / "workflows"
+WEIGHTS = (400, 250, 150, 120, 80)
+PACE = {"solicit_s": 0.5, "turn_s": 1.0, "resubmit_s": 0.5}
+
+
+class LocalNetworkDriver(NetworkDriver):
+    """One running local network, and its processes."""
+
+    def __init__(self, network: LocalNetwork, chain: EvmChain, config: NetworkConfig) -> None:
+        super().__init__(chain, config, network.deployment.admin, network.logs)
+        self.network = network
+
+    def agent(self, number: int) -> NodeProcess:
+        """The process of operator-<number>."""
+        return self.network.agents[number - 1].process
+
+
+@asynccontextmanager
+async def start_serving(*specs: str, **plan: Any) -> AsyncIterator[LocalNetworkDriver]:
+    """Start five operators that all serve these workflows, for a file's tests to share."""
+    operators = tuple(
+        OperatorPlan(f"operator-{number}", weight, specs) for number, weight in enumerate(WEIGHTS, start=1)
+    )
+    async with start_local(NetworkPlan(operators, pace=PACE, **plan)) as network:
+        config = load_network(network.network_file)
+        async with EvmChain.connect(config.chain) as chain:
+            yield LocalNetworkDriver(network, chain, config)
+
+
+class Witness:
+    """Reads every attestation that is ever said on the bus."""
+
+    def __init__(self) -> None:
+        self.attestations: list[Attestation] = []
+
+    async def listen(self, bus: NatsBus) -> None:
+        async with bus.subscribe(RESPONSES.name, "witness", ("attest.>",)) as deliveries:
+            async for delivery in deliveries:
+                message = decode(delivery.data)
+                assert isinstance(message, Attestation)
+                self.attestations.append(message)
+                await delivery.ack()
+
+    async def until_heard(self, *operators: Address) -> None:
+        """Wait for an attestation of each operator. The witness may hear it later than the aggregators."""
+        await eventually(
+            lambda: {attestation.operator for attestation in self.attestations} >= set(operators),
+            "each operator's attestation",
+        )
+
+    def slots_signed_twice(self) -> list[Attestation]:
+        """Attestations of an operator that has signed another result in the same slot, or another signature."""
+        first: dict[Any, Attestation] = {}
+        return [one for one in self.attestations if first.setdefault((one.operator, one.slot), one) != one]
+
+
+@asynccontextmanager
+async def witnessing(network: LocalNetwork) -> AsyncIterator[Witness]:
+    """Listen for as long as the context lasts."""
+    witness = Witness()
+    async with NatsBus.connect(BusConfig(url=network.nats.url)) as bus:
+        task = asyncio.create_task(witness.listen(bus))
+        try:
+            yield witness
+        finally:
+            task.cancel()
+
+
+class Start(Protocol):
+    """Starts a network of five operators with unequal stakes, and gives its driver."""
+
+    async def __call__(
+        self,
+        spec: str,
+        specs: Mapping[int, str] | None = None,
+        environments: Sequence[Mapping[str, str]] | None = None,
+        aggregators: int = 1,
+        pace: Mapping[str, float] | None = None,
+        operator_sets: Sequence[OperatorSetRef] = (1,),
+        weights: Sequence[Mapping[OperatorSetRef, int]] | None = None,
+        secured: bool = False,
+        collector: str | None = None,
+        block_s: int | None = None,
+        price_feed: str | None = None,
+    ) -> LocalNetworkDriver:
+        """Every operator serves `spec`, those in `specs` another one; all are in all sets, unless `weights` says
+        otherwise, operator by operator."""
+        ...
+
+
+Witnessing = Callable[[LocalNetwork], AbstractAsyncContextManager[Witness]]

@@ -1,0 +1,153 @@
+"""A project with `feeds` and `funding` on two chains without nodes, and the author who publishes it."""
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from copy import deepcopy
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+from unittest.mock import AsyncMock
+
+import pytest
+import yaml
+from support.chain.real_safe import RealSafe
+from support.chain.safe_commands import SafeUser
+
+from hourglass.bls.signatures import SecretKey
+from hourglass.chain.calls import Account, Call, Receipt
+from hourglass.chain.contracts.call_descriptions import describe_call
+from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.cli.common.network import load_network
+from hourglass.cli.common.sending import open_silent_payer
+from hourglass.errors import ConfigError
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.deployment import OperatorRegistration, deploy_local
+from hourglass.localnet.second_chain import start_destination_chain
+from hourglass.operations.consumer_lookup import read_consumer
+from hourglass.operations.releases.handover import StreamMover
+from hourglass.workflow.identifiers import PhaseIndex
+
+SOURCE = """
+from hourglass import Context, Workflow, moved_by
+
+ticker, markets, rates = Workflow("ticker"), Workflow("markets"), Workflow("rates")
+TERMS = dict(operator_set=1, threshold="66.67%", required_stake=10)
+STREAM = dict(TERMS, timeout="1d2m", interval="1s", keep="latest")
+ticker.every("1d", overlap="start")
+
+@ticker.continuous(**STREAM, sign_definition=True, deliver_when=moved_by("1%", or_older_than="1h"))
+async def price(ctx: Context) -> int:
+    return {code}
+
+@markets.continuous(**STREAM)
+async def prices(ctx: Context) -> dict[str, int]:
+    return dict(a=1)
+
+@rates.immediate(**TERMS, timeout=60)
+async def rate(ctx: Context) -> int:
+    return 1
+"""
+PROJECT = yaml.safe_load("""
+workflows: [w.py:ticker]
+policies:
+  Policy: {workflow: ticker, operator_sets: [1], delay: 1h}
+feeds:
+  Price: {policy: Policy, decimals: 2, max_change: 10%/1h, stale_after: 70m}
+funding:
+  gas: {deposit: 0.5 ether, per_day: 0.1 ether}
+  renewals: {deposit: 0.25 ether}
+  schedules: {deposit: 2 ether}
+""")
+CHAINS = (31_337, 31_338)
+
+
+class Interrupted(BaseException):
+    """Stands for Ctrl-C."""
+
+
+@dataclass
+class Author:
+    user: SafeUser
+    safes: dict[int, RealSafe]
+    account: Account
+    project: dict[str, Any]
+    sent: list[str]
+    """The function of each transaction that a key has sent."""
+    source: str = SOURCE
+    stops_after: tuple[str, ...] = ()
+    """The functions whose transactions interrupt the command."""
+
+    @property
+    def folder(self) -> Path:
+        return self.user.folder / "project"
+
+    @property
+    def mirror(self) -> str:
+        """No agent runs, so nothing requests the mirror."""
+        return self.user.safe.chain.rpc_url.replace("http", "https")
+
+    def write(self, code: int = 1) -> tuple[str, ...]:
+        """Write the project, and return the command that publishes it."""
+        (self.folder / "hourglass.yaml").write_text(yaml.safe_dump(self.project))
+        (self.folder / "w.py").write_text(self.source.format(code=code))
+        self.sent.clear()
+        return "release", "publish", "--force", "--no-wait", "--mirror", self.mirror
+
+    async def publish(self, code: int = 1) -> Any:
+        return await self.user.ask(*self.write(code), "--yes")
+
+    async def refusal(self) -> str:
+        with pytest.raises(ConfigError) as raised:
+            await self.publish()
+        assert self.sent == []
+        return raised.value.detail
+
+    async def connected(self) -> tuple[int, dict[int, str | None]]:
+        """Return the latest version's number, and the consumer of its first phase on each chain."""
+        async with open_silent_payer(load_network(self.user.folder / "network.yaml")) as payer:
+            latest = await payer.chain.latest_workflow(payer.address, "ticker")
+            assert latest is not None
+            found = {
+                chain_id: await read_consumer(payer, latest, PhaseIndex(0), chain_id) for chain_id in CHAINS
+            }
+        return latest.version, {chain_id: each and str(each.account) for chain_id, each in found.items()}
+
+    async def gas(self, sponsor: object, chain_id: int) -> tuple[str, str, list[str]]:
+        shown = await self.user.ask("gas", "show", str(sponsor), "--chain", str(chain_id))
+        return shown["balance"], shown["daily limit"], [text.split(":")[0] for text in shown["covers"]]
+
+
+def feeds_of(answer: Any, name: str = "Price") -> dict[int, str]:
+    return {feed["chain id"]: feed["feed"] for feed in answer["feeds"] if feed["name"] == name}
+
+
+@asynccontextmanager
+async def open_author(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Author]:
+    (tmp_path / "project").mkdir()
+    monkeypatch.chdir(tmp_path / "project")
+    # test_release_build.py covers the trial load.
+    monkeypatch.setattr("hourglass.operations.releases.rehearsal.load_bundle", AsyncMock(return_value=None))
+    monkeypatch.setattr(StreamMover, "live_payloads", AsyncMock(return_value={b""}))
+    async with Anvil.start() as home:
+        operator = OperatorRegistration(home.accounts[2].address, SecretKey(7), {1: (100,)})
+        deployed = await deploy_local(home, [operator], [home.accounts[1].address])
+        async with start_destination_chain(home, deployed, 1, is_ecdsa=False) as second:
+            first = await RealSafe.deploy(home)
+            safes = dict(zip(CHAINS, (first, await RealSafe.deploy(second.anvil, first.owners)), strict=True))
+            chain = deployed.settings(home.rpc_url, home.chain_id) | {"reports": str(second.reports)}
+            # A handover needs the setting `aggregators`, and the mock above connects to none.
+            settings = {"chain": chain, "chains": [second.settings()], "aggregators": [home.rpc_url]}
+            user = SafeUser(first, tmp_path, settings)
+            user.settings["key"] = {"file": user.key_file(deployed.admin)}
+            (tmp_path / "network.yaml").write_text(yaml.safe_dump(user.settings))
+            author, send = Author(user, safes, deployed.admin, deepcopy(PROJECT), []), TransactionSender.send
+
+            async def send_and_record(sender: Any, call: Call, *arguments: Any) -> Receipt:
+                receipt = await send(sender, call, *arguments)
+                author.sent.append(describe_call(call, sender.chain)[0])
+                if author.sent[-1] in author.stops_after:
+                    raise Interrupted
+                return receipt
+
+            monkeypatch.setattr(TransactionSender, "send", send_and_record)
+            yield author

@@ -1,0 +1,200 @@
+"""A JSON-RPC endpoint between a client and a real node, with the faults of endpoints: it errs, stalls, lags, lies."""
+
+import asyncio
+import json
+from collections import Counter
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
+from http import HTTPStatus
+from typing import Any
+
+import aiohttp
+from aiohttp import web
+from support.waiting import eventually
+
+LOOPBACK = "127.0.0.1"
+
+
+@dataclass(slots=True)
+class FaultyEndpoint:
+    """Well, until told otherwise. Every field may be changed at any time."""
+
+    node: str
+    session: aiohttp.ClientSession
+    url: str = ""
+    errs: bool = False
+    """502 for everything."""
+    refuses: str = ""
+    """A JSON-RPC error with these words for everything."""
+    limits: str = ""
+    """429 for everything, with these words."""
+    too_many: frozenset[str] = frozenset()
+    """429 for these methods."""
+    most_per_s: int = 0
+    """More requests within a second are refused with 429; 0: none is."""
+    stalls: bool = False
+    """No answer at all."""
+    swallows: bool = False
+    """Takes transactions and forgets them."""
+    most_blocks: int = 0
+    """An eth_getLogs of more is refused, as most endpoints do; 0: none is."""
+    oldest: int = 0
+    """Earlier blocks have been let go of."""
+    forgets: bool = False
+    """The state of every block but the newest."""
+    lag: int = 0
+    """So many of the newest blocks are not known here."""
+    takes_turns: bool = False
+    """Every other request is answered by a node that does not lag."""
+    guesses: bool = False
+    """Of blocks that are not known here it says that nothing happened in them, as some clients do."""
+    says_null: bool = False
+    """Of blocks that are not known here it answers null, as Besu does."""
+    earlier: dict[str, str] = field(default_factory=dict)
+    """Selectors of functions that are answered once as of this block instead of the one asked for."""
+    lies: dict[str, str] = field(default_factory=dict)
+    """What is found in the node's answers, and what is said instead."""
+    asked: Counter[str] = field(default_factory=Counter)
+    """Requests by method."""
+    too_wide: int = 0
+    """Requests for more than `most_blocks`."""
+    lately: list[float] = field(default_factory=list)
+    """When the requests of the last second came."""
+    healed: asyncio.Event = field(default_factory=asyncio.Event)
+    """Ends every stall."""
+
+    async def until_requested(self, method: str, count: int = 1) -> None:
+        """Wait for `count` further requests of a method."""
+        expected = self.asked[method] + count
+        await eventually(
+            lambda: self.asked[method] >= expected, f"{count} more {method}", details=self.asked.copy
+        )
+
+    async def answer(self, request: web.Request) -> web.Response:
+        try:
+            asked = await request.json()
+            if not isinstance(asked, list):
+                return await self._answer(asked)
+            answers = [await self._answer(one) for one in asked]
+            failed = next((one for one in answers if one.status != HTTPStatus.OK), None)
+            return failed or web.json_response([json.loads(one.text or "") for one in answers])
+        except aiohttp.ClientError:
+            # The node is away, or goes: a gateway says so.
+            return web.Response(status=502, text="<html>Bad Gateway</html>")
+
+    async def _answer(self, asked: dict[str, Any]) -> web.Response:
+        self.asked[asked["method"]] += 1
+        if self.stalls:
+            await self.healed.wait()
+        if self.errs:
+            return web.Response(status=502, text="<html>Bad Gateway</html>")
+        now = asyncio.get_running_loop().time()
+        self.lately = [at for at in self.lately if at > now - 1]
+        is_limited = self.limits or 0 < self.most_per_s <= len(self.lately)
+        if is_limited or asked["method"] in self.too_many:
+            text = self.limits or "Too Many Requests"
+            return web.Response(status=429, text=text, headers={"Retry-After": "1"})
+        self.lately.append(now)
+        if self.refuses:
+            return self._said(asked, error={"code": -32005, "message": self.refuses})
+        if self.most_blocks and asked["method"] == "eth_getLogs" and _blocks(asked) > self.most_blocks:
+            self.too_wide += 1
+            return self._said(asked, error={"code": -32602, "message": "block range is too wide"})
+        if asked["method"] == "eth_getBlockByNumber" and _number(asked) < self.oldest:
+            return self._said(asked, error={"code": 4444, "message": "pruned history unavailable"})
+        if (
+            self.forgets
+            and asked["method"] in ("eth_call", "eth_getBalance")
+            and asked["params"][1] != "latest"
+        ):
+            return self._said(asked, error={"code": -32000, "message": "missing trie node 5a1c (path )"})
+        if self.swallows and asked["method"] == "eth_sendRawTransaction":
+            return self._said(asked, result="0x" + "00" * 32)
+        if asked["method"] == "eth_call":
+            call, block, *override = asked["params"]
+            asked["params"] = [call, self.earlier.pop(call["data"][:10], block), *override]
+        lags = self.lag and not (self.takes_turns and self.asked.total() % 2)
+        if lags and (hidden := await self._as_lagging(asked)) is not None:
+            return self._said(asked, **hidden)
+        text = json.dumps(await self._node(asked))
+        for truth, lie in self.lies.items():
+            text = text.replace(truth, lie)
+        return web.json_response(text=text)
+
+    async def _as_lagging(self, asked: dict[str, Any]) -> dict[str, Any] | None:
+        """What is said by a node that has not seen the newest blocks; None if that makes no difference."""
+        head = int((await self._node({**asked, "method": "eth_blockNumber", "params": []}))["result"], 16)
+        newest = max(0, head - self.lag)
+        parameters = asked["params"]
+        for index, one in enumerate(parameters):
+            if one in ("latest", "pending"):
+                parameters[index] = hex(newest)
+        match asked["method"], parameters:
+            case "eth_getBlockByNumber", [number, *_] if int(number, 16) > newest:
+                return {"result": None}
+            case "eth_getBlockByHash", [block, *_]:
+                unknown = await self._unless_known(asked, block, newest)
+                return None if unknown is None else {"result": None}
+            case "eth_getLogs", [{"blockHash": block}]:
+                unknown = await self._unless_known(asked, block, newest)
+                return {"result": []} if unknown is not None and self.guesses else unknown
+            case "eth_getLogs", [query]:
+                if int(query["fromBlock"], 16) > newest:
+                    return {"result": []}
+                query["toBlock"] = hex(min(int(query["toBlock"], 16), newest))
+            case (("eth_call" | "eth_getBalance"), [_, {"blockHash": block}]):
+                return await self._unless_known(asked, block, newest)
+            case "eth_getTransactionReceipt", _:
+                found = (await self._node(asked))["result"]
+                if found is not None and int(found["blockNumber"], 16) > newest:
+                    return {"result": None}
+        return None
+
+    async def _unless_known(self, asked: dict[str, Any], block: str, newest: int) -> dict[str, Any] | None:
+        found = (await self._node({**asked, "method": "eth_getBlockByHash", "params": [block, False]}))[
+            "result"
+        ]
+        if found is not None and int(found["number"], 16) <= newest:
+            return None
+        if self.says_null:
+            return {"result": None}
+        return {"error": {"code": -32000, "message": "header not found"}}
+
+    async def _node(self, asked: dict[str, Any]) -> dict[str, Any]:
+        async with self.session.post(self.node, json=asked) as response:
+            answer: dict[str, Any] = await response.json()
+            return answer
+
+    @staticmethod
+    def _said(asked: dict[str, Any], **parts: Any) -> web.Response:
+        return web.json_response({"jsonrpc": "2.0", "id": asked["id"], **parts})
+
+
+def _blocks(asked: dict[str, Any]) -> int:
+    (query,) = asked["params"]
+    return int(query["toBlock"], 16) - int(query["fromBlock"], 16) + 1 if "toBlock" in query else 1
+
+
+def _number(asked: dict[str, Any]) -> float:
+    number = asked["params"][0]
+    return int(number, 16) if number.startswith("0x") else float("inf")
+
+
+@asynccontextmanager
+async def faulty_endpoint(node: str) -> AsyncIterator[FaultyEndpoint]:
+    """In front of this node, on a free port of loopback."""
+    async with aiohttp.ClientSession() as session:
+        endpoint = FaultyEndpoint(node, session)
+        app = web.Application()
+        app.router.add_post("/{path:.*}", endpoint.answer)
+        runner = web.AppRunner(app, shutdown_timeout=0.1)
+        await runner.setup()
+        try:
+            site = web.TCPSite(runner, LOOPBACK, 0)
+            await site.start()
+            endpoint.url = f"http://{LOOPBACK}:{runner.addresses[0][1]}"
+            yield endpoint
+        finally:
+            endpoint.healed.set()
+            await runner.cleanup()

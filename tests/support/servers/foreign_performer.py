@@ -1,0 +1,42 @@
+"""Runs a performer that uses none of our code (`e2e/performers`) as a process of its own."""
+
+import os
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from support.folders import TESTS
+
+from hourglass.runtime.process_group import child_process_group
+
+SERVER = TESTS / "e2e" / "performers" / "foreign_performer.py"
+
+
+def command(address: str) -> tuple[str, ...]:
+    """What starts it."""
+    return sys.executable, str(SERVER), address
+
+
+@contextmanager
+def foreign_performer(
+    address: str = "127.0.0.1:0", **environment: str
+) -> Iterator[tuple[str, subprocess.Popen[str]]]:
+    """One that listens: its address, and its process."""
+    process = subprocess.Popen(
+        command(address),
+        stdout=subprocess.PIPE,
+        text=True,
+        env={**os.environ, **environment},
+        process_group=child_process_group(),
+    )
+    try:
+        assert process.stdout is not None
+        said = process.stdout.readline()
+        assert said.startswith("listening on "), said
+        yield f"127.0.0.1:{said.split()[-1]}", process
+    finally:
+        process.kill()
+        process.wait()
+        if process.stdout is not None:
+            process.stdout.close()

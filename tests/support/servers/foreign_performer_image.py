@@ -1,0 +1,107 @@
+"""An image of the foreign performer, made of this machine's own Python: nothing is pulled."""
+
+import asyncio
+import io
+import os
+import re
+import subprocess
+import sys
+import sysconfig
+import tarfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import aiodocker
+import google.protobuf
+import grpc
+from support.servers.foreign_performer import SERVER
+from support.system_tools import unavailable
+
+from agent.performers.container import connect
+from hourglass.errors import ConfigError
+
+LEFT_OUT = {"site-packages", "test", "tests", "idlelib", "tkinter", "ensurepip", "__pycache__", "turtledemo"}
+PORT = 8080
+PACKAGES = Path("/packages")
+
+
+@contextmanager
+def built() -> Iterator[str]:
+    """The image's name, until the context ends. Skips the test where no engine answers."""
+    name = f"hourglass-test-performer:{os.getpid()}"
+    try:
+        asyncio.run(_build(name))
+    except (ConfigError, OSError, aiodocker.DockerError) as error:
+        unavailable(f"no Docker engine answers: {error}")
+    try:
+        yield name
+    finally:
+        asyncio.run(_forget(name))
+
+
+async def _build(name: str) -> None:
+    async with connect() as docker:
+        await docker.version()
+        await docker.images.build(fileobj=_context(), encoding="identity", tag=name, rm=True)
+
+
+async def _forget(name: str) -> None:
+    async with aiodocker.Docker() as docker:
+        await docker.images.delete(name, force=True)
+
+
+def _context() -> io.BytesIO:
+    """What the engine builds from: a Dockerfile and a root file system, as a tar."""
+    out = io.BytesIO()
+    with tarfile.open(fileobj=out, mode="w", dereference=True) as tar:
+        packages = _packages()
+        for path in sorted(set(_files())):
+            # Not where they are here: that may be below what the container has a file system of its own for.
+            inside = PACKAGES / path.relative_to(packages) if path.is_relative_to(packages) else path
+            tar.add(path, f"root{inside}", recursive=False)
+        tar.add(SERVER, "root/foreign_performer.py")
+        tar.add("/etc/nsswitch.conf", "root/etc/nsswitch.conf")
+        dockerfile = _dockerfile().encode()
+        entry = tarfile.TarInfo("Dockerfile")
+        entry.size = len(dockerfile)
+        tar.addfile(entry, io.BytesIO(dockerfile))
+    out.seek(0)
+    return out
+
+
+def _dockerfile() -> str:
+    libraries = sysconfig.get_config_var("LIBDIR")
+    return (
+        "FROM scratch\n"
+        "COPY root/ /\n"
+        f"ENV PYTHONPATH={PACKAGES} PYTHONDONTWRITEBYTECODE=1 LD_LIBRARY_PATH={libraries}\n"
+        f'ENTRYPOINT ["{_interpreter()}", "/foreign_performer.py", "0.0.0.0:{PORT}"]\n'
+    )
+
+
+def _packages() -> Path:
+    return Path(grpc.__file__).parents[1]
+
+
+def _interpreter() -> Path:
+    return Path(sys.base_prefix) / "bin" / f"python{sys.version_info.major}.{sys.version_info.minor}"
+
+
+def _files() -> Iterator[Path]:
+    standard = Path(sysconfig.get_path("stdlib", vars={"installed_base": sys.base_prefix}))
+    packages = _packages()
+    binaries = [_interpreter()]
+    for folder in (standard, packages / "grpc", Path(google.protobuf.__file__).parents[1]):
+        for path in folder.rglob("*"):
+            inside = path.relative_to(folder).parts
+            if path.is_file() and not LEFT_OUT & set(inside) and "config-" not in str(inside):
+                yield path
+                if ".so" in path.suffixes:
+                    binaries.append(path)
+    yield packages / "typing_extensions.py"
+    yield _interpreter()
+    for binary in binaries:
+        linked = subprocess.run(["ldd", str(binary)], capture_output=True, text=True, check=False).stdout
+        for library in re.findall(r"(?:=> )?(/\S+) \(0x", linked):
+            yield Path(library)

@@ -1,0 +1,184 @@
+"""Real NATS servers on settings that `write_bus_config` has written, and nodes that connect to them by these."""
+
+import asyncio
+import shutil
+from collections.abc import AsyncIterator, Iterator
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+from support.waiting import TIMEOUT_S
+
+from hourglass.bus.config import BusConfig
+from hourglass.bus.nats import NatsBus
+from hourglass.bus.port import Delivery
+from hourglass.bus.secured_bus import BusChanges, BusMember, write_bus_config
+from hourglass.bus.server_files import server_folder
+from hourglass.bus.topology import Leaf, Server, Topology
+from hourglass.localnet.nats_server import NatsServer, free_port
+from hourglass.workflow.identifiers import Address, OperatorSetId
+from messages.node_permissions import StreamRights, agent_access, aggregator_access, observer_access
+from messages.subjects import (
+    agent_consumer_name,
+    aggregator_consumer_name,
+    requests_filter,
+    responses_filter,
+    set_token,
+)
+
+SET = OperatorSetId(Address(b"\x11" * 20), 1)
+ALICE, BOB, AGGREGATOR = Address(b"\xaa" * 20), Address(b"\xbb" * 20), Address(b"\x99" * 20)
+HOSTS = ("localhost", "127.0.0.1")
+EXECUTION = "00" * 32
+ELECTION_S = TIMEOUT_S
+"""Longer than servers take to agree on who leads, on the slowest machine."""
+
+
+def agent(operator: Address, public_key: str | None = None) -> BusMember:
+    return BusMember(agent_consumer_name(operator), agent_access(operator, (SET,)), public_key)
+
+
+def aggregator(address: Address = AGGREGATOR, rights: StreamRights = StreamRights.ADMINISTER) -> BusMember:
+    return BusMember(aggregator_consumer_name(address), aggregator_access(address, (SET,), rights))
+
+
+def observer() -> BusMember:
+    return BusMember("observer-console", observer_access())
+
+
+EVERYBODY = (agent(ALICE), agent(BOB), aggregator(), observer())
+
+
+def request(verb: str = "phase") -> str:
+    return f"{verb}.{set_token(SET)}.{EXECUTION}.0"
+
+
+def answer(operator: Address, verb: str = "attest") -> str:
+    return f"{request(verb)}.{operator.hex()}"
+
+
+@contextmanager
+def publish_timeout(bus: object, timeout_s: float) -> Iterator[None]:
+    """Shorten the timeout of a real or in-memory connection, only for the step that must time out."""
+    with pytest.MonkeyPatch.context() as patch:
+        if isinstance(bus, NatsBus):
+            patch.setattr(bus, "config", bus.config.model_copy(update={"publish_timeout_s": timeout_s}))
+        else:
+            patch.setattr(bus, "publish_timeout_s", timeout_s)
+        yield
+
+
+@asynccontextmanager
+async def hearing(node: NatsBus, stream: str, consumer: str) -> AsyncIterator[asyncio.Queue[Delivery]]:
+    heard: asyncio.Queue[Delivery] = asyncio.Queue()
+    subjects = responses_filter() if stream == "RESPONSES" else requests_filter((SET,))
+
+    async def read() -> None:
+        async with node.subscribe(stream, consumer, subjects) as deliveries:
+            async for delivery in deliveries:
+                await delivery.ack()
+                heard.put_nowait(delivery)
+
+    task = asyncio.create_task(read())
+    try:
+        yield heard
+    finally:
+        await end(task)
+
+
+async def end(task: asyncio.Task[None]) -> None:
+    """Until Python 3.12 a cancellation that comes together with what the client waits for is swallowed."""
+    while not task.done():
+        task.cancel()
+        await asyncio.wait((task,), timeout=0.5)
+
+
+async def next_of(heard: asyncio.Queue[Any]) -> tuple[str, bytes]:
+    async with asyncio.timeout(TIMEOUT_S):
+        message = await heard.get()
+    return message.subject, message.data
+
+
+async def until(heard: asyncio.Queue[Any], *wanted: bytes) -> None:
+    """Return once all of these have come, whatever comes again: what a server has forgotten to be acknowledged does."""
+    missing = set(wanted)
+    async with asyncio.timeout(ELECTION_S):
+        while missing:
+            missing.discard((await heard.get()).data)
+
+
+@dataclass(slots=True)
+class SecuredBus:
+    """The servers, their folder, and whoever is connected."""
+
+    folder: Path
+    place: Topology
+    servers: dict[str, NatsServer]
+    """By name; the only one has none."""
+    connections: AsyncExitStack
+
+    @property
+    def server(self) -> NatsServer:
+        """The only one."""
+        return self.servers[""]
+
+    def config(self, member: BusMember, **changes: Any) -> BusConfig:
+        """A node's settings, as they were written for it, with its files on a host of its own."""
+        written, host = self.folder / "nodes" / member.name, self.folder / "hosts" / member.name
+        if written.exists():
+            shutil.copytree(written, host, dirs_exist_ok=True)
+        settings = yaml.safe_load((host / "bus.yaml").read_text("utf-8").replace(str(written), str(host)))
+        return BusConfig.model_validate({"publish_timeout_s": TIMEOUT_S, **settings["bus"], **changes})
+
+    async def connect(self, member: BusMember, **changes: Any) -> NatsBus:
+        """Be this node."""
+        config = self.config(member, **changes)
+        return await self.connections.enter_async_context(NatsBus.connect(config))
+
+    async def change(self, *members: BusMember, with_former_keys: bool = False) -> BusChanges:
+        """Another operator set, which the running server takes."""
+        changes = write_bus_config(self.folder, members, self.place, datetime.now(UTC), with_former_keys)
+        await self.server.reload()
+        return changes
+
+
+@asynccontextmanager
+async def secured_bus(
+    folder: Path, *members: BusMember, place: Topology | None = None, more: str = ""
+) -> AsyncIterator[SecuredBus]:
+    """For these nodes, or for everybody; on one server, unless another place is named, with `more` in its settings."""
+    place = place or Topology((Server(HOSTS, await free_port()),))
+    write_bus_config(folder, members or EVERYBODY, place, datetime.now(UTC))
+    servers = {}
+    async with AsyncExitStack() as running, AsyncExitStack() as connections:
+        for one in (*place.servers, *(leaf.server for leaf in place.leaves)):
+            with (server_folder(folder, one.name) / "nats.conf").open("a") as settings:
+                settings.write(more)
+            start = NatsServer.start(server_folder(folder, one.name), one.port, secured=True)
+            servers[one.name] = await running.enter_async_context(start)
+        yield SecuredBus(folder, place, servers, connections)
+
+
+async def cluster(*behind_leaf: BusMember) -> Topology:
+    """Three servers, and one more for a site with these nodes, if there are any."""
+    servers = [
+        Server(
+            HOSTS,
+            await free_port(),
+            name,
+            await free_port(),
+            await free_port(),
+            monitor_port=await free_port(),
+        )
+        for name in "abc"
+    ]
+    return Topology(tuple(servers), (await site(*behind_leaf),) if behind_leaf else ())
+
+
+async def site(*nodes: BusMember) -> Leaf:
+    """A site's own server, for these nodes."""
+    return Leaf(Server(HOSTS, await free_port(), "site"), tuple(one.name for one in nodes))

@@ -1,0 +1,17 @@
+"""Reads the conformance data."""
+
+import json
+from typing import Any
+
+from support.folders import TESTS
+
+
+def load(name: str) -> dict[str, Any]:
+    """One file of `data/`."""
+    data: dict[str, Any] = json.loads((TESTS / "conformance" / "data" / f"{name}.json").read_text("utf-8"))
+    return data
+
+
+def raw(text: str) -> bytes:
+    """Bytes from 0x-hexadecimal."""
+    return bytes.fromhex(text.removeprefix("0x"))
