@@ -159,8 +159,8 @@ def test_the_slowest_rule_decides_whether_a_feed_goes_stale() -> None:
 RELEASED_READER = """
 import json, sys
 from hourglass import key_id, moved_by
-from hourglass.workflow.streams.feed_updates import TimedPrice
-from hourglass.workflow.streams.series import decode_continuous_metadata, encode_continuous_metadata
+from hourglass.workflow.feed_updates import TimedPrice
+from hourglass.workflow.series import decode_continuous_metadata, encode_continuous_metadata
 
 keyed, single = (decode_continuous_metadata(bytes.fromhex(text)) for text in sys.argv[1:3])
 due = [
