@@ -1,4 +1,4 @@
-"""Loads an installed release in the sandbox. Agents and `hourglass release build` share this code."""
+"""Loads an installed release in the sandbox. Agents and `trial_load.py` share this code."""
 
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager

@@ -39,12 +39,15 @@ CORE_NODE = Path(__file__).with_name("core_node.py")
 FIVE_TYPES = f"{WORKFLOWS / 'five_types.py'}:five"
 PACKAGES = ("hourglass", "agent", "aggregator", "messages")
 DELETED = (
+    "aggregator.extensions",
     "hourglass.extensions",
     "hourglass.devtools",
-    # The layers above the core, which import those two.
+    # The packages that import those.
     "hourglass.avs",
+    "hourglass.checks",
     "hourglass.cli",
     "hourglass.client",
+    "hourglass.localnet",
     "hourglass.operations",
     "hourglass.replay",
     "hourglass.templates",

@@ -1,4 +1,4 @@
-"""The system programs that tests need. `PYTHONPATH=tests python -m support.system_tools` installs the missing ones with apt.
+"""The system programs that tests need. `make system-tools` installs the missing ones with apt.
 
 A test calls `require` for the programs that it runs. If one is missing, the test is skipped with the reason. If the
 variable `CI` is set, the test fails instead, so that a green run means that every test ran.

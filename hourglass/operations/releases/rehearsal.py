@@ -16,17 +16,19 @@ from pathlib import Path
 
 import hourglass
 from hourglass.common.logger import Logger
-from hourglass.errors import ConfigError, ReleaseError
+from hourglass.errors import ReleaseError
 from hourglass.project.contract_addresses import CHAIN, LOCAL_CHAIN
 from hourglass.project.provided_modules import library_folders, provided_modules
 from hourglass.reasons import Reason
 from hourglass.releases.bundle import Bundle, unpack
 from hourglass.releases.install import install_dependencies
 from hourglass.releases.manifest import Dependency
+from hourglass.runtime.process_group import child_process_group
 from hourglass.runtime.user_cache import cache_folder
 
 KEPT_INSTALLATIONS = 3
 """The number of installed lock files that stay in the user's cache."""
+CONFINED_LOAD = "agent.releases.trial_load"
 UNCONFINED_LOAD = Path(__file__).with_name("unconfined_load.py")
 UNCONFINED_TIMEOUT_S = 60.0
 INCOMPLETE = re.compile(r"\b(ModuleNotFound|Import|FileNotFound|Permission)Error\b")
@@ -98,21 +100,31 @@ async def _load_confined(
     """Return the failure, which is empty if the bundle loads. Return None if the sandbox cannot be used."""
     if platform.system() != "Linux":
         return None
+    options = {
+        "digest": bundle.digest.hex(),
+        "code": str(code),
+        "packages": str(packages),
+        "environment": environment,
+    }
+    # -P keeps the project's folder off the import path, because it may have its own module named `agent`.
+    process = await asyncio.create_subprocess_exec(
+        *(sys.executable, "-P", "-m", CONFINED_LOAD, json.dumps(options)),
+        stdin=asyncio.subprocess.PIPE,
+        stdout=asyncio.subprocess.PIPE,
+        stderr=asyncio.subprocess.PIPE,
+        process_group=child_process_group(),
+    )
     try:
-        from agent.releases.loading import load_release
-        from agent.sandbox.quota import Quota
-    except ImportError:  # a program that publishes has its own module named `agent`
+        output, errors = await process.communicate(bundle.manifest.encode())
+    finally:
+        with suppress(ProcessLookupError):
+            process.kill()
+        await process.wait()
+    if process.returncode != 0:
+        log.debug("the sandbox's loader did not run", output=errors.decode(errors="replace"))
         return None
-    # The agent's modules use structlog directly. A first line applies the command's logging settings to them.
-    log.debug("loading a release in the sandbox")
-    try:
-        try:
-            async with load_release(bundle.digest, bundle.manifest, code, packages, environment, Quota()):
-                return ""
-        except ExceptionGroup as group:
-            raise group.exceptions[0] from None
-    except ConfigError as error:
-        return None if error.reason is Reason.SANDBOX_UNAVAILABLE else error.detail
+    failure: str | None = json.loads(output)
+    return failure
 
 
 async def _load_unconfined(bundle: Bundle, code: Path, packages: Path, environment: dict[str, str]) -> str:

@@ -144,6 +144,14 @@ def test_release_that_cannot_load_at_operators_does_not_build(tmp_path: Path, to
     assert named in message
 
 
+def test_project_with_its_own_agent_module_is_loaded_in_the_sandbox(tmp_path: Path) -> None:
+    outside = tmp_path / "outside.txt"
+    outside.write_text("")
+    top = f"open({str(outside)!r}).close()\n"
+    folder = write_project(tmp_path / "project", {"workflow.py": top + source("b''"), "agent.py": ""})
+    assert "PermissionError" in refusal(run("release", "build", cwd=folder))
+
+
 async def test_system_without_a_sandbox_hides_the_same_packages(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(rehearsal, "_load_confined", AsyncMock(return_value=None))
     assert await rehearsal.load_bundle(release("", code="import httpx\n" + source("b''")), None, 1) is None
