@@ -464,7 +464,7 @@ MUTANTS = (
         "aggregator/extensions/delivery/jobs/report_signatures.py",
         "        collection.invalid_signers.update(certified.operators)\n",
         "",
-        test="tests/unit/extensions/delivery/test_report_signatures.py::test_whoever_sends_bad_signatures_without_end_holds_up_nothing",
+        test="tests/unit/aggregator/extensions/delivery/test_report_signatures.py::test_whoever_sends_bad_signatures_without_end_holds_up_nothing",
     ),
     Mutant(
         "a destination chain's failure is blamed on the consumer",
@@ -629,7 +629,7 @@ MUTANTS = (
         "aggregator/extensions/delivery/jobs/stream_feeds.py",
         "            if awaits_leader:",
         "            if False:",
-        test="tests/unit/extensions/delivery/test_forwarder_work.py::test_a_reverting_call_is_sent_once_the_target_accepts_it",
+        test="tests/unit/aggregator/extensions/delivery/test_forwarder_work.py::test_a_reverting_call_is_sent_once_the_target_accepts_it",
     ),
     # Stream fees
     Mutant(
@@ -638,7 +638,7 @@ MUTANTS = (
         "aggregator/extensions/fees/late_signatures.py",
         " and message.result == decision.result:",
         ":",
-        test="tests/unit/extensions/fees/test_attendance.py::test_a_late_signature_counts_only_for_the_certified_value_and_in_time",
+        test="tests/unit/aggregator/extensions/fees/test_attendance.py::test_a_late_signature_counts_only_for_the_certified_value_and_in_time",
     ),
     Mutant(
         "stream fees count absences in settled periods",
@@ -646,7 +646,7 @@ MUTANTS = (
         ATTENDANCE,
         "max(first - self._first, 0), min(",
         "0, min(",
-        test="tests/unit/extensions/fees/test_attendance.py::test_only_a_periods_own_ticks_count",
+        test="tests/unit/aggregator/extensions/fees/test_attendance.py::test_only_a_periods_own_ticks_count",
     ),
     Mutant(
         "stream fees are corrected only if every absence is overstated",
@@ -654,7 +654,7 @@ MUTANTS = (
         ATTENDANCE,
         "        excess = max(",
         "        excess = min(",
-        test="tests/unit/extensions/fees/test_attendance.py::test_only_an_overstatement_above_one_percent_is_corrected",
+        test="tests/unit/aggregator/extensions/fees/test_attendance.py::test_only_an_overstatement_above_one_percent_is_corrected",
     ),
     Mutant(
         "stream fees are not refunded after a stale read",
@@ -662,6 +662,6 @@ MUTANTS = (
         "aggregator/extensions/fees/earlier/refunds.py",
         "self.now - item.missing_since >= FORGET_MISSING_S",
         "self.now >= item.missing_since",
-        test="tests/unit/extensions/fees/test_refunds.py::test_a_bill_that_a_lagging_endpoint_lacks_is_still_refunded",
+        test="tests/unit/aggregator/extensions/fees/test_refunds.py::test_a_bill_that_a_lagging_endpoint_lacks_is_still_refunded",
     ),
 )
