@@ -223,7 +223,7 @@ async def test_ready_made_consumers_fit_the_limits_that_deploy_suggests(
     assert {f"deliver, to {name}" for name in ("PriceFeed", "FixedCall", "WorkflowStarter")} <= delivered
 
 
-async def test_the_keepers_funding_pays_one_aggregator_at_100_gwei(on_fork: Fork, tmp_path: Path) -> None:
+async def test_keeper_template_funding_pays_one_aggregator_at_100_gwei(on_fork: Fork, tmp_path: Path) -> None:
     on_fork("amsterdam")
     await assert_the_shipped_funding_acts_at_100_gwei(tmp_path / "service")
 

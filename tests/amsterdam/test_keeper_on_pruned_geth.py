@@ -200,7 +200,7 @@ class Service:
 
 
 @pytest.mark.timeout(1_800)
-async def test_an_author_publishes_and_rolls_back_after_the_table_s_state_is_pruned(
+async def test_publish_and_rollback_succeed_after_the_tables_state_is_pruned(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with start_geth(tmp_path / "geth", ACCOUNTS.values()) as geth, AsyncExitStack() as stack:

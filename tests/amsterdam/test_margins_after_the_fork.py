@@ -12,7 +12,7 @@ from hourglass.devtools.bench.template_service import GWEI, GasMarket
 pytestmark = [pytest.mark.timeout(300), pytest.mark.processes]
 
 
-async def test_everybody_earns_from_a_feed_and_a_keeper(on_fork: Callable[[str], None]) -> None:
+async def test_feed_and_keeper_are_profitable_for_every_party(on_fork: Callable[[str], None]) -> None:
     on_fork("amsterdam")
     for scenario in SCENARIOS:
         if scenario.template in {"price-oracle", "keeper"}:
@@ -25,7 +25,7 @@ async def test_everybody_earns_from_a_feed_and_a_keeper(on_fork: Callable[[str],
 @pytest.mark.soak
 @pytest.mark.parametrize("fork", ["prague", "amsterdam"])
 @pytest.mark.parametrize("market", [CHEAPEST, GasMarket.at_price(GWEI // 2), GasMarket(5 * GWEI), DEAREST])
-async def test_everybody_earns_from_each_templates_whole_month(
+async def test_month_of_each_template_is_profitable_for_every_party(
     on_fork: Callable[[str], None], fork: str, market: GasMarket
 ) -> None:
     on_fork(fork)

@@ -30,7 +30,7 @@ FEEDS = "contracts:\n" + "".join(
 
 
 @pytest.mark.processes
-async def test_a_safes_batches_are_split_and_reported_by_the_forks_gas(
+async def test_safe_batches_are_split_and_reported_by_the_forks_gas_costs(
     on_fork: Callable[[str], None], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     on_fork("amsterdam")

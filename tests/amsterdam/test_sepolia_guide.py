@@ -56,7 +56,7 @@ async def follow_guide(reader: SepoliaReader) -> None:
     assert not re.findall(r"^!.*", reader.output_of("hourglass release publish"), re.MULTILINE)
 
 
-async def test_the_stated_ether_takes_a_team_to_an_upkeep_with_one_operator_down(
+async def test_documented_funding_reaches_an_upkeep_with_one_operator_down(
     tmp_path: Path, on_fork: Callable[[str], None]
 ) -> None:
     on_fork("amsterdam")

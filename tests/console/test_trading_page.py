@@ -171,7 +171,7 @@ async def test_page_trades_on_verified_prices(browser: Browser, project: Path, i
             await trade_with_wallet(page, chain.rpc_url)
 
 
-async def test_page_and_event_source_outlast_aggregators(
+async def test_page_and_event_source_recover_from_aggregator_outages(
     browser: Browser, project: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(project)  # Registering proposes the definition to the current project's policy.

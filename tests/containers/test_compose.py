@@ -64,7 +64,7 @@ def completes(compose: Compose) -> bool:
     return bool(json.loads(compose("run", "--rm", "hourglass", *EXECUTE))["status"] == "COMPLETED")
 
 
-def test_one_command_brings_up_a_network_of_containers_that_works(compose: Compose) -> None:
+def test_compose_up_starts_a_network_that_completes_an_execution(compose: Compose) -> None:
     assert completes(compose)
 
 
@@ -82,7 +82,7 @@ def test_release_with_a_dependency_runs_on_every_operator(
     assert (execution["status"], int(execution["result"], 16)) == ("COMPLETED", 42)
 
 
-def test_restart_bus_replaces_every_server_and_keeps_the_answers(compose: Compose) -> None:
+def test_restart_bus_replaces_every_server_and_keeps_stored_responses(compose: Compose) -> None:
     servers = [name for name in NODES if name.startswith("nats-")]
     assert completes(compose)
     containers, oldest = compose("ps", "-q", *servers).split(), _oldest_answer(compose)
@@ -107,7 +107,7 @@ def _oldest_answer(compose: Compose) -> str:
     return str(streams["RESPONSES"]["state"]["first_ts"])
 
 
-def test_prometheus_watches_every_node(compose: Compose, prometheus: int) -> None:
+def test_prometheus_scrapes_every_node(compose: Compose, prometheus: int) -> None:
     eventually_blocking(
         lambda: _states(prometheus) == ["up"] * 7,
         "seven healthy targets",

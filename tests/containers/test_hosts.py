@@ -49,13 +49,11 @@ async def until_late(hosts: Hosts, driver: NetworkDriver, execution: ExecutionId
     await driver.until(f"{', '.join(who)} to be late, not lost", are_late)
 
 
-async def test_the_price_oracle_completes(driver: NetworkDriver) -> None:
+async def test_price_oracle_completes_across_hosts(driver: NetworkDriver) -> None:
     await completes(driver, ORACLE, b"ETH/USD")
 
 
-async def test_a_phase_does_without_two_who_are_cut_off_and_they_come_late_and_not_never(
-    hosts: Hosts, driver: NetworkDriver
-) -> None:
+async def test_phase_completes_without_two_partitioned_operators(hosts: Hosts, driver: NetworkDriver) -> None:
     away = ("operator-4", "operator-5")
     with hosts.cut_off(*away):
         missed = await completes(driver)
@@ -93,7 +91,7 @@ async def test_executions_complete_while_a_site_is_partitioned_and_after_it_rejo
     await everybody_signs(driver)
 
 
-async def test_one_aggregator_goes_on_where_both_were_stopped_in_their_tracks(
+async def test_execution_completes_when_one_of_two_paused_aggregators_resumes(
     hosts: Hosts, driver: NetworkDriver
 ) -> None:
     execution = await driver.execute(BEAT, b"3")
@@ -109,7 +107,7 @@ async def test_one_aggregator_goes_on_where_both_were_stopped_in_their_tracks(
     hosts.host(AGGREGATORS[0]).unpause()
 
 
-async def test_links_may_be_slow_and_lose_packets(
+async def test_execution_completes_over_slow_and_lossy_links(
     hosts: Hosts, driver: NetworkDriver, record_property: Callable[[str, object], None]
 ) -> None:
     began = time.monotonic()
@@ -128,7 +126,7 @@ async def test_links_may_be_slow_and_lose_packets(
     await everybody_signs(driver)
 
 
-async def test_a_stranger_is_not_let_in_and_an_operator_speaks_for_itself_alone(hosts: Hosts) -> None:
+async def test_bus_denies_non_members_and_operators_that_impersonate_another(hosts: Hosts) -> None:
     assert hosts.written is not None
     me, other = (hosts.written.operators[name].hex() for name in ("operator-1", "operator-2"))
     avs = hosts.written.deployment.avs.hex()
@@ -143,7 +141,7 @@ async def test_a_stranger_is_not_let_in_and_an_operator_speaks_for_itself_alone(
         assert (code, printed.rpartition("\n")[2]) == (0, outcome)
 
 
-async def test_an_agent_keeps_up_with_a_phase_a_second_on_a_quarter_of_a_core_and_128_megabytes(
+async def test_agent_sustains_one_phase_per_second_on_a_quarter_core_and_128_mb(
     hosts: Hosts, driver: NetworkDriver
 ) -> None:
     small = "operator-3"

@@ -76,7 +76,7 @@ async def hosts(image: str) -> AsyncIterator[tuple[Host, Host]]:
         yield one, await stack.enter_async_context(running(docker, image))
 
 
-async def test_packets_are_late_and_lost_both_ways_and_tcp_still_gets_everything_across(
+async def test_slow_link_delays_and_drops_packets_both_ways_and_tcp_delivers_all_data(
     hosts: tuple[Host, Host],
 ) -> None:
     here, there = hosts
@@ -93,14 +93,14 @@ async def test_packets_are_late_and_lost_both_ways_and_tcp_still_gets_everything
     assert slow.whole
 
 
-async def test_a_container_may_end_while_its_link_is_slow(hosts: tuple[Host, Host]) -> None:
+async def test_slow_link_exits_cleanly_after_its_container_is_killed(hosts: tuple[Host, Host]) -> None:
     _, there = hosts
     with slow_link(there.pid, delay_ms=150):
         await there.container.kill()
         await there.container.wait()
 
 
-async def test_when_the_packet_queue_fails_packets_pass_and_the_test_is_told(
+async def test_failed_packet_queue_passes_packets_and_raises_an_error(
     hosts: tuple[Host, Host], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     here, there = hosts

@@ -60,7 +60,7 @@ async def containers_of(operator: Address) -> list[dict[str, Any]]:
         return [await one.show() for one in found]
 
 
-async def test_tasks_and_phases_are_served_and_nothing_is_left(image: str) -> None:
+async def test_container_serves_tasks_and_phases_and_is_removed_on_exit(image: str) -> None:
     async with running(image, environment={"L1_RPC_URL": "http://l1", "TASK_MAILBOX": "0x0"}) as performer:
         assert await performer.perform(task(b"abc"), TIMEOUT_S) == b"cba"
         assert await performer.perform(phase(), TIMEOUT_S) == b"payload by phase"
@@ -78,7 +78,7 @@ async def test_tasks_and_phases_are_served_and_nothing_is_left(image: str) -> No
     assert await containers_of(OPERATOR) == []
 
 
-async def test_killed_while_it_works_it_is_started_again_and_the_reason_is_told(image: str) -> None:
+async def test_container_killed_mid_task_is_reported_as_crashed_and_restarted(image: str) -> None:
     async with running(image) as performer:
         await performer.perform(task(b"abc"), TIMEOUT_S)
         (first,) = await containers_of(OPERATOR)
@@ -100,7 +100,7 @@ async def test_killed_while_it_works_it_is_started_again_and_the_reason_is_told(
     assert await containers_of(OPERATOR) == []
 
 
-async def test_what_an_earlier_run_left_behind_is_removed_and_no_other_s(image: str) -> None:
+async def test_startup_removes_only_the_same_operators_leftover_containers(image: str) -> None:
     async with running(image, OTHER) as others:
         await others.perform(task(b"abc"), TIMEOUT_S)
         async with aiodocker.Docker() as docker:
@@ -113,7 +113,7 @@ async def test_what_an_earlier_run_left_behind_is_removed_and_no_other_s(image: 
         assert await others.perform(task(b"abc"), TIMEOUT_S) == b"cba"
 
 
-async def test_a_network_of_the_engine_may_be_shared(image: str) -> None:
+async def test_performer_is_reachable_on_a_shared_docker_network(image: str) -> None:
     async with aiodocker.Docker() as docker:
         network = await docker.networks.create({"Name": f"hourglass-test-{os.getpid()}"})
         try:
@@ -123,7 +123,9 @@ async def test_a_network_of_the_engine_may_be_shared(image: str) -> None:
             await network.delete()
 
 
-async def test_an_image_that_is_nowhere_is_named(image: str, capsys: pytest.CaptureFixture[str]) -> None:
+async def test_missing_image_is_logged_and_performer_is_unreachable(
+    image: str, capsys: pytest.CaptureFixture[str]
+) -> None:
     async with running(f"{CLOSED_ADDRESS}/no/such:image") as performer:
         await eventually(
             lambda: f"{CLOSED_ADDRESS}/no/such" in capsys.readouterr().out, "the image in the log"
@@ -137,7 +139,7 @@ async def test_an_image_that_is_nowhere_is_named(image: str, capsys: pytest.Capt
     "host",
     [pytest.param(f"tcp://{CLOSED_ADDRESS}", id="closed port"), "unix:///no/such/socket", "nonsense", None],
 )
-async def test_without_an_engine_the_agent_does_not_start(
+async def test_unreachable_docker_engine_is_a_config_error(
     monkeypatch: pytest.MonkeyPatch, host: str | None
 ) -> None:
     if host is None:

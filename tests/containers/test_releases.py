@@ -159,7 +159,7 @@ async def result_of(execution: Execution, workflow: Workflow, phase: int) -> Any
     return await execution.result(workflow.phases[phase], timeout_s=HOSTS_TIMEOUT_S)
 
 
-async def test_release_upgrade_and_rollback_overlap_the_streams_and_restart_nothing(
+async def test_release_upgrade_and_rollback_overlap_streams_without_node_restarts(
     network: Network, tmp_path: Path, record_property: Callable[[str, object], None]
 ) -> None:
     network.write(1)

@@ -155,7 +155,7 @@ async def firm(launch: Launch, release: str, tmp_path: Path) -> AsyncIterator[Fi
         yield Firm(await RealSafe.deploy(launch.source), tmp_path / "host", release, stack, {})
 
 
-async def test_a_safe_serves_two_services_from_one_host_is_paid_by_both_and_leaves_one(
+async def test_safe_operator_joins_two_avss_from_one_host_is_paid_by_both_and_leaves_one(
     launch: Launch, firm: Firm
 ) -> None:
     # Only an earlier vault has claims, which the Safe collects here.

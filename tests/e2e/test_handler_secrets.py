@@ -41,7 +41,7 @@ async def require_reasons(play: LocalNetworkDriver, spec: str, payload: bytes, *
     return json.dumps(await play.known(execution, 0), ensure_ascii=False).encode()
 
 
-async def test_no_secret_of_a_handler_reaches_the_bus_a_log_or_a_signature(
+async def test_handler_secrets_never_reach_the_bus_a_log_or_a_signature(
     workflows: Path, tmp_path: Path
 ) -> None:
     file, address, key_file = workflows / "careless.py", f"127.0.0.1:{await free_port()}", tmp_path / "link"

@@ -47,7 +47,7 @@ def assert_counts(reader: Reader) -> None:
 
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("owner", ["key", "safe"])
-async def test_the_launch_guide_ends_with_a_feed_on_both_chains_that_every_operator_earns_from(
+async def test_launch_guide_yields_a_feed_on_both_chains_that_pays_every_operator(
     tmp_path: Path, owner: str
 ) -> None:
     async with AsyncExitStack() as stack:

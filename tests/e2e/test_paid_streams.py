@@ -247,7 +247,7 @@ async def test_restarted_aggregators_settle_and_refund_a_stream_of_a_replaced_va
         assert bill["seconds settled"] > 0
 
 
-async def test_an_honest_aggregator_pays_the_operators_that_another_leaves_out() -> None:
+async def test_honest_aggregator_pays_the_operators_that_another_omits() -> None:
     """An ECDSA certificate holds a bare quorum, so the honest aggregator must also count late signatures."""
     async with paid_service("paid", is_ecdsa=True) as service:
         liar = service.network.aggregators[1]

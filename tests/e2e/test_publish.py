@@ -132,7 +132,7 @@ def accepting(*stakes: int) -> list[OperatorPlan]:
     [(1,), (30, 25, 20, 15, 10)],
     ids=["one operator", "five operators"],
 )
-async def test_upgrade_and_rollback_keep_the_stream_and_each_execution_s_code(
+async def test_upgrade_and_rollback_keep_the_stream_and_each_executions_code(
     tmp_path: Path, stakes: tuple[int, ...]
 ) -> None:
     async with author_on(tmp_path, *accepting(*stakes)) as author:
@@ -186,7 +186,7 @@ async def test_upgrade_and_rollback_keep_the_stream_and_each_execution_s_code(
     assert all(earlier < later for (earlier, _), (later, _) in pairwise(author.values)), author.values
 
 
-async def test_nothing_is_registered_without_a_quorum_and_a_changed_handler_is_a_change(
+async def test_publish_needs_a_ready_quorum_and_detects_a_changed_handler(
     tmp_path: Path,
 ) -> None:
     reviewing = OperatorPlan("reviewer", 40, (), releases={"creators": [{"delay_s": 280}]})

@@ -93,7 +93,7 @@ async def downgraded(node: LocalNode, source: Path) -> AsyncIterator[tuple[Path,
         await process.wait()
 
 
-async def test_old_aggregator_and_commands_serve_a_release_and_an_old_agent_refuses_it(
+async def test_old_aggregator_and_commands_serve_a_release_and_an_old_agent_rejects_it(
     tmp_path: Path,
 ) -> None:
     (old := tmp_path / "old").mkdir()

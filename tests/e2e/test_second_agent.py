@@ -36,7 +36,7 @@ def reasons(second: NodeProcess) -> list[str]:
     return [json.loads(line).get("reason", "") for line in lines if line.startswith("{")]
 
 
-async def test_a_second_agent_signs_nothing_until_the_first_has_gone(workflows: Path, tmp_path: Path) -> None:
+async def test_second_agent_signs_nothing_until_the_first_stops(workflows: Path, tmp_path: Path) -> None:
     spec = f"{workflows / 'single.py'}:single"
     port = await free_port()
     async with start_local(NetworkPlan((OperatorPlan("operator-1", 100, (spec,)),))) as network:

@@ -116,7 +116,7 @@ def create_project(folder, template, *edits):
     return project
 
 
-async def test_status_names_each_way_in_which_a_keeper_breaks_and_sees_it_recover(tmp_path: Path) -> None:
+async def test_status_reports_each_keeper_failure_and_its_recovery(tmp_path: Path) -> None:
     edits = ('interval="1m"', 'interval="2s"'), ("depth=3", "max_backoff=0"), ('every("1m")', 'every("10s")')
     project = create_project(tmp_path, "keeper", *edits)
     with local_network(project, operators=1, fees=True, options=("--block-time", "0.5")) as shell:
@@ -305,7 +305,7 @@ async def price(ctx: Context) -> int:
 """
 
 
-async def test_status_asks_the_consumer_itself_about_starters_and_reads(tmp_path: Path) -> None:
+async def test_status_queries_the_consumer_about_starters_and_reads(tmp_path: Path) -> None:
     source = "0x" + "71" * 20
     (tmp_path / "workflow.py").write_text(TICKER.format(source=source), "utf-8")
     (tmp_path / "hourglass.yaml").write_text(

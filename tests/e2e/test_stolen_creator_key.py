@@ -173,7 +173,7 @@ async def start_drill(folder: Path, *others: OperatorPlan, **options: Any) -> As
         yield drill
 
 
-async def test_a_stolen_key_changes_no_consumer_and_an_honest_upgrade_passes(tmp_path: Path) -> None:
+async def test_stolen_creator_key_affects_no_consumer_and_honest_upgrade_succeeds(tmp_path: Path) -> None:
     forged = tmp_path / "forged.py"
     forged.write_text(SOURCE.format(price=130, operator_set=2, deliver_to=""))
     async with start_drill(tmp_path, OperatorPlan("thief", {2: 1}, (f"{forged}:oracle",))) as drill:

@@ -255,7 +255,7 @@ class Executions:
         *(pytest.param(commit, ORDER, id=name) for name, commit in RELEASES.items()),
     ],
 )
-async def test_a_network_is_updated_while_executions_run_and_none_fails(
+async def test_network_update_fails_no_running_execution(
     commit: str, order: tuple[str, ...], tmp_path: Path
 ) -> None:
     async with network_of(commit, tmp_path) as network, AsyncExitStack() as stack:

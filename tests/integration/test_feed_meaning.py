@@ -293,7 +293,7 @@ async def test_a_local_network_starts_no_workflow_whose_feed_has_other_decimals(
     [("Feed", "workflow.py", UNSTATED), ("MarketFeed", "markets.py", UNSTATED_MARKETS)],
     ids=["push", "pull"],
 )
-async def test_other_decimals_in_the_project_file_are_refused_while_the_deployed_feed_stays(
+async def test_other_decimals_in_the_project_file_are_rejected_while_the_deployed_feed_stays(
     service, name, file, unstated
 ):
     """On a real network, `deploy contracts` keeps every address, so the edit leaves no second feed to compare with."""
@@ -318,7 +318,7 @@ async def test_other_decimals_in_the_project_file_are_refused_while_the_deployed
     await service.command(f"workflow register {file}")
 
 
-async def test_other_decimals_in_the_project_file_are_refused_for_a_feed_without_a_policy(service):
+async def test_other_decimals_in_the_project_file_are_rejected_for_a_feed_without_a_policy(service):
     code = UNGUARDED.format('immediate(timeout="1m"').replace("-> Decimal", "-> int")
     (service.folder / "plain.py").write_text(code.replace("decimals=8", "deliver_to=None"))
     entry = f"[PriceFeed, $deliveries, $creator, {NAME}, 8, ETH]"

@@ -127,7 +127,7 @@ async def fund(feed: Feed, deposit: float, per_day: float) -> Relayer:
 
 
 @pytest.mark.parametrize("launch", [funded_template, launch_guide_feed])
-async def test_a_crash_during_a_gas_spike_ends_the_old_price(service: Service, launch) -> None:
+async def test_price_crash_during_a_gas_spike_invalidates_the_old_price(service: Service, launch) -> None:
     relayer = await Relayer(await launch(service)).start_day()
     (period_s,) = await relayer.feed.view("changePeriod")
     assert await relayer.certify(PRICE, gwei=1) == PRICE
@@ -154,7 +154,7 @@ async def test_a_crash_during_a_gas_spike_ends_the_old_price(service: Service, l
             assert await relayer.certify(price, gwei=500, after_s=600) == price
 
 
-async def test_a_crash_lands_after_third_parties_have_used_up_their_limit(service: Service) -> None:
+async def test_price_crash_halts_the_feed_after_third_parties_exhaust_their_limit(service: Service) -> None:
     relayer = await Relayer(await funded_template(service)).start_day()
     assert await relayer.certify(PRICE, gwei=1) == PRICE
     relayer.lost_to_third_parties_wei = ETHER
@@ -162,7 +162,7 @@ async def test_a_crash_lands_after_third_parties_have_used_up_their_limit(servic
     assert relayer.alerts == {"FeedHalted"}
 
 
-async def test_a_falling_market_leaves_the_gas_to_end_the_old_price(service: Service) -> None:
+async def test_falling_market_leaves_enough_gas_to_invalidate_the_old_price(service: Service) -> None:
     """The commands' defaults, with the smallest deposit that the manual shows."""
     relayer, price = await fund(await template_feed(service), deposit=0.5, per_day=0.02), PRICE
     while await relayer.certify(price, gwei=10) == price:
@@ -199,7 +199,9 @@ async def test_a_released_deposit_keeps_paying_and_gains_a_reserve_when_it_moves
     assert await relayer.certify(PRICE // 2, gwei=1) is None, "a halt does not wait for the interval"
 
 
-async def test_a_crash_of_many_keys_halts_them_all(service: Service, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_price_crash_of_many_keys_halts_them_all(
+    service: Service, monkeypatch: pytest.MonkeyPatch
+) -> None:
     names = ["ETH/USD", *(f"K{number}" for number in range(29))]
 
     def tree(price: int) -> KeyedTree:

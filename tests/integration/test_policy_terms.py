@@ -36,7 +36,9 @@ def write_strict_project(service: Service, template: str) -> None:
     edit(service, "workflow.py", 'operator_set=1, threshold="66.67%"', STRICT)
 
 
-async def test_relaxed_code_neither_moves_the_contracts_nor_gets_a_laxer_policy(service: Service) -> None:
+async def test_relaxed_thresholds_in_code_change_neither_contract_addresses_nor_policy(
+    service: Service,
+) -> None:
     write_strict_project(service, "keeper")
     await service.command("deploy contracts")
     await service.command("workflow register workflow.py")

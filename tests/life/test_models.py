@@ -98,7 +98,9 @@ class Comparison:
                 assert self.models[address].view(data, head.timestamp) == real, (price, call)
 
 
-async def test_the_models_follow_the_contracts_through_crashes(service, monkeypatch: pytest.MonkeyPatch):
+async def test_contract_models_match_the_contracts_through_price_crashes(
+    service, monkeypatch: pytest.MonkeyPatch
+):
     monkeypatch.setattr(Feed, "verify", lambda *_: None)  # It reads the in-memory chain's operator tables.
     feed, relayers = (
         await shipped.template_feed(service),

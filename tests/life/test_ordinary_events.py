@@ -88,7 +88,7 @@ def test_a_passed_proposal_is_executed_although_two_endpoints_lag():
 
 
 @pytest.mark.parametrize("template", ["blank", "fraud-desk", "keeper", UNTIL_KEEPER, "security-monitor"])
-def test_work_is_done_although_two_endpoints_lag(template):
+def test_keeper_acts_although_two_endpoints_lag(template):
     async def script(world):
         await world.sleep(HOUR)
         await demand(world)
@@ -107,7 +107,7 @@ def test_the_markets_survive_one_slow_source_of_three():
     assert [each.value for each in values] == [world.service.dollars * 10**8] * 3
 
 
-def test_the_monitor_sees_a_shortfall_in_every_second_block():
+def test_monitor_detects_a_shortfall_in_every_second_block():
     async def script(world):
         await demand(world)
         world.service.is_flapping = True
@@ -246,7 +246,7 @@ def test_a_crash_halts_the_feed_although_its_stream_had_to_restart_during_the_sp
     assert alerts_of(world) == {"FeedHalted", "ScheduleRunsDry"}
 
 
-def test_a_life_finds_a_crash_that_no_reserve_pays_for():
+def test_lifecycle_simulation_detects_a_halt_missed_for_lack_of_a_reserve():
     async def script(world):
         deposit, time = world.chain.state.models[GAS_DEPOSITS], world.chain.ledger.head.timestamp
         spent = deposit.after_paying(deposit.relayers[0], deposit.available(time), time)

@@ -11,7 +11,7 @@ from life.launch import HOUR
     ("template", "days"),
     [("fraud-desk", 9), ("security-monitor", 1), ("yield", 5), ("price-oracle", 1), ("keeper", 1)],
 )
-def test_a_short_life_has_no_fault(template, days):
+def test_short_lifecycle_simulation_finds_no_fault(template, days):
     verdict = run_life(template, seed=0, days=days, mean_gap_s=8 * HOUR)
     assert not verdict.faults, "\n".join(verdict.faults)
     assert verdict.counts["on time"] > 0

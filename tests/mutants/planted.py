@@ -116,7 +116,7 @@ MUTANTS = (
         SIGNER,
         "        if entry.digest != digest:\n            self._reject_equivocation(slot, entry.digest, digest)\n        return entry.attestation",
         "        if entry.digest != digest:\n            return self._sign(digest, unsigned)\n        return entry.attestation",
-        test="tests/unit/agent/test_signer.py::test_repeated_request_returns_same_signature_and_conflicting_request_is_refused",
+        test="tests/unit/agent/test_signer.py::test_repeated_request_returns_same_signature_and_conflicting_request_is_rejected",
     ),
     Mutant(
         "signatures are released before they are on disk",
@@ -220,7 +220,7 @@ MUTANTS = (
         CHECKS,
         "            inputs_hash(request.payload, request.dependency_results, request.trigger_data)\n            == view.inputs_hash,",
         "            True,",
-        test="tests/unit/agent/test_duty.py::test_an_altered_payload_is_refused_although_its_hash_was_copied",
+        test="tests/unit/agent/test_duty.py::test_an_altered_payload_is_rejected_although_its_hash_was_copied",
     ),
     Mutant(
         "observations need no signature",
@@ -236,7 +236,7 @@ MUTANTS = (
         CHECKS,
         "        quorum_reached(observed, table.total_weights, snapshot.view.consensus_threshold),",
         "        True,",
-        test="tests/unit/agent/test_duty.py::test_a_proposal_with_too_little_stake_behind_it_is_refused",
+        test="tests/unit/agent/test_duty.py::test_proposal_with_insufficient_stake_is_rejected",
     ),
     Mutant(
         "non-members may observe",
@@ -252,7 +252,7 @@ MUTANTS = (
         DUTY,
         "        if first.repeats(signed):",
         "        if True:",
-        test="tests/unit/agent/test_duty.py::test_conflicting_second_proposal_in_a_round_is_refused",
+        test="tests/unit/agent/test_duty.py::test_conflicting_second_proposal_in_a_round_is_rejected",
     ),
     Mutant(
         "ticks may be left out of a series",
@@ -456,7 +456,7 @@ MUTANTS = (
         CHECKS,
         "            request.slot.execution_id in snapshot.signable,",
         "            True,",
-        test="tests/unit/agent/test_reports.py::test_report_request_with_a_wrong_slot_is_refused",
+        test="tests/unit/agent/test_reports.py::test_report_request_with_a_wrong_slot_is_rejected",
     ),
     Mutant(
         "invalid signers of reports are trusted again",
@@ -547,7 +547,7 @@ MUTANTS = (
         GATEWAY,
         "        if not covers(permissions.hosts, host, port):",
         "        if not permissions.hosts:",
-        test="tests/integration/agent/test_egress.py::test_undeclared_host_is_refused_also_after_redirect",
+        test="tests/integration/agent/test_egress.py::test_undeclared_host_is_rejected_also_after_redirect",
     ),
     Mutant(
         "egress sends a secret to any declared host",

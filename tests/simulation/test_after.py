@@ -79,7 +79,7 @@ async def refused(network: MemoryNetwork, execution: ExecutionId, reason: str = 
 
 @pytest.mark.parametrize("data", [b"", encode_result_log_data(LONG)], ids=["short", "long"])
 @on_virtual_time
-async def test_agents_refuse_an_event_for_a_nonexistent_result(data: bytes) -> None:
+async def test_agents_reject_an_event_for_a_nonexistent_result(data: bytes) -> None:
     async with memory_network(desk) as network:
         event = AwaitedResult("oracle", "update").event(network.operators[0], network.chain.state_machine)
         told = StartingEvent(event.emitter, b"\x05" * 32, 0, event.topics, data)
@@ -87,7 +87,7 @@ async def test_agents_refuse_an_event_for_a_nonexistent_result(data: bytes) -> N
 
 
 @on_virtual_time
-async def test_agents_refuse_a_long_result_with_altered_data_or_emitter() -> None:
+async def test_agents_reject_a_long_result_with_altered_data_or_emitter() -> None:
     async with memory_network(desk) as network:
         event = AwaitedResult("oracle", "update").event(network.operators[0], network.chain.state_machine)
         network.ledger.emit_log(event.emitter, event.topics, encode_result_log_data(LONG))
@@ -175,7 +175,7 @@ async def test_a_version_that_the_upstream_policy_does_not_trust_gets_no_signatu
 
 
 @on_virtual_time
-async def test_a_guarded_result_that_the_schedules_owner_held_back_gets_no_signature() -> None:
+async def test_guarded_result_withheld_by_the_schedule_owner_gets_no_signature() -> None:
     async with guarded_desk() as (network, follow):
         recent, is_started = await follow(oracle, 5_000, held_s=5 * 60)
         assert is_started

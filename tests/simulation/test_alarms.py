@@ -317,7 +317,7 @@ def answers_to_rogue(run: Run) -> tuple[int, int]:
 
 
 @pytest.mark.parametrize(("after_s", "answers"), [(60, (5, 0)), (140, (0, 5))])
-def test_an_aggregator_cannot_save_an_alarm_for_later(after_s: int, answers: tuple[int, int]) -> None:
+def test_aggregator_cannot_withhold_an_alarm_and_use_it_later(after_s: int, answers: tuple[int, int]) -> None:
     async def close_late(run: Run) -> None:
         alarm = await run.first_alarm()
         await run.network.aggregator.stop()

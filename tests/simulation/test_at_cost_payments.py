@@ -83,13 +83,15 @@ def spend_the_budget(patch: pytest.MonkeyPatch) -> SeedResult:
     return play(patch, SCRIPT._replace(per_day_wei=ETHER // 20), streams=3)
 
 
-def test_a_payer_gets_back_the_ticks_that_an_outage_lost(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_payer_is_refunded_for_ticks_lost_in_an_outage(monkeypatch: pytest.MonkeyPatch) -> None:
     outcome = lose_ticks(monkeypatch)
     assert outcome.ok, outcome.violations
     assert (outcome.counts.recounts, outcome.counts.refunds, outcome.counts.payouts) == (1, 1, 1)
 
 
-def test_false_recounts_and_absences_take_no_operator_s_pay(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_false_recounts_and_absence_reports_do_not_reduce_operator_pay(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     outcome = attack(monkeypatch)
     assert outcome.ok, outcome.violations
     assert (outcome.counts.recounts, outcome.counts.corrections) == (2, 1)

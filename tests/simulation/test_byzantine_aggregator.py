@@ -155,7 +155,9 @@ def test_a_coordination_phase_completes_although_an_aggregator_proposes_twice() 
     run_simulated(main, 0)
 
 
-def test_agents_name_an_equivocating_aggregator_with_its_signatures(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_agents_report_an_equivocating_aggregator_with_its_signatures(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     agents: list[agent_node.AgentNode] = []
     monkeypatch.setattr(agent_node, "run", partial(agent_node.run, ready=agents.append))
 

@@ -178,7 +178,7 @@ def test_a_delivered_result_is_green_and_decoded() -> None:
     ],
     ids=["reverts", "expired", "declined"],
 )
-def test_a_failed_delivery_is_green_on_no_page(
+def test_no_page_shows_a_failed_delivery_as_healthy(
     error: bytes, is_scheduled: bool, badge: tuple[str, str]
 ) -> None:
     pages = crawl_after_one_run(MemoryConsumer(reject_with(error)), is_scheduled)
@@ -215,7 +215,7 @@ def test_a_stream_whose_feed_nobody_pays_for_is_not_healthy() -> None:
     assert 'class="troubled">1<' in pages["/console/operators"]
 
 
-def test_the_first_page_has_the_verdict_and_the_words_of_the_status_command() -> None:
+def test_overview_page_matches_the_verdict_and_text_of_the_status_command() -> None:
     async def script(run: Run) -> None:
         ledger = run.network.ledger
         (schedule,) = ledger.latest_block.state.schedules

@@ -81,7 +81,7 @@ async def test_a_test_cannot_play_a_contract_that_gets_nothing_or_one_that_has_t
                 pass
 
 
-def test_a_phase_that_waits_for_a_delivery_goes_on_before_its_next_poll() -> None:
+def test_phase_that_awaits_a_delivery_continues_before_its_next_poll() -> None:
     """The condition is polled every 12 s, and the delivery succeeds halfway between two polls."""
     accepted_at: list[float] = []
 

@@ -99,7 +99,7 @@ def test_count_includes_every_value_when_the_handler_is_slow() -> None:
     run(script, Distances(source_s=0.9))
 
 
-def test_count_lacks_only_the_ticks_in_flight_when_the_network_is_slow() -> None:
+def test_tick_count_omits_only_ticks_in_flight_on_a_slow_network() -> None:
     async def script(network: DistantNetwork) -> None:
         assert min(await network.measure(10)) > 1_000
         assert len(network.latencies_ms) - 1 <= network.count <= len(network.latencies_ms)

@@ -33,7 +33,9 @@ def pause_s(run: Run) -> int:
     return run.times("WorkflowExecutionStarted")[1] - run.times("WorkflowCompleted")[0]
 
 
-def test_one_need_acts_once_although_its_delivery_is_late(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_one_condition_causes_one_action_although_its_delivery_is_late(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     run = deliver_at(110, 160, monkeypatch)
     assert [execution.status.name for execution in run.executions] == ["COMPLETED", "RUNNING"]
     assert run.times("WorkflowExecutionStarted")[1] == run.times("Delivered")[0] + 12
@@ -43,6 +45,6 @@ def test_a_stuck_delivery_delays_the_watcher_for_a_bounded_time(monkeypatch: pyt
     assert MAX_DELIVERY_WAIT_S <= pause_s(deliver_at(270, 260, monkeypatch)) <= MAX_DELIVERY_WAIT_S + 24
 
 
-def test_a_refused_delivery_does_not_delay_the_watcher(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_rejected_delivery_does_not_delay_the_watcher(monkeypatch: pytest.MonkeyPatch) -> None:
     refusal = DeliveryRefusal(RefusalOutcome.TRY_AGAIN, "the consumer reverts")
     assert pause_s(deliver_at(0, 80, monkeypatch, refusal)) == 12

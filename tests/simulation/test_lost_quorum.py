@@ -190,7 +190,7 @@ async def admit(run: Run, *stakes: int) -> list[OperatorKeys]:
     return newcomers
 
 
-def test_a_watcher_is_disarmed_until_the_newcomer_that_its_action_needs_answers() -> None:
+def test_watcher_is_disarmed_until_a_required_new_operator_responds() -> None:
     async def script(run: Run) -> None:
         (newcomer,) = await admit(run, 60)
         await run.record_alerts(150)

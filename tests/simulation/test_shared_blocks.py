@@ -61,7 +61,7 @@ def test_a_shortfall_of_one_block_is_seen_despite_lagging_endpoints_and_wrong_cl
     assert {len(blocks) for blocks in reads.values()} == {1}
 
 
-def test_endpoints_that_lag_too_far_refuse_until_they_catch_up() -> None:
+def test_lagging_endpoints_cause_rejections_until_they_catch_up() -> None:
     async def catch_up(run: Run) -> None:
         await asyncio.sleep(83.5)
         assert "endpoint_lags" in {refusal.reason_code for refusal in run.messages(Refusal)}
@@ -80,7 +80,7 @@ def test_an_alarm_does_not_act_again_from_a_block_before_its_late_effect() -> No
 
 
 @pytest.mark.parametrize("depth", [0, 3])
-def test_only_an_orphaned_block_that_fits_the_tick_excuses_its_signers(depth: int) -> None:
+def test_only_an_orphaned_block_that_fits_the_tick_exempts_its_signers_from_slashing(depth: int) -> None:
     async def judge(run: Run) -> None:
         await asyncio.sleep(74 - now())
         chain, execution = MemoryChain(run.network.ledger), run.executions[0].execution_id

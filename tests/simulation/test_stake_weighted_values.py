@@ -27,7 +27,7 @@ def observing(price: int, delay_s: float) -> tuple[Workflow, Phase[int]]:
 
 
 @on_virtual_time
-async def test_four_wei_cannot_outvote_three_million_ether_with_the_template_s_reducer() -> None:
+async def test_four_wei_cannot_outvote_three_million_ether_with_the_templates_reducer() -> None:
     # The Byzantine operators answer first, so that the proposal has all their observations.
     (honest, agree), (byzantine, _) = observing(500_100, 0.5), observing(1, 0)
     weights = [10**6 * ETHER] * 3 + [1] * 4

@@ -143,7 +143,7 @@ def run(monkeypatch: pytest.MonkeyPatch) -> Run:
 
 
 @pytest.mark.parametrize(("interval_s", "seconds"), [(1, 15), (60, 130)])
-def test_a_healthy_stream_raises_nothing_even_if_a_minority_invents_keys(
+def test_healthy_stream_raises_no_alert_even_if_a_minority_fabricates_keys(
     run: Run, interval_s: int, seconds: int
 ) -> None:
     async def script(scene: Scene) -> None:

@@ -14,7 +14,7 @@ HONEST, FORGED = 500_100, 540_000
 
 
 @pytest.mark.slow
-def test_a_stall_exposes_a_forgery_but_a_restart_or_a_silent_bus_accuses_nobody() -> None:
+def test_stall_exposes_a_forgery_but_restart_or_bus_silence_causes_no_accusation() -> None:
     async def main() -> None:
         async with run_distant_network(Distances(), 4) as network:
             before_restart = int(network.now) - 1

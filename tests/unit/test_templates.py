@@ -102,7 +102,7 @@ def test_a_template_deploys_the_same_contracts_as_its_earlier_positional_file(
 
 
 @pytest.mark.parametrize(("template", "expected"), EARLIER_CODES.items())
-def test_an_earlier_project_file_gives_the_contracts_that_it_always_gave(
+def test_earlier_project_file_resolves_to_the_same_contracts_as_before(
     template: str, expected: str, tmp_path: Path
 ) -> None:
     """A contract's own code may change, so only the arguments are pinned."""
@@ -149,9 +149,7 @@ def test_the_keepers_forwarder_pins_its_stream_and_allows_only_the_upkeep(tmp_pa
 
 
 @pytest.mark.parametrize("template", templates())
-def test_its_workflow_has_a_policy_and_a_sandbox_and_every_consumer_is_guarded(
-    template: str, tmp_path: Path
-) -> None:
+def test_template_has_a_policy_a_sandbox_and_only_guarded_consumers(template: str, tmp_path: Path) -> None:
     write_project(folder := tmp_path / "my-service", template)
     project = load_project(folder)
     assert resolve(folder).policy("Policy").workflow == "my-service"

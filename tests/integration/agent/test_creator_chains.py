@@ -245,7 +245,7 @@ async def test_response_after_a_timeout_is_charged_and_not_kept(scheme: str) -> 
 
 @pytest.mark.processes
 @pytest.mark.parametrize("scheme", ["http", "ws"])
-async def test_disconnected_creator_s_reads_fail_and_do_not_reconnect(scheme: str) -> None:
+async def test_disconnected_creators_reads_fail_and_do_not_reconnect(scheme: str) -> None:
     answer, is_requested, finish = held_answer(0)
     async with endpoint(answer, scheme) as url, asyncio.timeout(TIMEOUT_S):
         config = ConnectionConfig.model_validate({"rpc_url": url, "chain_id": 31337})

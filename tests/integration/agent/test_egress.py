@@ -144,7 +144,7 @@ async def test_request_arrives_unchanged(world: World) -> None:
     assert response.json() == 1
 
 
-async def test_undeclared_host_is_refused_also_after_redirect(world: World) -> None:
+async def test_undeclared_host_is_rejected_also_after_redirect(world: World) -> None:
     client = world.client()
     assert await refusal(client.get(world.url("undeclared.test"))) is Reason.HOST_NOT_DECLARED
     world.replies = [redirect(world.url("undeclared.test"))]
@@ -673,7 +673,7 @@ async def test_result_is_checked_only_for_secrets_that_its_code_may_have_seen(wo
     assert redact(VALUE) == "…"
 
 
-async def test_parts_of_a_secret_confirm_nothing(world: World) -> None:
+async def test_substrings_of_a_secret_are_not_scrubbed_and_so_confirm_no_guess(world: World) -> None:
     world.file.write_text(value := "Zq81xK4w9T:b7Hn2Lm5Rc;token=Pw04Yv6Ds3")
     guesses = " ".join(value[start:end] for start in range(len(value)) for end in range(start, len(value)))
     guesses += f" {value[1:]}"
@@ -788,7 +788,7 @@ async def test_local_workflow_uses_its_own_declarations(world: World, tmp_path: 
 
 
 @pytest.mark.processes
-async def test_release_is_held_to_its_manifest(world: World, tmp_path: Path) -> None:
+async def test_release_is_limited_to_its_manifest(world: World, tmp_path: Path) -> None:
     file = write_workflow(tmp_path / "code")
     egress = Egress(["api.test"], ["KEY"], world.gateway())
     confinement = Confinement(readable=(file.parent,), protected=(world.file,))
@@ -802,7 +802,9 @@ async def test_release_is_held_to_its_manifest(world: World, tmp_path: Path) -> 
 
 
 @pytest.mark.processes
-async def test_refusal_of_a_release_confirms_no_guess(world: World, tmp_path: Path) -> None:
+async def test_denied_request_of_a_release_confirms_no_guess_of_a_secret(
+    world: World, tmp_path: Path
+) -> None:
     KNOWN.register("password", [Secret("moonlight")])
     world.file.write_text("own-secret")
     file = write_workflow(tmp_path / "code")
@@ -890,7 +892,7 @@ async def test_passphrase_and_base64_in_a_header_name_are_scrubbed(world: World)
     assert f"x-{encoded.lower()}" not in response.headers
 
 
-async def test_repetitive_secret_is_refused(world: World) -> None:
+async def test_repetitive_secret_is_rejected(world: World) -> None:
     world.file.write_text("a-" * 200 + "Zq81")
     assert "repeats the same" in Egress(HOSTS, ["KEY"], world.gateway()).secret_problems()["KEY"]
 

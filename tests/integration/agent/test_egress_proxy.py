@@ -220,7 +220,7 @@ async def test_private_hosts_and_mirrors_are_reached_directly(world: World) -> N
         (502, "http_unreachable", f"{API}: the operator's proxy returned status 502."),
     ],
 )
-async def test_refusal_by_the_proxy_reveals_nothing_about_it(
+async def test_proxy_rejection_reveals_no_proxy_details(
     world: World, status: int, reason: str, detail: str
 ) -> None:
     world.proxy.status = status

@@ -125,7 +125,7 @@ async def test_cancelled_calls_do_not_pile_up_for_a_host_that_reads_nothing() ->
     assert not host._pending
 
 
-async def test_host_that_can_no_longer_be_measured_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_supervision_ends_when_host_usage_cannot_be_measured(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(process, "EXIT_WAIT_S", 0)
     monkeypatch.setattr(quota, "read_usage", Mock(side_effect=[quota.Usage(), OSError(errno.EMFILE, "")]))
     ready = asyncio.Future[float]()
@@ -176,7 +176,7 @@ async def test_spent_budget_stops_parsing_only_for_its_owner(
 
 
 @pytest.mark.processes
-async def test_host_that_ends_costs_only_its_calls_in_flight(
+async def test_host_exit_fails_only_its_calls_in_flight(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(supervisor, "START_BURST", 10)

@@ -386,7 +386,9 @@ async def test_advertised_failure_names_no_folder_of_the_operator(world: World) 
 
 
 @pytest.mark.processes
-async def test_failures_of_a_release_confirm_no_guess(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_release_failures_confirm_no_guess_of_a_secret(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(policy, "FIRST_RETRY_S", 30)
     KNOWN.register("keystore password", [Secret("moonlight")])
     wheel = write_wheel(world.directory / "elsewhere", "moonlight", {"tiny.py": ""})
@@ -844,7 +846,7 @@ async def test_flood_cannot_evict_a_bundle_that_awaits_review(world: World) -> N
 
 
 @pytest.mark.processes
-async def test_a_release_is_ready_only_if_it_compiles_to_the_author_s_definition(
+async def test_a_release_is_ready_only_if_it_compiles_to_the_authors_definition(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     world, bundles = World(tmp_path), []

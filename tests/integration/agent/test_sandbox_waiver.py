@@ -57,7 +57,7 @@ async def test_only_an_agent_of_a_local_chain_on_this_machine_gets_the_waiver(wa
 
 
 @pytest.mark.parametrize("fault", ["missing", "writable", "link", "foreign"])
-async def test_list_that_is_not_the_users_own_waives_nothing(
+async def test_waiver_list_not_owned_by_the_user_is_ignored(
     waiver: SandboxWaiver, monkeypatch: pytest.MonkeyPatch, fault: str
 ) -> None:
     waiver.add(bytes(32))

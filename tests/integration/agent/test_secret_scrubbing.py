@@ -216,7 +216,7 @@ async def test_large_response_does_not_hold_up_a_small_one(host: EchoingHost) ->
     large.cancel()
 
 
-async def test_refused_requests_count_towards_the_rate(tmp_path: Path) -> None:
+async def test_rejected_requests_count_towards_the_rate(tmp_path: Path) -> None:
     host = EchoingHost(tmp_path / "key", requests_per_second=0.01)
     assert (await host.get("/?" + "%=&" * 2500 + KEY, []))["reason"] == Reason.SECRET_NOT_ALLOWED.code
     assert (await host.egress.serve("malformed", 0))["reason"] == Reason.HTTP_TIMED_OUT.code

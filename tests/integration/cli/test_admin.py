@@ -55,7 +55,7 @@ async def owned(shared_chain: SharedChain, tmp_path: Path) -> AsyncIterator[Owne
             yield Owned(user, world, timelock)
 
 
-async def test_drill_a_timelocked_upgrade_while_executions_run(owned: Owned) -> None:
+async def test_timelocked_upgrade_succeeds_while_executions_run(owned: Owned) -> None:
     user, world = owned.user, owned.world
     slow = replace(
         TWO_PHASES, phases=tuple(replace(phase, timeout_s=2 * DELAY_S) for phase in TWO_PHASES.phases)

@@ -149,7 +149,7 @@ async def test_a_key_that_is_not_the_owners_is_refused_once_it_has_nothing_to_se
     assert (await launch.apply("owner"))["complete"]
 
 
-async def test_a_changed_file_changes_only_what_differs(launch: Launch) -> None:
+async def test_apply_after_a_file_edit_changes_only_what_differs(launch: Launch) -> None:
     avs = Address.parse((await launch.apply("owner"))["avs"])
     await join(launch, "operator-1", avs)
     network_file = launch.file.with_name("network.yaml")
@@ -214,7 +214,7 @@ async def test_a_changed_file_changes_only_what_differs(launch: Launch) -> None:
             await launch.plan()
 
 
-async def test_an_existing_deployment_is_adopted_and_its_hot_key_loses_everything(launch: Launch) -> None:
+async def test_adopting_a_deployment_removes_every_role_of_its_hot_key(launch: Launch) -> None:
     hot, addresses = launch.account("operator-5"), launch.rehearsal.addresses
     script = await DeploymentScript.for_account(launch.source, hot)
     implementation = script.deploy(
@@ -311,7 +311,7 @@ async def test_the_owners_calls_are_verified_and_split(
     assert not list(launch.file.parent.glob("*.safe.*"))
 
 
-async def test_someone_who_deploys_the_contracts_first_gains_nothing(
+async def test_front_running_the_deployment_gains_nothing(
     launch: Launch, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     stranger, send = launch.account("operator-1"), Applier._send

@@ -64,7 +64,9 @@ def registration(required_stake: int) -> tuple[Any, ...]:
 
 
 @pytest.mark.processes
-async def test_a_sound_avs_gets_an_a_until_it_decays(launch: Launch, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_sound_avs_gets_grade_a_until_its_state_degrades(
+    launch: Launch, monkeypatch: pytest.MonkeyPatch
+) -> None:
     first = await RealSafe.deploy(launch.source)
     safes = {31_337: first, 31_338: await RealSafe.deploy(launch.rehearsal.chains[1], first.owners)}
     safe, chain = str(first.address), launch.settings()["chain"]
@@ -257,7 +259,7 @@ async def launch_with_members(launch: Launch, **settings: Any) -> tuple[RealSafe
 
 
 @pytest.mark.processes
-async def test_no_a_while_members_were_never_admitted(launch: Launch) -> None:
+async def test_grade_is_below_a_while_members_were_never_admitted(launch: Launch) -> None:
     safe, _ = await launch_with_members(launch, open_registration=True, operators=[])
     launch.edit(open_registration=False, operators=[launch.address("operator-1")])
     await launch.settle(safe)
@@ -267,7 +269,7 @@ async def test_no_a_while_members_were_never_admitted(launch: Launch) -> None:
 
 
 @pytest.mark.processes
-async def test_no_a_while_the_guardian_cannot_stop_deliveries(launch: Launch) -> None:
+async def test_grade_is_below_a_while_the_guardian_cannot_stop_deliveries(launch: Launch) -> None:
     _, machine = await launch_with_members(launch)
     script = await DeploymentScript.for_account(launch.source, launch.account("deployer"))
     other_guard = script.deploy("Guard", OTHER, OTHER)

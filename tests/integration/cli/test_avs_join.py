@@ -133,7 +133,7 @@ async def test_a_safe_joins_as_the_operators_admin(launch: Launch, tmp_path: Pat
     assert (refused["sent"], "admin" in waits(refused)) == ([], True)
 
 
-async def test_only_a_choice_makes_stake_slashable(launch: Launch) -> None:
+async def test_stake_becomes_slashable_only_by_explicit_allocation(launch: Launch) -> None:
     listed = edit_invitation(launch)["operator_sets"]
     edit_invitation(launch, operator_sets=[listed[0] | {"strategies": [OTHER]}])
     answer = await join(launch, *first_run(launch), "--allocate", "50%")
@@ -151,7 +151,7 @@ async def test_only_a_choice_makes_stake_slashable(launch: Launch) -> None:
     assert re.search("join operator set 1 .* allocation of 50.00%", sent)
 
 
-async def test_a_false_invitation_is_refused_before_anything_is_written(
+async def test_forged_invitation_is_rejected_before_anything_is_written(
     launch: Launch, tmp_path: Path
 ) -> None:
     good = edit_invitation(launch)
@@ -270,7 +270,7 @@ async def test_changed_account_settings_are_refused(launch: Launch) -> None:
     assert await allocation(launch, answer) == 0
 
 
-async def test_a_second_avs_gets_its_own_agent_and_a_refusal_allocates_nothing(
+async def test_second_avs_gets_its_own_agent_and_a_rejected_join_allocates_nothing(
     launch: Launch, tmp_path: Path
 ) -> None:
     first = await join(launch, *first_run(launch), "--allocate", "50%")

@@ -100,7 +100,7 @@ async def complete(launch: Launch, chain: EvmChain, joined: Any, execution: Any)
     await TransactionSender(chain, launch.account("aggregator")).send(CallContract(chain.state_machine, data))
 
 
-async def test_leaving_frees_the_stake_collects_the_pay_and_names_the_running_executions(
+async def test_leaving_deallocates_stake_claims_pay_and_lists_running_executions(
     launch: Launch, chain: EvmChain
 ) -> None:
     joined = await join(launch, *first_run(launch), "--operator-set", "2", "--allocate", "50%")
@@ -140,7 +140,7 @@ async def test_leaving_frees_the_stake_collects_the_pay_and_names_the_running_ex
     assert (done["complete"], done["slashable until"], done["withdrawn"]) == (True, None, [])
 
 
-async def test_the_stand_ins_free_stake_and_send_tables_when_eigenlayer_does(
+async def test_mocks_deallocate_stake_and_transport_tables_when_eigenlayer_does(
     launch: Launch, chain: EvmChain
 ) -> None:
     joined = await join(launch, *first_run(launch), "--allocate", "50%")

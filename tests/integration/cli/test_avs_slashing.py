@@ -360,7 +360,7 @@ async def test_an_arbiter_slashes_for_a_state_machine_on_another_chain(launch: L
         assert await drill.stakes() == [75 * ETHER] * 3 + [100 * ETHER]
 
 
-async def test_a_vetoed_ruling_takes_nothing(launch: Launch) -> None:
+async def test_vetoed_ruling_slashes_nothing(launch: Launch) -> None:
     async with start_drill(launch, {"recipient": str(RECIPIENT)}) as drill:
         submission = await drill.submit_result(*await drill.start(workflow("immediate")))
         ruled = await drill.evidence("signers", submission, "--accuse", "-y", key="arbiter")
@@ -379,7 +379,7 @@ async def test_a_vetoed_ruling_takes_nothing(launch: Launch) -> None:
         assert (await drill.stakes(), await drill.tokens_of(RECIPIENT)) == (UNTOUCHED, 0)
 
 
-async def test_the_owner_alone_takes_nothing(launch: Launch) -> None:
+async def test_owner_alone_cannot_slash(launch: Launch) -> None:
     async with start_drill(launch, {"recipient": str(RECIPIENT)}) as drill:
         manager, victim = launch.rehearsal.addresses.allocation_manager, launch.address("operator-1")
         timelock, slasher = drill.contracts["timelock"], drill.contracts["slasher"]
@@ -458,7 +458,7 @@ async def test_only_a_value_that_honest_operators_check_is_an_offence(launch: La
 
 
 @pytest.mark.parametrize("curve", ["bn254", "ecdsa"])
-async def test_a_forged_alarm_costs_the_signers_of_its_tick_or_else_its_own(
+async def test_forged_alarm_slashes_the_signers_of_its_tick_or_else_its_own_signers(
     launch: Launch, curve: str
 ) -> None:
     async with start_drill(launch, {"curve": curve}) as drill:

@@ -189,7 +189,7 @@ async def drill(tmp_path: Path) -> AsyncIterator[Drill]:
         yield started
 
 
-async def test_forgers_of_a_price_are_exposed_and_stay_liable_whatever_they_choose(drill: Drill) -> None:
+async def test_price_forgers_are_detected_and_stay_slashable_whatever_tick_they_choose(drill: Drill) -> None:
     oracle = await Oracle.launch(drill, drill.chain, single)
     prove, update = oracle.prove, oracle.update
     await update(prove(10, PRICE))
@@ -261,7 +261,7 @@ async def test_forgers_of_a_price_are_exposed_and_stay_liable_whatever_they_choo
         await drill.evidence("signers", early, "--feed", str(drill.chain.state_machine))
 
 
-async def test_a_forged_key_in_a_pull_feed_on_a_destination_chain_is_exposed(drill: Drill) -> None:
+async def test_forged_key_in_a_destination_chain_pull_feed_is_detected(drill: Drill) -> None:
     (config,) = load_network(drill.launch.file.with_name("network.yaml")).chains
     async with open_remote_deliveries(config.to_chain_config()) as remote:
         oracle = await Oracle.launch(drill, remote.chain, keyed)

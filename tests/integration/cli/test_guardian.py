@@ -110,7 +110,9 @@ async def test_the_guardian_stops_both_chains_and_only_the_owner_resumes(guarded
 
 
 @pytest.mark.parametrize("silent", [0, 1])
-async def test_a_silent_chain_does_not_delay_the_stop_of_the_other(guarded: Guarded, silent: int) -> None:
+async def test_unresponsive_chain_does_not_delay_the_stop_on_the_other_chain(
+    guarded: Guarded, silent: int
+) -> None:
     released = asyncio.Event()
 
     async def hang(_: web.Request) -> web.Response:
@@ -150,7 +152,7 @@ async def policy_with_proposal(guarded: Guarded, index: int = 0, guardian: str |
     return policy
 
 
-async def test_cron_learns_of_each_proposal_that_the_guardian_can_veto(
+async def test_status_check_reports_each_proposal_that_the_guardian_can_veto(
     guarded: Guarded, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     user, check = guarded.user, ("guardian", "status", "--check")

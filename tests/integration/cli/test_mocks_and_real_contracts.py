@@ -184,7 +184,7 @@ async def test_a_local_network_flags_exactly_the_contracts_that_depend_on_their_
     assert await project.first_slot(addresses["C0"]) == int.from_bytes(FACTORY)
 
 
-async def test_another_network_rejects_such_a_contract_before_it_deploys_the_first(
+async def test_non_rehearsal_network_rejects_a_real_contract_before_any_deployment(
     rehearsal: Project,
 ) -> None:
     owners = f"owners: {{{LOCAL_CHAIN}: '{OWNER}'}}\n"

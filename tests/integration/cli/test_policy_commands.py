@@ -184,7 +184,7 @@ async def deploy_tolerant_policy(team: Team, monkeypatch: pytest.MonkeyPatch) ->
     return policy
 
 
-async def test_only_a_policy_s_owner_proposes_other_tolerances(
+async def test_only_a_policys_owner_proposes_other_tolerances(
     team: Team, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def required() -> str:

@@ -281,7 +281,7 @@ async def test_changed_limits_are_applied_without_a_new_release(author: Author) 
     assert "no schedule restarts the stream" in " ".join(ran.output.split())
 
 
-async def test_a_changed_immutable_choice_is_refused_until_the_feed_is_replaced(author: Author) -> None:
+async def test_a_changed_immutable_choice_is_rejected_until_the_feed_is_replaced(author: Author) -> None:
     old = feeds_of(await author.publish())
     feed, policy = author.project["feeds"]["Price"], author.project["policies"]["Policy"]
     for entry, setting, value in (
@@ -840,7 +840,7 @@ async def test_the_feeds_of_a_phase_without_decimals_must_agree(author: Author) 
     assert tuple(feeds_of(await author.publish(), "Other")) == (31_337,)
 
 
-async def test_a_registration_refuses_other_decimals_for_a_declared_feed_that_stays(author: Author) -> None:
+async def test_a_registration_rejects_other_decimals_for_a_declared_feed_that_stays(author: Author) -> None:
     del author.project["funding"]
     await author.publish(3_000 * 10**2)
     author.project["feeds"]["Price"]["decimals"] = 8

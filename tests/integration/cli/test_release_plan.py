@@ -216,7 +216,7 @@ SLOW_FUNDINGS = [pytest.param(each, marks=pytest.mark.soak) for each in ("own de
 
 
 @pytest.mark.parametrize("funding", ["balance", *SLOW_FUNDINGS])
-async def test_a_paused_schedule_passes_its_settings_on_and_nothing_can_start_in_between(
+async def test_replacing_a_paused_schedule_keeps_its_settings_and_starts_nothing(
     editor: Editor, funding: str
 ) -> None:
     account, deposit = editor.account, "2" if funding == "--deposit" else None

@@ -321,7 +321,7 @@ async def test_a_handover_does_not_make_a_schedule_skip_its_next_occurrence(
 
 
 @pytest.mark.usefixtures("live_streams")
-async def test_a_switch_that_opens_a_gap_is_refused_before_anything_is_sent(
+async def test_a_switch_that_opens_a_gap_is_rejected_before_anything_is_sent(
     shared_chain: SharedChain,
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
@@ -698,7 +698,7 @@ async def test_an_execution_that_ends_by_itself_does_not_stop_the_cancellation_o
 
 
 @pytest.mark.usefixtures("watching")
-async def test_an_execution_that_moves_on_just_before_its_cancellation_is_not_restarted(
+async def test_execution_that_advances_just_before_its_cancellation_is_not_restarted(
     shared_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with author_on(shared_chain, tmp_path) as author:

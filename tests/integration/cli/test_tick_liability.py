@@ -16,7 +16,9 @@ from hourglass.workflow.identifiers import BasisPoints
 pytestmark = pytest.mark.processes
 
 
-async def test_raising_a_phases_threshold_excuses_no_forger_that_its_feed_accepts(tmp_path: Path) -> None:
+async def test_raising_a_phase_threshold_keeps_forgers_slashable_if_the_feed_accepts_them(
+    tmp_path: Path,
+) -> None:
     async with start_launch(tmp_path) as launch, start_drill(launch, {}) as drill:
         oracle = await Oracle.launch(drill, drill.chain, single)
         _, raised, _ = await drill.start(build_workflow(single, tolerance="1%", threshold="80%"))

@@ -124,7 +124,7 @@ async def test_public_port_serves_only_streams_and_allows_every_origin() -> None
     ids=["compressed", "chunked"],
 )
 @pytest.mark.parametrize("path", ["/other", f"{NAMED}/events"])
-async def test_request_with_a_body_is_refused_and_disconnected(path: str, rest: bytes) -> None:
+async def test_request_with_a_body_is_rejected_and_disconnected(path: str, rest: bytes) -> None:
     async with serving() as served:
         reader, writer = await asyncio.open_connection("127.0.0.1", served.port)
         writer.write(f"GET {path} HTTP/1.1\r\nHost: a\r\n".encode() + rest)
@@ -227,7 +227,7 @@ async def test_all_readers_get_every_value_from_one_encoding(
     assert len(encoded) == 3 * 2
 
 
-async def test_readers_leave_other_tasks_every_iteration_and_half_of_the_time() -> None:
+async def test_readers_yield_every_loop_iteration_and_use_at_most_half_of_the_time() -> None:
     readers, order = StreamReaders(Streams(None, None)), []
 
     async def greedy() -> None:
@@ -357,7 +357,7 @@ async def test_closed_connections_leave_no_work_behind() -> None:
 
 
 @pytest.mark.slow
-async def test_impatient_clients_do_not_delay_a_later_reader() -> None:
+async def test_clients_that_disconnect_early_do_not_delay_a_later_reader() -> None:
     async with serving(max_readers=10) as served:
         served.publish(*range(60), keys=2_000)
         held, peak = [], 0
@@ -388,7 +388,7 @@ async def test_documented_limits_fit_in_a_request() -> None:
         assert sorted(answer["values"]) == names
 
 
-async def test_a_url_with_too_many_parts_is_refused() -> None:
+async def test_a_url_with_too_many_parts_is_rejected() -> None:
     async with serving() as served:
         for path in ("/a" * 33, f"{NAMED}/events?" + "&".join(["a=b"] * 33)):
             assert (await served.get(path)).status == 414

@@ -55,7 +55,7 @@ async def connected() -> AsyncIterator[tuple[asyncio.StreamReader, asyncio.Strea
     ],
     ids=["large headers", "many headers", "both", "many requests", "body", "upgrade", "unfinished"],
 )
-async def test_unanswered_input_is_bounded(sent: bytes, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_pending_request_input_is_bounded(sent: bytes, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(request_limits, "CLOSE_DELAY_S", 0.1)
     async with connected() as (reader, writer):
         writer.write(sent)
@@ -70,7 +70,7 @@ async def test_unanswered_input_is_bounded(sent: bytes, monkeypatch: pytest.Monk
     assert peak < 1_000_000
 
 
-async def test_answered_requests_do_not_count_against_a_connection() -> None:
+async def test_completed_requests_do_not_count_against_a_connection() -> None:
     request = START + b"Cookie: " + b"a" * 4_000 + b"\r\nContent-Length: 500\r\n\r\n" + bytes(500)
     async with connected() as (reader, writer):
         for _ in range(100):
@@ -81,7 +81,7 @@ async def test_answered_requests_do_not_count_against_a_connection() -> None:
         assert b"200 OK" in await reader.readuntil(b"data:")
 
 
-def test_headers_without_spaces_earn_no_extra_room() -> None:
+def test_headers_without_spaces_do_not_raise_the_input_limit() -> None:
     http, request = Mock(), START + SMALL_HEADERS + b"\r\n"
     connection = request_limits.LimitedConnection(http, {})
     connection.connection_made(Mock())
@@ -92,7 +92,7 @@ def test_headers_without_spaces_earn_no_extra_room() -> None:
     assert connection._unanswered == request
 
 
-async def test_a_closing_connection_with_unsent_data_makes_room() -> None:
+async def test_closing_connection_with_unsent_data_frees_its_slot() -> None:
     transports = asyncio.Queue[asyncio.Transport]()
 
     async def stall(request: web.Request) -> web.Response:

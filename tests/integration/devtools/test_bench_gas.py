@@ -50,7 +50,7 @@ async def test_each_transaction_is_measured_on_the_given_contracts() -> None:
 
 
 @pytest.mark.processes
-async def test_everybody_earns_from_a_keeper_at_both_ends_of_the_range_of_gas_prices() -> None:
+async def test_keeper_is_profitable_for_every_party_at_lowest_and_highest_gas_price() -> None:
     for market in (CHEAPEST, DEAREST):
         assert_everybody_gains_but_not_by_sending(await measure_month(KEEPER, market, max_executions=3))
         with earlier_form():

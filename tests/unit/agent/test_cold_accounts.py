@@ -85,7 +85,7 @@ def test_a_cold_signer_rejects_an_earlier_agent_and_a_curve_without_a_key(
     assert refused.value.reason is reason
 
 
-def test_a_cold_agent_names_outdated_peers() -> None:
+def test_agent_without_an_account_key_reports_outdated_peers() -> None:
     now = 0.0
     cold, with_account = OutdatedPeers(lambda: now), OutdatedPeers(lambda: now)
     cold.record_observation(samples.cold_observation(0, b"value"))

@@ -267,7 +267,7 @@ def test_whoever_hears_of_a_phase_when_it_is_over_says_so_once() -> None:
     assert operator.refusals == [Reason.PHASE_NOT_OPEN.code]
 
 
-def test_an_altered_payload_is_refused_although_its_hash_was_copied() -> None:
+def test_an_altered_payload_is_rejected_although_its_hash_was_copied() -> None:
     operator = Operator(evidence())
     operator.hears(samples.request(payload=b"other"))
     assert operator.reason is Reason.INPUTS_MISMATCH
@@ -377,19 +377,19 @@ def test_a_proposal_by_an_aggregator_whose_turn_it_is_not_is_refused() -> None:
     assert judged(forged).reason is Reason.WRONG_PROPOSER, "it names the right one, which did not sign it"
 
 
-def test_a_proposal_with_too_little_stake_behind_it_is_refused() -> None:
+def test_proposal_with_insufficient_stake_is_rejected() -> None:
     weak = samples.proposal(turn_of(0), {1: 8, 2: 9, 3: 9, 4: 9})
     assert judged(weak).reason is Reason.NOT_ENOUGH_OBSERVATIONS
 
 
-def test_proposal_with_a_forged_observation_is_refused() -> None:
+def test_proposal_with_a_forged_observation_is_rejected() -> None:
     forged = replace(samples.observation(0, 7), value=(8).to_bytes(32, "big"))
     observations = (forged, samples.observation(1, 8), samples.observation(2, 9))
     assert judged(samples.proposal_of(turn_of(0), observations)).reason is Reason.FORGED_OBSERVATION
 
 
 @pytest.mark.parametrize(("size", "reason"), [(896, None), (897, Reason.OVERSIZED)])
-def test_a_proposal_with_an_observation_above_the_limit_is_refused(size: int, reason: Reason | None) -> None:
+def test_a_proposal_with_an_observation_above_the_limit_is_rejected(size: int, reason: Reason | None) -> None:
     digest = observation_digest(samples.OBSERVATION_SLOT, samples.SET, samples.INPUTS, bytes(size))
     large = SignedObservation(samples.OPERATORS[0], bytes(size), sign_digest(samples.SECRETS[0], digest))
     operator = judged(
@@ -425,7 +425,7 @@ def test_a_proposal_for_a_phase_that_takes_none_is_refused() -> None:
     assert operator.reason is Reason.WRONG_ROUND
 
 
-def test_conflicting_second_proposal_in_a_round_is_refused() -> None:
+def test_conflicting_second_proposal_in_a_round_is_rejected() -> None:
     operator = Operator(evidence(PhaseType.COORDINATION), reduce=WAITS)
     first = operator.hears(PROPOSAL)
     operator.hears(OTHER_PROPOSAL)

@@ -112,7 +112,7 @@ def test_one_signing_key_cannot_serve_two_avss_from_two_processes(tmp_path: Path
         OperatorKeys(samples.OPERATORS[0], ecdsa={samples.SET: samples.AGGREGATORS[0]}),
     ],
 )
-def test_a_second_process_with_another_key_for_the_same_set_is_refused(
+def test_a_second_process_with_another_key_for_the_same_set_is_rejected(
     tmp_path: Path, second: OperatorKeys
 ) -> None:
     with (

@@ -153,7 +153,7 @@ def test_stuck_work_of_other_creators_delays_no_tick(
     assert agent.node.refusal_counts == {Reason.CONDITION_UNMET: flood + 1}, "waiting work is not lost"
 
 
-def test_full_lane_holds_up_only_the_other_phases_of_its_creator(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_full_lane_blocks_only_the_other_phases_of_its_creator(monkeypatch: pytest.MonkeyPatch) -> None:
     agent, limit = Agent(monkeypatch, "code"), MESSAGES_PER_CALL * MAX_CALLS
 
     async def scenario() -> None:

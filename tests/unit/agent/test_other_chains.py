@@ -160,7 +160,7 @@ async def test_refusal_for_an_endpoint_of_another_chain_is_published(monkeypatch
 
 
 @pytest.mark.parametrize("is_hosted", [False, True])
-async def test_endpoint_of_another_chain_is_refused(is_hosted: bool) -> None:
+async def test_endpoint_of_another_chain_is_rejected(is_hosted: bool) -> None:
     methods = []
 
     async def respond(request: web.Request) -> web.Response:

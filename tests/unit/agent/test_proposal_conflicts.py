@@ -38,7 +38,7 @@ def test_an_aggregator_that_keeps_equivocating_is_named_with_its_latest_three_co
     assert named_ticks(*map(conflict, range(1, 300))) == {str(ACCUSED): [127, 190, 253]}
 
 
-def test_two_restarts_name_nobody_however_many_open_ticks_they_affect_and_however_often_replayed() -> None:
+def test_replayed_conflicts_from_two_restarts_implicate_no_aggregator() -> None:
     ticks = [*range(1, LEAD_S + 1), *range(1_001, 1_001 + LEAD_S)]
     assert named_ticks(*map(conflict, ticks + ticks[::-1])) == {}
 

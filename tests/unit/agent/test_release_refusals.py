@@ -20,7 +20,7 @@ GUESSES = "sunlight moonlight"
 @pytest.mark.parametrize(
     ("reason", "published"), [(Reason.CONDITION_UNMET, GUESSES), (Reason.ENDPOINT_LAGS, "")]
 )
-async def test_duty_searches_no_refusal_of_a_release_for_secrets(
+async def test_duty_does_not_search_a_releases_rejection_for_secrets(
     monkeypatch: pytest.MonkeyPatch, reason: Reason, published: str
 ) -> None:
     release, kind = ReleaseId(samples.OPERATORS[1], bytes(32)), PhaseType.IMMEDIATE

@@ -189,7 +189,7 @@ async def test_only_the_definition_hash_behind_the_result_is_signed(
     assert [unsigned.result for unsigned in scene.signed] == expected
 
 
-def test_the_signatures_for_one_result_are_bounded() -> None:
+def test_signatures_for_one_result_are_bounded() -> None:
     (report,) = load_contract("Reports").decode_result("reportOf", report_samples.answer())
     times = range(samples.STARTED_AT, samples.STARTED_AT + 2 * MAX_RESULT_AGE_S, 600)
     assert len({expiry for now in times for expiry in valid_expiries(report, now)}) == 30 * 48
@@ -312,7 +312,7 @@ async def test_another_contracts_word_is_not_even_looked_at(changes: dict[str, A
         {"operator_set": OperatorSetId(samples.SET.avs, 2)},
     ],
 )
-async def test_report_request_with_a_wrong_slot_is_refused(changes: dict[str, Any]) -> None:
+async def test_report_request_with_a_wrong_slot_is_rejected(changes: dict[str, Any]) -> None:
     """Else whoever asks could have it signed in two, or spoil another's."""
     scene = Scene()
     await scene.hears(replace(REQUEST, **changes))

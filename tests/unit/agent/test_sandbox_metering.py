@@ -113,7 +113,7 @@ async def test_work_stops_when_the_budget_is_spent() -> None:
     assert done == [0]
 
 
-async def test_refunds_cannot_be_saved_up() -> None:
+async def test_refunds_do_not_accumulate_as_credit() -> None:
     account = CpuBudget(0.5)
     account.charge(-1_000)
     account.charge(100)

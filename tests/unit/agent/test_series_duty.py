@@ -395,7 +395,7 @@ def test_a_refusal_forwards_the_omitted_ticks_and_later_certificates_do_not_defe
 
 
 @pytest.mark.parametrize("stop", [False, True])
-def test_a_refused_series_does_not_let_its_proposer_omit_the_tick_that_ended_it(stop: bool) -> None:
+def test_rejected_series_does_not_let_its_proposer_omit_the_final_tick(stop: bool) -> None:
     """The proposer assembles the last certificate first, and provokes a refusal before it is published."""
     operator, last = duty(), samples.certified_tick(12, 112, stop=stop)
     shown(operator, whole()[3])

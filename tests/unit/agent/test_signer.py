@@ -144,7 +144,7 @@ def test_a_folder_that_is_not_there_is_named_and_not_made(tmp_path: Path) -> Non
     assert not (tmp_path / "state").exists()
 
 
-def test_repeated_request_returns_same_signature_and_conflicting_request_is_refused(tmp_path: Path) -> None:
+def test_repeated_request_returns_same_signature_and_conflicting_request_is_rejected(tmp_path: Path) -> None:
     with Journal.open(tmp_path / "j") as journal:
         signer = signer_on(journal)
         first = attest(signer, b"a")

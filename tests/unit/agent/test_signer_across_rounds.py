@@ -48,7 +48,7 @@ def is_evidence(rounds: tuple[int, int], tick: int) -> bool:
 
 
 @pytest.mark.parametrize(("tick", "conflicts"), [(0, 6), (3, 20)])
-def test_signer_refuses_a_pair_of_rounds_exactly_if_it_is_evidence(tick: int, conflicts: int) -> None:
+def test_signer_rejects_a_pair_of_rounds_exactly_if_it_is_evidence(tick: int, conflicts: int) -> None:
     refused = set()
     for first, second in permutations(ROUNDS, 2):
         signer = Signer(MemoryJournal(), samples.operator_keys(0))

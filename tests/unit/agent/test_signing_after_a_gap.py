@@ -221,7 +221,7 @@ def test_no_order_of_deferrals_restores_and_losses_yields_two_results(
     assert sum(not isinstance(outcome, Rejection) for outcome in signed) <= 1
 
 
-def test_a_deferral_survives_a_restart_and_a_move_and_is_pruned_at_last(tmp_path: Path) -> None:
+def test_deferral_survives_restart_and_journal_move_and_is_eventually_pruned(tmp_path: Path) -> None:
     with Journal.open(tmp_path / "old") as journal:
         restart(START - 1, journal).defer(HOLD)
     with Journal.open(tmp_path / "old") as journal:

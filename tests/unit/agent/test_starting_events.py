@@ -97,7 +97,7 @@ async def refused(
     return found is not None
 
 
-async def test_event_before_schedule_creation_is_refused_but_same_block_is_accepted() -> None:
+async def test_event_before_schedule_creation_is_rejected_but_same_block_is_accepted() -> None:
     chain = Chain(since=100, started=110)
     assert await refused(judge(chain), 99)
     assert not await refused(judge(chain), 100)

@@ -77,7 +77,7 @@ def test_it_signs_the_latest_value_at_the_end() -> None:
 
 
 @pytest.mark.parametrize("claimed", [[], [3]])
-def test_stream_proposal_that_omits_the_latest_tick_is_refused(claimed: list[int]) -> None:
+def test_stream_proposal_that_omits_the_latest_tick_is_rejected(claimed: list[int]) -> None:
     one = operator()
     sees(one, samples.streamed_tick(5, 5))
     proposed(one, [samples.streamed_tick(tick, tick) for tick in claimed])

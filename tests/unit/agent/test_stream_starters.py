@@ -66,7 +66,7 @@ async def test_withdrawn_sponsorship_stops_a_stream_at_the_next_block() -> None:
 
 
 @pytest.mark.parametrize(("owner", "expected"), [(CREATOR, 1), (STARTER, 3)])
-async def test_streams_share_a_trusted_starters_check_and_never_repeat_an_own_schedules(
+async def test_streams_share_one_trusted_starter_check_and_check_own_schedules_once(
     owner: Address, expected: int
 ) -> None:
     checks = checks_on(chain := Chain(is_sponsored=owner != CREATOR, owner=owner))

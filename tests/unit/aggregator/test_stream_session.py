@@ -243,7 +243,9 @@ def test_a_backup_derives_the_tree_from_the_observations() -> None:
 
 
 @pytest.mark.parametrize("observed", [None, {"a": 1, "b": 3}])
-def test_without_the_proposed_observations_it_asks_the_signers(observed: dict[str, int] | None) -> None:
+def test_missing_proposed_observations_are_requested_from_the_signers(
+    observed: dict[str, int] | None,
+) -> None:
     made, effects = keyed_tick(observed)
     assert not of(PublishStreamValue, effects)
     (request,) = [one.message for one in of(PublishRequest, effects) if isinstance(one.message, PhaseRequest)]
@@ -293,7 +295,7 @@ def test_a_small_operator_cannot_empty_a_tick(lie: dict[str, int]) -> None:
     assert proposed_ticks(reports) == [(0.2, 50)] * 4
 
 
-def test_invented_keys_cause_no_wait() -> None:
+def test_fabricated_keys_cause_no_wait() -> None:
     reports = dict.fromkeys((0, 2, 3), (0.0, ALL_KEYS))
     invented = {f"junk{number}": 1 for number in range(99)}
     assert proposed_ticks(reports | {4: (0.0, invented), 1: (0.9, ALL_KEYS)}) == [(0.1, 50)] * 4

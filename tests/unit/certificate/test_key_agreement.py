@@ -114,7 +114,7 @@ def random_case(seed: int) -> Case:
 
 
 @pytest.mark.parametrize("cases", [150, pytest.param(5_000, marks=pytest.mark.soak)])
-def test_every_proposal_follows_the_reference_and_keeps_the_guarantees(cases: int) -> None:
+def test_every_proposal_matches_the_reference_model_and_keeps_the_guarantees(cases: int) -> None:
     moved = disputed = 0
     for case in map(random_case, range(cases)):
         results = {proposed: case.reduce(proposed) for proposed in SUBSETS if case.is_quorum(proposed)}

@@ -181,9 +181,7 @@ def test_a_simulation_that_too_few_endpoints_offer_is_refused() -> None:
 
 @pytest.mark.parametrize("claims", [{"hash": "a7"}, {"timestamp": hex(10**9)}])
 @pytest.mark.parametrize("liar", range(3))
-def test_one_endpoint_cannot_choose_the_block_or_time_that_all_read(
-    claims: dict[str, str], liar: int
-) -> None:
+def test_one_endpoint_cannot_choose_the_block_or_time_of_reads(claims: dict[str, str], liar: int) -> None:
     three = nodes(3)
     three[liar].claims = claims
 

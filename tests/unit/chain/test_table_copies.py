@@ -135,7 +135,7 @@ async def test_an_unchanged_set_is_rebuilt_from_the_latest_state() -> None:
     assert await Endpoint(ROWS).connect().operator_table(SET, TIME) == TABLE
 
 
-async def test_an_author_gets_a_changed_set_s_table_from_an_aggregator_and_then_from_the_cache() -> None:
+async def test_an_author_gets_a_changed_sets_table_from_an_aggregator_and_then_from_the_cache() -> None:
     async with aggregator() as url:
         (quorum,) = await read_quorums(Endpoint().connect(url), [ONE_PHASE])
     assert quorum.table == TABLE

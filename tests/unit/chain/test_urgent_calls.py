@@ -33,7 +33,7 @@ def sender_on(model: AccountModel, **settings: float) -> TransactionSender:
 
 
 @pytest.mark.parametrize("earlier_gwei", [1, 240])
-def test_an_urgent_call_frees_the_stuck_nonce_before_it(earlier_gwei: int) -> None:
+def test_urgent_call_frees_the_preceding_stuck_nonce(earlier_gwei: int) -> None:
     """A transaction that offers 480 gwei has no valid replacement within the ordinary cap."""
     model = AccountModel(600 * GWEI, earlier_gwei * GWEI)
 
@@ -122,7 +122,7 @@ class Spike:
 
 
 @pytest.mark.parametrize("spenders", [[None], [HOSTILE], [None, HOSTILE], [HOSTILE, None, HOSTILE]])
-def test_neither_third_parties_nor_one_creator_keep_out_anothers_halt(spenders: list) -> None:
+def test_neither_third_parties_nor_one_creator_block_another_creators_halt(spenders: list) -> None:
     async def main() -> None:
         spike = Spike()
         await spike.exhaust(*spenders)
@@ -134,7 +134,7 @@ def test_neither_third_parties_nor_one_creator_keep_out_anothers_halt(spenders: 
     run_simulated(main, 0)
 
 
-def test_one_creators_pending_calls_keep_out_no_other_halt() -> None:
+def test_pending_calls_of_one_creator_block_no_other_halt() -> None:
     async def main() -> None:
         spike = Spike()
         await spike.exhaust(None)
@@ -295,7 +295,9 @@ def test_a_halt_cancels_a_stuck_transaction_that_ties_up_its_funds(is_budget: bo
 
 
 @pytest.mark.parametrize(("call", "tip_gwei"), [(HALT, 20), (ReimbursedFeedUpdate(TARGET, b"update"), 2)])
-def test_only_an_urgent_update_offers_more_tip_than_is_reimbursed(call: CallContract, tip_gwei: int) -> None:
+def test_only_an_urgent_update_pays_a_higher_tip_than_is_reimbursed(
+    call: CallContract, tip_gwei: int
+) -> None:
     """At the fee cap, no replacement could raise the tip, and all later transactions would wait too."""
 
     class Congested(AccountModel):

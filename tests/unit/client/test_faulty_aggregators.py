@@ -57,7 +57,7 @@ async def test_no_response_ends_or_starves_a_reader(kind: str) -> None:
     assert used_s < 0.25
 
 
-async def test_a_redirect_is_refused_and_another_aggregator_is_read(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_redirect_is_rejected_and_another_aggregator_is_read(monkeypatch: pytest.MonkeyPatch) -> None:
     workflow, followed, warnings = Workflow("perps"), [], asyncio.Queue[str]()
     proof = StreamProof(1, 1, samples.MACHINE, 1, 1, 0, StreamValue(1, 1, bytes(32)), b"")
 

@@ -16,7 +16,7 @@ READ_PARENT = "tr '\\0' '\\n' < /proc/$PPID/environ; true"
 
 
 @pytest.mark.processes
-def test_handler_code_cannot_read_the_container_s_initial_environment() -> None:
+def test_handler_code_cannot_read_the_containers_initial_environment() -> None:
     """With `password_env` that is a key's password, and tini, as which every container begins, has it to the end."""
     (tini,) = require(TINI)
     as_user = (*require_root(), "setpriv", f"--reuid={USER}", f"--regid={USER}", "--clear-groups")

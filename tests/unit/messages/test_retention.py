@@ -29,7 +29,7 @@ def usual_ttl_s(message: Message, size: int, interval_s: int, peers: int) -> int
 
 
 @pytest.mark.parametrize("size", [2_000, 35_000, 90_000])
-def test_proposals_stay_within_the_share(size: int) -> None:
+def test_proposals_stay_within_the_streams_bus_share(size: int) -> None:
     assert SHARE_BYTES * 0.8 < size * (usual_ttl_s(proposal(2), size, 1, 2) or 0) <= SHARE_BYTES
 
 

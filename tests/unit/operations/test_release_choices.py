@@ -75,7 +75,7 @@ def test_digest_prefix_must_be_long_enough_and_known() -> None:
         assert "\x1b" not in str(raised.value)
 
 
-def test_only_stake_with_this_creator_s_exact_release_counts() -> None:
+def test_only_stake_with_this_creators_exact_release_counts() -> None:
     """The operators have 40, 25, 15, 12 and 8 % of the stake."""
     missing = ReleaseState(ReleaseStatus.MISSING_SECRET, "LLM_KEY\x1b[2J")
     notes = [

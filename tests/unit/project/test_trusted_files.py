@@ -70,7 +70,7 @@ def test_root_runs_what_belongs_to_root_or_to_who_called_sudo(
         find_project()
 
 
-def test_an_anvil_of_another_user_is_not_run(below: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_anvil_binary_owned_by_another_user_is_not_run(below: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("HOURGLASS_ANVIL", raising=False)
     package = below.parent / "node_modules" / "@foundry-rs" / f"anvil-{sys.platform}" / "bin"
     package.mkdir(parents=True)

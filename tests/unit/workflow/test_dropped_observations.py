@@ -96,7 +96,7 @@ def test_no_reducer_lets_a_minority_decide_after_the_rest_was_dropped(
 
 @settings(max_examples=100)
 @given(st.tuples(st.integers(1, 12), *[st.integers(0, 4)] * 4))
-def test_drops_at_every_level_add_up(stakes: tuple[Any, ...]) -> None:
+def test_stake_dropped_at_every_level_is_counted_together(stakes: tuple[Any, ...]) -> None:
     """Stake is lost to a stream header, a malformed value, a lost vote and a wrong length."""
     baskets = Basket(1, [6, 6, 6]), Basket(2, [1, 2, 3]), Basket(1, [1, 2])
     values = [*map(hourglass.encode_struct, baskets), MALFORMED]

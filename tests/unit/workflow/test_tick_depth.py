@@ -75,7 +75,7 @@ def test_a_stream_cannot_sign_old_state_under_a_fresh_time(options: dict[str, An
         workflow(keep="latest", depth=3, **options)
 
 
-def test_an_agent_refuses_a_hand_encoded_stream_with_a_depth() -> None:
+def test_an_agent_rejects_a_hand_encoded_stream_with_a_depth() -> None:
     name = "keep=latest block_depth=3 stake_weighted_median"
     (phase,) = workflow(keep="latest").compile().phases
     phase = replace(phase, metadata=abi.encode(["uint256", "uint256", "string"], [60, 1, name]))

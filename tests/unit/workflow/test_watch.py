@@ -212,7 +212,7 @@ async def test_a_value_that_no_forwarder_could_call_is_refused(value: Any) -> No
     assert raised.value.reason is Reason.HANDLER_WRONG_TYPE
 
 
-async def test_a_failed_read_that_the_handler_caught_does_not_look_like_nothing_to_do() -> None:
+async def test_read_failure_caught_by_the_handler_still_raises() -> None:
     @new_workflow().watch(every="1m", deliver_to=FORWARDER)
     async def upkeep(ctx: Context) -> Call | None:
         with suppress(ChainReadError):

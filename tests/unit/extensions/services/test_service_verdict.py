@@ -439,7 +439,7 @@ CASES = {
 
 
 @pytest.mark.parametrize(("changes", "state", "reason"), CASES.values(), ids=CASES)
-def test_the_facts_decide_the_state_and_its_first_reason(changes, state, reason):
+def test_service_facts_determine_the_state_and_its_first_reason(changes, state, reason):
     health = judge_service(replace(HEALTHY, **changes)).to_json()
     assert (health["state"], next((problem["reason"] for problem in health["problems"]), None)) == (
         state,

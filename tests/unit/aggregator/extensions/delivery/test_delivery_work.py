@@ -409,7 +409,7 @@ def test_a_consumer_that_spends_gas_on_strangers_results_gets_no_more_of_them() 
     assert len(play(story, AGGREGATORS[:1]).sent) <= 2 * MAX_UNSPONSORED_REVERTS + 4
 
 
-def test_the_leader_changes_with_time_but_not_while_results_wait(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_leader_rotates_over_time_but_not_while_results_are_pending(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(pending_results, "LEADER_BLOCKS", 1)
 
     def unpaid(_: DeliveryArguments) -> None:

@@ -235,7 +235,7 @@ def test_the_backup_takes_over_although_readers_update_another_key() -> None:
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_the_backup_takes_over_although_other_keys_come_and_go(
+def test_backup_fails_over_although_other_keys_appear_and_disappear(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     names = ["b", *(f"K{number}" for number in range(99))]
@@ -265,7 +265,7 @@ def test_the_backup_takes_over_although_other_keys_come_and_go(
         (dict.fromkeys("bcdefg", 1000), "lacks 1 of the 7 keys"),
     ],
 )
-def test_a_key_that_cannot_be_updated_is_reported_and_holds_up_no_other(
+def test_key_that_cannot_be_updated_is_reported_and_blocks_no_other(
     values: dict[str, int], words: str
 ) -> None:
     scene = Scene()
@@ -280,7 +280,7 @@ def test_a_key_that_cannot_be_updated_is_reported_and_holds_up_no_other(
     assert words in status["error"]
 
 
-def test_a_key_beyond_the_bounds_is_halted_once_and_holds_up_no_other() -> None:
+def test_key_beyond_the_bounds_is_halted_once_and_blocks_no_other() -> None:
     scene, wild = Scene(rejected_at={}), CALM | {"a": HIGHEST_PRICE + 1}
 
     async def story() -> None:
@@ -474,7 +474,7 @@ def test_rule_selects_only_its_keys_among_padded_numbers() -> None:
 
 
 @pytest.mark.parametrize("reason", [Reason.STRANGERS_CAPPED, Reason.SPEND_CAPPED, Reason.INSUFFICIENT_FUNDS])
-def test_a_node_that_can_advance_the_gas_of_only_one_key_halts_them_all(reason: Reason) -> None:
+def test_node_with_gas_for_only_one_key_halts_all_keys(reason: Reason) -> None:
     scene = Scene(rejected_at={})
     del scene.works[1]
     send = scene.works[0].send

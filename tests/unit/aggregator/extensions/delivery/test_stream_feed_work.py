@@ -157,7 +157,7 @@ def test_the_feed_gets_the_first_price_one_that_has_moved_and_one_when_its_own_i
     assert scene.told["state"] == "up to date"
 
 
-def test_the_leader_of_the_newest_running_execution_updates_the_feed() -> None:
+def test_the_leader_of_the_latest_running_execution_updates_the_feed() -> None:
     """That aggregator also submits the stream's result, whose bounty pays for the gas that is not reimbursed."""
     scene, listed = Scene(), list(ORDER)
     executions = [ExecutionId(number.to_bytes(32)) for number in range(1, 20)]

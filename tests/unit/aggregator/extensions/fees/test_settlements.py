@@ -156,7 +156,7 @@ def test_a_slow_settlement_does_not_make_signers_absent(mining_s: int) -> None:
     [{"stale_searches": {1}}, {"drops_bill": True}, {"drops_bill": True, "stale_searches": {2, 3}}],
     ids=["first search", "refund job", "both"],
 )
-def test_a_stale_read_does_not_make_a_stream_free(fault: dict[str, Any], ticks: int) -> None:
+def test_stale_read_does_not_mark_a_stream_as_unpaid(fault: dict[str, Any], ticks: int) -> None:
     periods = Scene(**fault).play(ticks)
     assert sum(period.ticks for period in periods) == ticks
     assert not any(period.absences for period in periods)
@@ -197,7 +197,7 @@ def test_free_executions_do_not_block_a_settlement(kind: type[MeterCall]) -> Non
 
 
 @pytest.mark.parametrize("kind", [SettlePeriod, CorrectPeriod])
-def test_strangers_streams_leave_a_quarter_of_the_budget_for_creators(kind: type[MeterCall]) -> None:
+def test_third_party_streams_leave_a_quarter_of_the_budget_for_creators(kind: type[MeterCall]) -> None:
     assert refusals(kind, ETHER * 3 // 4 - COST) == {}
     for spent_wei in (ETHER * 3 // 4, ETHER - COST):
         assert refusals(kind, spent_wei) == {TransactionCause.PAYING_STRANGER: Reason.STRANGERS_CAPPED}

@@ -177,7 +177,7 @@ async def test_a_node_that_missed_the_last_ticks_lowers_no_charge() -> None:
 
 
 @on_virtual_time
-async def test_a_payer_gets_back_a_long_outage_in_which_every_node_restarted() -> None:
+async def test_payer_is_refunded_for_a_long_outage_in_which_every_node_restarted() -> None:
     async with network() as scene:
         stream = await scene.start(WorkflowDefinition("long", (replace(WATCH, timeout_s=6 * HOUR_S),)))
         await scene.tick(stream, counted(*range(1, 10)))
@@ -336,7 +336,7 @@ async def test_an_overstated_absence_is_corrected_and_a_true_one_stays() -> None
 
 
 @on_virtual_time
-async def test_an_aggregator_cannot_make_an_operator_absent_by_leaving_it_out_of_certificates() -> None:
+async def test_aggregator_cannot_mark_an_operator_absent_by_omitting_it_from_certificates() -> None:
     async with network() as scene:
         liar, honest = scene.nodes
         await liar.stop()
@@ -358,7 +358,7 @@ async def test_an_aggregator_cannot_make_an_operator_absent_by_leaving_it_out_of
 
 @pytest.mark.parametrize("liar", [0, 1])
 @on_virtual_time
-async def test_small_corrections_do_not_postpone_the_turn_of_an_honest_one(liar: int) -> None:
+async def test_small_corrections_do_not_postpone_an_honest_correction(liar: int) -> None:
     async with network() as scene:
         await scene.nodes[liar].stop()
         await scene.run_task(scene.nodes[1 - liar])

@@ -297,7 +297,7 @@ def test_a_flood_of_events_for_one_schedule_delays_no_other(owner: Address) -> N
     assert happen[quiet.schedule][0] in contract.started
 
 
-def test_many_funded_third_party_schedules_do_not_displace_a_creator_s_schedule() -> None:
+def test_many_funded_third_party_schedules_do_not_displace_a_creators_schedule() -> None:
     rich = [for_events(numbered(1 + number), STRANGER, wei=ETHER) for number in range(2 * MAX_WATCHED)]
     own = for_events(numbered(1_000), wei=1)
     contract = Contract([*rich, own], {own.schedule: events(own.schedule, 1)})
