@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from enum import IntEnum
 
-from hourglass.avs.deployment import Site
+from hourglass.avs.deployment import AvsSite
 from hourglass.avs.steps.ownership import OWNER_ROLES
 from hourglass.chain.contracts.account_code import DELEGATION_PREFIX
 from hourglass.chain.contracts.safe import SAFE
@@ -34,7 +34,7 @@ class Control:
     """A noun phrase, such as "a single key"."""
 
 
-async def find_control(site: Site, account: Address, depth: int = 0) -> Control:
+async def find_control(site: AvsSite, account: Address, depth: int = 0) -> Control:
     """Return the weakest way to act as an account. Contracts are recognized by their views. Raises ChainError."""
     if not (code := await site.chain.code(account)):
         return Control(Strength.ONE_KEY, "a single key, or a contract that is not deployed on this chain")
@@ -49,7 +49,7 @@ async def find_control(site: Site, account: Address, depth: int = 0) -> Control:
     return Control(Strength.UNKNOWN, "a contract that is neither a Safe nor a timelock")
 
 
-async def _control_of_safe(site: Site, safe: Address, threshold: int, depth: int) -> Control:
+async def _control_of_safe(site: AvsSite, safe: Address, threshold: int, depth: int) -> Control:
     owners = await site.chain.view_or_none(SAFE, safe, "getOwners") or ()
     if not threshold <= len(owners) <= MAX_OWNERS:
         return Control(Strength.UNKNOWN, "a multisig whose owners could not be listed")
@@ -63,7 +63,7 @@ async def _control_of_safe(site: Site, safe: Address, threshold: int, depth: int
     return min(ways)
 
 
-async def _control_of_timelock(site: Site, timelock: Timelock, depth: int) -> Control:
+async def _control_of_timelock(site: AvsSite, timelock: Timelock, depth: int) -> Control:
     delay_s, grants = await timelock.delay_s(), await site.timelock_grants(timelock.address)
     name = f"a timelock with a delay of {delay_s:,} s" if delay_s else "a timelock without a delay"
     if grants.since is None:
@@ -82,6 +82,6 @@ async def _control_of_timelock(site: Site, timelock: Timelock, depth: int) -> Co
     return weakest
 
 
-async def _through(site: Site, relation: str, account: Address, depth: int) -> Control:
+async def _through(site: AvsSite, relation: str, account: Address, depth: int) -> Control:
     inner = await find_control(site, account, depth + 1)
     return Control(inner.strength, f"{relation} {account} is {inner.description}")

@@ -32,7 +32,7 @@ class Creation:
 
 
 @dataclass(slots=True)
-class Site:
+class AvsSite:
     """The AVS's contracts on one chain."""
 
     config: AvsChain
@@ -111,20 +111,20 @@ class AvsDeployment:
     config: AvsConfig
     avs: Address
     """The AVS's address in EigenLayer."""
-    sites: Mapping[int, Site]
+    sites: Mapping[int, AvsSite]
 
     @property
-    def source(self) -> Site:
+    def source(self) -> AvsSite:
         """The chain of the state machine."""
         return self.sites[self.config.chain.chain_id]
 
     @property
-    def stake(self) -> Site:
+    def stake(self) -> AvsSite:
         """The chain of EigenLayer's core contracts."""
         return self.sites[self.config.core_chain.chain_id]
 
     @property
-    def destinations(self) -> tuple[Site, ...]:
+    def destinations(self) -> tuple[AvsSite, ...]:
         """The destination chains."""
         return tuple(self.sites[chain.chain_id] for chain in self.config.chains)
 

@@ -26,7 +26,7 @@ from hourglass.bus.node_keys import new_seed, public_key
 from hourglass.bus.permissions import Access, node_inbox_prefix, permissions_for
 from hourglass.bus.server_files import SEED, ServerFiles, server_folder, write_atomically
 from hourglass.bus.server_settings import AUTHORITY
-from hourglass.bus.server_users import Site, User, render_cluster_users, render_leaf_users
+from hourglass.bus.server_users import LeafNodeSite, User, render_cluster_users, render_leaf_users
 from hourglass.bus.topology import Topology
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
@@ -180,7 +180,8 @@ def _write_server_files(
         for leaf in files.topology.leaves
     }
     sites = {
-        leaf.auth_name: Site(keys[leaf.auth_name], leaf_users) for leaf, leaf_users in users_by_leaf.items()
+        leaf.auth_name: LeafNodeSite(keys[leaf.auth_name], leaf_users)
+        for leaf, leaf_users in users_by_leaf.items()
     }
     replicas = min(len(files.topology.servers), BUCKET_REPLICAS)
     needs_restart = [

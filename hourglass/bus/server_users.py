@@ -132,7 +132,7 @@ class User:
 
 
 @dataclass(frozen=True, slots=True)
-class Site:
+class LeafNodeSite:
     """A site's leaf node, as seen by the cluster."""
 
     public_key: str
@@ -140,7 +140,9 @@ class Site:
     """The nodes that connect through the leaf node, by name."""
 
 
-def render_cluster_users(users: Mapping[str, User], sites: Mapping[str, Site], replicas: int = 1) -> str:
+def render_cluster_users(
+    users: Mapping[str, User], sites: Mapping[str, LeafNodeSite], replicas: int = 1
+) -> str:
     """Render `users.conf` for a standalone or clustered server, given the nodes and sites by name.
 
     `replicas` is the number of copies of each bucket.

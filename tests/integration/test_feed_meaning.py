@@ -19,7 +19,7 @@ from hourglass.cli.common.network import load_network
 from hourglass.cli.local.declared_schedules import start_declared_schedules
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.operations.feeds import stream_feeds
-from hourglass.operations.feeds.site import Site
+from hourglass.operations.feeds.site import DeploymentSite
 from hourglass.operations.progress import Progress
 from hourglass.operations.project import contracts
 from hourglass.project.contract_addresses import read_addresses
@@ -374,7 +374,7 @@ GUARDED_STREAM = (
 )
 
 
-deploy_current = Site.deploy
+deploy_current = DeploymentSite.deploy
 
 
 async def deploy_released(site, name, code, *salt):
@@ -403,7 +403,7 @@ async def test_a_repeated_set_up_keeps_the_policy_and_feed_of_070_unless_the_pha
     code = code if is_stated else code.replace("-> Decimal", "-> int").replace(", decimals=8", "")
     file.write_text(code)
     with monkeypatch.context() as released:
-        released.setattr(Site, "deploy", deploy_released)
+        released.setattr(DeploymentSite, "deploy", deploy_released)
         released.setattr(stream_feeds, "choose_limits", stream_feeds.earlier_limits)
         launched = await set_up(service, kind)
     if kind == "stream-feed":
@@ -423,7 +423,7 @@ async def test_a_third_partys_deployment_of_the_new_builds_displaces_no_feed_of_
     )
     (file := service.folder / "plain.py").write_text(code)
     with monkeypatch.context() as released:
-        released.setattr(Site, "deploy", deploy_both)
+        released.setattr(DeploymentSite, "deploy", deploy_both)
         launched = await set_up(service, "price-feed")
     with pytest.raises(ConfigError, match="several builds"):
         await set_up(service, "price-feed")

@@ -8,7 +8,7 @@ from typing import Literal
 from pydantic import Field, field_validator
 
 from hourglass.avs.config import MAX_AGGREGATORS, Contracts, OperatorSetConfig
-from hourglass.avs.deployment import AvsDeployment, Site
+from hourglass.avs.deployment import AvsDeployment, AvsSite
 from hourglass.avs.networks import EigenLayerAddresses
 from hourglass.avs.values import AddressList, ApiUrl, BusUrl, Name, NonZeroAddress
 from hourglass.settings.types import StrictModel
@@ -79,7 +79,7 @@ def build_invitation(deployment: AvsDeployment, ca_certificate: str | None = Non
     )
 
 
-def _describe(site: Site) -> InvitedChain:
+def _describe(site: AvsSite) -> InvitedChain:
     # Operators read the slasher and the judge from EigenLayer, which the AVS cannot misquote.
     contracts = site.contracts.model_copy(update={"slasher": None, "judge": None})
     return InvitedChain(

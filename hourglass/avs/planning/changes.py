@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
 from typing import Any
 
-from hourglass.avs.deployment import AvsDeployment, Site
+from hourglass.avs.deployment import AvsDeployment, AvsSite
 from hourglass.chain.calls import CallContract
 from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.workflow.identifiers import Address
@@ -41,7 +41,7 @@ Step = Callable[[AvsDeployment], Findings]
 class Target:
     """A contract that a step reads and changes. It may not be deployed yet."""
 
-    site: Site
+    site: AvsSite
     contract: str
     address: Address
 

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from hourglass.avs.deployment import (
-    Site,
+    AvsSite,
 )
 from hourglass.avs.planning.changes import Change
 from hourglass.chain.contracts.upgrades import GAS_OF_BYTE, GAS_OF_CREATION
@@ -32,7 +32,7 @@ class Costs:
     """False if the endpoint could not simulate the calls, so that the gas is a rough estimate."""
 
 
-async def estimate_costs(site: Site, changes: Sequence[Change]) -> Costs:
+async def estimate_costs(site: AvsSite, changes: Sequence[Change]) -> Costs:
     """Simulate the changes in order. Raises ConfigError(INVALID_CONFIG) if one would revert, or ChainError."""
     quote = await site.chain.fees()
     price = quote.base_fee_wei + quote.priority_fee_wei
@@ -48,7 +48,7 @@ async def estimate_costs(site: Site, changes: Sequence[Change]) -> Costs:
     return Costs(tuple(gas), price, is_simulated=False)
 
 
-async def _simulate(site: Site, changes: Sequence[Change]) -> tuple[int, ...] | None:
+async def _simulate(site: AvsSite, changes: Sequence[Change]) -> tuple[int, ...] | None:
     """Return each call's gas, or None if the endpoint lacks `eth_simulateV1` or limits its gas."""
     # Each call gets its own block, so that the block gas limit applies to no more than one deployment.
     blocks = [

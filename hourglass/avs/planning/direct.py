@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from hourglass.avs.config import AvsConfig, Contracts, FeesConfig, SourceChain
-from hourglass.avs.deployment import Site
+from hourglass.avs.deployment import AvsSite
 from hourglass.avs.networks import EigenLayerAddresses
 from hourglass.avs.planning.changes import Change
 from hourglass.avs.planning.discovery import find_deployment
@@ -28,7 +28,7 @@ class DirectSetup:
     fees: FeesConfig | None = None
 
 
-async def plan_direct(chain: EvmChain, setup: DirectSetup, salt: bytes) -> tuple[Site, tuple[Change, ...]]:
+async def plan_direct(chain: EvmChain, setup: DirectSetup, salt: bytes) -> tuple[AvsSite, tuple[Change, ...]]:
     """Return the contracts' addresses, and the calls that the admin must send in order. Raises ChainError.
 
     Each `salt` gives a separate deployment.

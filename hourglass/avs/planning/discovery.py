@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 
 from hourglass.avs.config import AvsChain, AvsConfig, DestinationChain
-from hourglass.avs.deployment import MACHINE, MANAGER, REGISTRAR, TIMELOCK, AvsDeployment, Site
+from hourglass.avs.deployment import MACHINE, MANAGER, REGISTRAR, TIMELOCK, AvsDeployment, AvsSite
 from hourglass.avs.log_cache import LogCache
 from hourglass.avs.planning.fee_contracts import place_fee_vault
 from hourglass.avs.planning.slashing_contracts import place_slashing
@@ -71,7 +71,7 @@ async def find_deployment(
 
 def _site(
     config: AvsConfig, entry: AvsChain, record: Record, chains: Mapping[int, EvmChain], salt: bytes
-) -> Site:
+) -> AvsSite:
     recorded = record.of_chain(entry.chain_id)
     known = recorded.contracts.model_dump(exclude_none=True) | entry.contracts.model_dump(exclude_none=True)
     owner, guardian = (
@@ -79,10 +79,10 @@ def _site(
         Address.parse(entry.guardian or config.guardian),
     )
     addresses = {role: Address.parse(address) for role, address in known.items()}
-    return Site(entry, chains[entry.chain_id], recorded, owner, guardian, salt, addresses)
+    return AvsSite(entry, chains[entry.chain_id], recorded, owner, guardian, salt, addresses)
 
 
-async def _find_avs(config: AvsConfig, record: Record, source: Site) -> Address | None:
+async def _find_avs(config: AvsConfig, record: Record, source: AvsSite) -> Address | None:
     machine = source.addresses.get("state_machine")
     served = machine and await source.read(MACHINE, machine, "avs")
     claims = {

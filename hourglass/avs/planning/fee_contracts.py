@@ -1,7 +1,7 @@
 """Finds an AVS's fee vault, or plans a new one if the AVS has none of the kind that its file asks for."""
 
 from hourglass.avs.config import FeesConfig
-from hourglass.avs.deployment import MACHINE, Site
+from hourglass.avs.deployment import MACHINE, AvsSite
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.errors import ConfigError
@@ -12,7 +12,7 @@ MODULES = "vault_starts", "vault_recounts", "vault_payouts"
 """The roles of an `AtCostVault`'s modules, in the order of its `modules()`."""
 
 
-async def place_fee_vault(site: Site, fees: FeesConfig) -> None:
+async def place_fee_vault(site: AvsSite, fees: FeesConfig) -> None:
     """Add the vault and its parts to the site. Raises ChainError, or ConfigError if the file contradicts itself."""
     machine, keys = str(site.addresses["state_machine"]), str(site.eigenlayer("key_registrar"))
     vault = await _find_vault(site, fees)
@@ -33,12 +33,12 @@ async def place_fee_vault(site: Site, fees: FeesConfig) -> None:
         site.place("fee_vault", "StreamFeeVault", machine, keys, meter)
 
 
-def list_modules(site: Site) -> dict[str, str]:
+def list_modules(site: AvsSite) -> dict[str, str]:
     """Return the addresses of the vault's modules by role. An earlier vault has none."""
     return {role: str(site.addresses[role]) for role in MODULES if role in site.addresses}
 
 
-async def _find_vault(site: Site, fees: FeesConfig) -> Address | None:
+async def _find_vault(site: AvsSite, fees: FeesConfig) -> Address | None:
     """Return the named, the recorded or the connected vault, whichever is the first of the right kind."""
     connected = await site.read(MACHINE, site.addresses["state_machine"], "feeVault", default=ZERO_ADDRESS)
     if "at_cost" not in fees.model_fields_set and await AtCostVault.at(site.chain, connected):

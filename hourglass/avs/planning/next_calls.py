@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import takewhile
 
-from hourglass.avs.deployment import Site
+from hourglass.avs.deployment import AvsSite
 from hourglass.avs.planning.changes import Change
 from hourglass.avs.steps.ownership import proposers
 from hourglass.chain.contracts.timelock import Timelock
@@ -22,7 +22,7 @@ class Turn:
     """The time until which the timelock holds the operation. If it is set, there is nothing to send."""
 
 
-async def next_turn(site: Site, changes: Sequence[Change]) -> Turn:
+async def next_turn(site: AvsSite, changes: Sequence[Change]) -> Turn:
     """Return the next transactions for a chain that has changes. Raises ChainError."""
     sender = changes[0].sender
     same_sender = tuple(takewhile(lambda change: change.sender == sender, changes))

@@ -1,11 +1,11 @@
 """Lists the choices that a plan would make permanent."""
 
-from hourglass.avs.deployment import MANAGER, AvsDeployment, Site
+from hourglass.avs.deployment import MANAGER, AvsDeployment, AvsSite
 from hourglass.avs.values import format_shares
 from hourglass.workflow.review.drawing.diagram import format_duration
 
 
-async def list_permanent_choices(deployment: AvsDeployment, site: Site) -> dict[str, str]:
+async def list_permanent_choices(deployment: AvsDeployment, site: AvsSite) -> dict[str, str]:
     """Return the values that a chain's missing changes fix for good, by setting. Raises ChainError."""
     config, choices = deployment.config, {}
 

@@ -1,7 +1,7 @@
 """Refuses an AVS file that cannot be applied, before any gas is spent."""
 
 from hourglass.avs.config import CORE_NAMES, DestinationChain
-from hourglass.avs.deployment import MACHINE, TABLE_REGISTRY, TIMELOCK, AvsDeployment, Site
+from hourglass.avs.deployment import MACHINE, TABLE_REGISTRY, TIMELOCK, AvsDeployment, AvsSite
 from hourglass.avs.steps.ownership import proposers
 from hourglass.chain.contracts.create2 import FACTORY
 from hourglass.chain.contracts.timelock import Timelock
@@ -38,7 +38,7 @@ def _refuse(detail: str) -> ConfigError:
     return ConfigError(Reason.INVALID_CONFIG, detail)
 
 
-def _needed_from_eigenlayer(deployment: AvsDeployment, site: Site) -> dict[str, str | None]:
+def _needed_from_eigenlayer(deployment: AvsDeployment, site: AvsSite) -> dict[str, str | None]:
     config, addresses = deployment.config, site.config.eigenlayer_addresses
     names = ["bn254_verifier", "ecdsa_verifier"]
     if site is deployment.source and config.fees:
@@ -52,7 +52,7 @@ def _needed_from_eigenlayer(deployment: AvsDeployment, site: Site) -> dict[str, 
     return {name: getattr(addresses, name) for name in names} | calculators
 
 
-async def _check_contracts(site: Site, eigenlayer: dict[str, str | None]) -> None:
+async def _check_contracts(site: AvsSite, eigenlayer: dict[str, str | None]) -> None:
     where = f"Chain {site.chain_id}"
     for name, address in eigenlayer.items():
         if address and not await site.chain.has_code(Address.parse(address)):

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from hourglass.avs.config import NATIVE_ETHER, OperatorSetConfig
-from hourglass.avs.deployment import MANAGER, TABLE_REGISTRY, AvsDeployment, Site
+from hourglass.avs.deployment import MANAGER, TABLE_REGISTRY, AvsDeployment, AvsSite
 from hourglass.avs.networks import OBSOLETE_CALCULATORS
 from hourglass.bls.curve import G1Point
 from hourglass.certificate.operator_table import OperatorInfo
@@ -59,7 +59,7 @@ async def probe_calculator(
     return None
 
 
-async def probe_strategy(site: Site, strategy: Address) -> Flaw | None:
+async def probe_strategy(site: AvsSite, strategy: Address) -> Flaw | None:
     """Return the reason for which nobody can have stake in the strategy, if any. Raises ChainError."""
     if str(strategy) == NATIVE_ETHER:
         return None
@@ -75,7 +75,7 @@ async def probe_strategy(site: Site, strategy: Address) -> Flaw | None:
     return None
 
 
-async def read_share_decimals(site: Site, strategy: Address) -> int:
+async def read_share_decimals(site: AvsSite, strategy: Address) -> int:
     """Return the decimals of a strategy's shares, which are its token's, or 18 if unknown. Raises ChainError."""
     token = await site.chain.view_or_none(STRATEGY, strategy, "underlyingToken")
     decimals: int | None = token and await site.chain.view_or_none(ERC20, token, "decimals")

@@ -7,7 +7,7 @@ which EigenLayer connects only after a delay in which operators can leave.
 from dataclasses import replace
 
 from hourglass.avs.config import SLASHABLE_S, OperatorSetConfig, SlashingConfig
-from hourglass.avs.deployment import AvsDeployment, Site
+from hourglass.avs.deployment import AvsDeployment, AvsSite
 from hourglass.avs.slashing.slasher import JUDGE, SALTS, SLASHER, WAD, Powers, Slasher, Terms
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
@@ -94,7 +94,7 @@ async def _place_judge(deployment: AvsDeployment) -> None:
     raise _no_address_left("judge")
 
 
-def _place_again(site: Site, role: str, contract: str, salt: bytes, *arguments: Address) -> None:
+def _place_again(site: AvsSite, role: str, contract: str, salt: bytes, *arguments: Address) -> None:
     site.addresses.pop(role, None)
     site.place(role, contract, *arguments, salt=salt)
 

@@ -1,7 +1,7 @@
 """Steps that set up the AVS in EigenLayer: metadata, operator sets, admission and table generation."""
 
 from hourglass.avs.config import OperatorSetConfig
-from hourglass.avs.deployment import KEYS, MANAGER, REGISTRAR, TABLE_REGISTRY, AvsDeployment, Site
+from hourglass.avs.deployment import KEYS, MANAGER, REGISTRAR, TABLE_REGISTRY, AvsDeployment, AvsSite
 from hourglass.avs.networks import OBSOLETE_CALCULATORS
 from hourglass.avs.planning.changes import Change, Findings, Note, Target
 from hourglass.avs.planning.probes import probe_calculator, probe_strategy
@@ -222,7 +222,7 @@ async def await_tables(deployment: AvsDeployment) -> Findings:
             yield Note(site.chain_id, f"Operator set {entry.id} {state}. {remedy}", waits_for="table")
 
 
-async def _stake_in_table(site: Site, avs: Address, entry: OperatorSetConfig) -> int | None:
+async def _stake_in_table(site: AvsSite, avs: Address, entry: OperatorSetConfig) -> int | None:
     verifier, key = site.eigenlayer(f"{entry.curve}_verifier"), (avs, entry.id)
     if not (timestamp := await site.read("OperatorTable", verifier, "latestReferenceTimestamp", key)):
         return None

@@ -1,7 +1,7 @@
 """The step that turns fees on or off, sets the prices, and replaces the vault."""
 
 from hourglass.avs.config import FeesConfig
-from hourglass.avs.deployment import AvsDeployment, Site
+from hourglass.avs.deployment import AvsDeployment, AvsSite
 from hourglass.avs.planning.changes import Change, Findings, Note, Target
 from hourglass.avs.steps.contracts import state_machine
 from hourglass.avs.steps.vault_swap import check_pricer, describe_removal, describe_swap
@@ -34,7 +34,7 @@ async def configure_fees(deployment: AvsDeployment) -> Findings:
             yield Note(site.chain_id, text)
 
 
-async def _set_terms(site: Site, fees: FeesConfig) -> Findings:
+async def _set_terms(site: AvsSite, fees: FeesConfig) -> Findings:
     vault, terms = Target(site, "AtCostVault", site.addresses["fee_vault"]), fees.terms(site.owner)
     async for text in check_pricer(site, terms):
         yield Note(site.chain_id, text)
@@ -51,7 +51,7 @@ async def _set_terms(site: Site, fees: FeesConfig) -> Findings:
     yield vault.change(description, "setTerms", terms.as_struct())
 
 
-async def _set_earlier_prices(site: Site, fees: FeesConfig) -> Findings:
+async def _set_earlier_prices(site: AvsSite, fees: FeesConfig) -> Findings:
     vault, address = EarlierVault(site.chain, site.addresses["fee_vault"]), site.addresses.get("stream_meter")
     meter = None if address is None else StreamMeter(site.chain, address)
     async for change in plan_prices(vault, meter, fees.schedule(site.owner), fees.stream_rate):

@@ -1,6 +1,6 @@
 """Steps that flag settings that are valid, but probably not what the owner meant."""
 
-from hourglass.avs.deployment import TIMELOCK, AvsDeployment, Site
+from hourglass.avs.deployment import TIMELOCK, AvsDeployment, AvsSite
 from hourglass.avs.planning.changes import Findings, Note
 from hourglass.avs.planning.probes import read_share_decimals
 from hourglass.avs.steps.ownership import OWNER_ROLES
@@ -62,13 +62,13 @@ async def flag_missing_accounts(deployment: AvsDeployment) -> Findings:
                 )
 
 
-async def _is_new_owner(site: Site) -> bool:
+async def _is_new_owner(site: AvsSite) -> bool:
     """Return True if the timelock exists, and would be taken from its current owner."""
     role = OWNER_ROLES["proposer"]
     return not await site.read(TIMELOCK, site.timelock, "hasRole", role, site.owner, default=True)
 
 
-def _accounts(deployment: AvsDeployment, site: Site) -> list[tuple[str, Address]]:
+def _accounts(deployment: AvsDeployment, site: AvsSite) -> list[tuple[str, Address]]:
     config = deployment.config
     named: list[tuple[str, str | None]] = [("owner", str(site.owner))]
     if "guard" in site.addresses:

@@ -4,7 +4,7 @@ A new AVS belongs to its timelocks from the start. For an adopted one, a former 
 timelock, which then removes the former admins.
 """
 
-from hourglass.avs.deployment import PERMISSIONS, TIMELOCK, AvsDeployment, Site
+from hourglass.avs.deployment import PERMISSIONS, TIMELOCK, AvsDeployment, AvsSite
 from hourglass.avs.planning.changes import Findings, Note, Target
 from hourglass.avs.steps.contracts import state_machine
 from hourglass.chain.contracts.roles import ROLES
@@ -125,7 +125,7 @@ async def configure_timelocks(deployment: AvsDeployment) -> Findings:
             yield timelock.change(f"set the timelock's delay to {delay_s:,} s", "updateDelay", delay_s)
 
 
-async def proposers(site: Site) -> list[Address]:
+async def proposers(site: AvsSite) -> list[Address]:
     """Return the accounts that can schedule the timelock's operations now, with the file's owner first."""
     if not await site.chain.has_code(site.timelock):
         return [site.owner]
@@ -137,7 +137,7 @@ async def proposers(site: Site) -> list[Address]:
     ]
 
 
-async def _candidates(site: Site) -> list[Address]:
+async def _candidates(site: AvsSite) -> list[Address]:
     """Return the file's owner, and then every account that may have one of the owner's roles in the timelock."""
     pairs = (await site.timelock_grants(site.timelock)).pairs
     granted = (account for role, account in pairs if role in OWNER_ROLES.values())

@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator
 
 from hourglass.avs.config import FeesConfig
 from hourglass.avs.default_fees import DEFAULT_FEES
-from hourglass.avs.deployment import AvsDeployment, Site
+from hourglass.avs.deployment import AvsDeployment, AvsSite
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.terms import Terms
@@ -39,7 +39,7 @@ def describe_cheaper_vault(deployment: AvsDeployment) -> str | None:
     )
 
 
-async def check_pricer(site: Site, terms: Terms) -> AsyncIterator[str]:
+async def check_pricer(site: AvsSite, terms: Terms) -> AsyncIterator[str]:
     """Yield the flaw of a `LoadPricer` that was made for another vault."""
     if terms.pricer == ZERO_ADDRESS:
         return
@@ -57,7 +57,7 @@ async def check_pricer(site: Site, terms: Terms) -> AsyncIterator[str]:
         yield f"The pricer {terms.pricer} charges for gas, which the vault does too. For `fees.pricer`, {remedy}."
 
 
-async def describe_swap(site: Site, fees: FeesConfig, replaced: Address) -> AsyncIterator[str]:
+async def describe_swap(site: AvsSite, fees: FeesConfig, replaced: Address) -> AsyncIterator[str]:
     """Yield what the owner should know before the state machine leaves the vault `replaced`."""
     was_at_cost = await AtCostVault.at(site.chain, replaced) is not None
     yield (
@@ -89,7 +89,7 @@ async def describe_swap(site: Site, fees: FeesConfig, replaced: Address) -> Asyn
         )
 
 
-async def describe_removal(site: Site, removed: Address) -> AsyncIterator[str]:
+async def describe_removal(site: AvsSite, removed: Address) -> AsyncIterator[str]:
     """Yield what the owner should know before the state machine stops charging fees."""
     if await AtCostVault.at(site.chain, removed) is not None:
         yield (
@@ -98,7 +98,7 @@ async def describe_removal(site: Site, removed: Address) -> AsyncIterator[str]:
         )
 
 
-async def _can_sponsor_schedules(site: Site) -> bool:
+async def _can_sponsor_schedules(site: AvsSite) -> bool:
     address = site.addresses["schedules"]
     return not await site.chain.has_code(address) or await can_sponsor_new(EvmSchedules(site.chain, address))
 

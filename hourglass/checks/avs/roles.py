@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass
 
 from hourglass.avs.control import Control, Strength, find_control
-from hourglass.avs.deployment import PERMISSIONS, TABLE_REGISTRY, TIMELOCK, AvsDeployment, Site
+from hourglass.avs.deployment import PERMISSIONS, TABLE_REGISTRY, TIMELOCK, AvsDeployment, AvsSite
 from hourglass.avs.slashing.exposure import read_exposures
 from hourglass.chain.contracts.roles import role_name
 from hourglass.chain.encoding.codec import load_contract
@@ -25,7 +25,7 @@ MULTISIG_ADVICE = "Use a Safe that needs at least two signatures, and run `hourg
 class Holder:
     """An account that has a role."""
 
-    site: Site
+    site: AvsSite
     role: str
     account: Address
 

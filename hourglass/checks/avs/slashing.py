@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator, Iterator, Sequence
 from itertools import combinations, product
 
 from hourglass.avs.config import EXECUTION_S, SLASHABLE_S
-from hourglass.avs.deployment import MANAGER, AvsDeployment, Site
+from hourglass.avs.deployment import MANAGER, AvsDeployment, AvsSite
 from hourglass.avs.slashing.exposure import Exposure, read_exposures
 from hourglass.avs.slashing.offences import find_excuse, kinds_acted_on
 from hourglass.chain.contracts.safe import SAFE
@@ -48,7 +48,7 @@ async def check_slashing(deployment: AvsDeployment, key: OperatorSetId) -> Async
                 )
 
 
-async def _share_signer(site: Site, *accounts: Address) -> bool:
+async def _share_signer(site: AvsSite, *accounts: Address) -> bool:
     first, second = [
         {each, *(await site.chain.view_or_none(SAFE, each, "getOwners") or ())} for each in accounts
     ]
@@ -117,7 +117,7 @@ async def _has_result_consumer(
 ) -> bool:
     """Return True if the phase's consumer on any chain accepts results. Anyone can deliver a stream's result to it."""
     source, place = deployment.source, (workflow.workflow_id, index)
-    asked: list[tuple[Site, str, tuple[object, ...]]] = [(source, "Deliveries", place)]
+    asked: list[tuple[AvsSite, str, tuple[object, ...]]] = [(source, "Deliveries", place)]
     asked += [
         (deployment.sites[chain.chain_id], "Reports", (*place, chain.chain_id))
         for chain in deployment.config.chains

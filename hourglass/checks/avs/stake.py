@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from fractions import Fraction
 
 from hourglass.avs.config import OperatorSetConfig
-from hourglass.avs.deployment import MANAGER, TABLE_REGISTRY, AvsDeployment, Site
+from hourglass.avs.deployment import MANAGER, TABLE_REGISTRY, AvsDeployment, AvsSite
 from hourglass.avs.history import History
 from hourglass.avs.networks import OBSOLETE_CALCULATORS
 from hourglass.avs.planning.probes import probe_calculator
@@ -83,7 +83,7 @@ class StakeChecks:
         return self.deployment.source.history
 
     @property
-    def destinations(self) -> list[Site]:
+    def destinations(self) -> list[AvsSite]:
         """The destination chains that accept this set."""
         chains = self.deployment.config.chains
         return [
@@ -342,7 +342,7 @@ def grade_value(slashable: int, at_stake: int, threshold: int, value_at_risk: in
     return passes(seen) if at_stake > value_at_risk else fails(seen, advice=MORE_STAKE_ADVICE)
 
 
-async def _read_deliveries(site: Site, function: str) -> int:
+async def _read_deliveries(site: AvsSite, function: str) -> int:
     contract = load_contract("GuardedRemoteDeliveries")
     return await site.chain.view_or_none(contract, site.addresses["deliveries"], function) or 0
 

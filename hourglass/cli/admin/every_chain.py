@@ -31,14 +31,14 @@ ChainsOption = Annotated[
 
 
 @dataclass(frozen=True, slots=True)
-class Site:
+class AdminSite:
     """One of a network's chains. Connecting to it needs no other chain."""
 
     context: Context
     chain: EvmChain
 
     @classmethod
-    async def connect(cls, context: Context, chain_id: int | None) -> "Site":
+    async def connect(cls, context: Context, chain_id: int | None) -> "AdminSite":
         """Connect to a chain, by default the state machine's. Raises ConfigError or ChainError."""
         if chain_id is None or chain_id == context.network.chain.chain_id:
             return cls(context, await context.chain())
@@ -67,7 +67,7 @@ class Site:
         return context.network.chain if self.is_source else context.destination_chain(self.chain.chain_id)
 
 
-def payer_on(site: Site) -> Payer:
+def payer_on(site: AdminSite) -> Payer:
     """Return a payer for the command's account on a chain."""
     context = site.context
     other = None if site.is_source else context.destination_chain(site.chain.chain_id)
@@ -75,7 +75,7 @@ def payer_on(site: Site) -> Payer:
 
 
 async def on_every_chain(
-    context: Context, only: list[int] | None, step: Callable[[Site], Awaitable[Row]]
+    context: Context, only: list[int] | None, step: Callable[[AdminSite], Awaitable[Row]]
 ) -> list[Row]:
     """Run a step on each chain concurrently, and return a row per chain. A failed step has the state `failed`.
 
@@ -88,7 +88,7 @@ async def on_every_chain(
 
     async def run(chain_id: int) -> Row:
         try:
-            row = await step(await Site.connect(context, chain_id))
+            row = await step(await AdminSite.connect(context, chain_id))
         except HourglassError as error:
             print_error(str(error), f"Chain {chain_id}:")
             cause = redact(error.detail or error.reason.summary)

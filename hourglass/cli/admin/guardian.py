@@ -12,7 +12,7 @@ from hourglass.chain.block_time import first_block_since
 from hourglass.chain.contracts.timelock import Timelock
 from hourglass.chain.deployed_contract import DeployedContract
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.cli.admin.every_chain import ChainsOption, Row, Site, finish, on_every_chain, payer_on
+from hourglass.cli.admin.every_chain import AdminSite, ChainsOption, Row, finish, on_every_chain, payer_on
 from hourglass.cli.common.arguments import parse_address_argument, parse_since
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.output import Format, Output, print_rows
@@ -41,7 +41,7 @@ async def stop(context: AccountContext, chain: ChainsOption = None, output: Outp
     """
     _ = context.account  # ask for a keystore's password once, before the chains start
 
-    async def step(site: Site) -> Row:
+    async def step(site: AdminSite) -> Row:
         guard = await _require_guard(site)
         if not (was_stopped := await guard.read_one("stopped")):
             await payer_on(site).send(guard.build_call("stop"), "Stopping")
@@ -65,7 +65,7 @@ async def resume(context: AccountContext, chain: ChainsOption = None, output: Ou
     """
     _ = context.account
 
-    async def step(site: Site) -> Row:
+    async def step(site: AdminSite) -> Row:
         guard = await _require_guard(site)
         if not await guard.read_one("stopped"):
             return {"state": "already running"}
@@ -87,7 +87,7 @@ async def replace(
     """Replace the guardian, as the guard's owner. With a timelock, run the command again after the delay."""
     address, _ = parse_address_argument(guardian), context.account
 
-    async def step(site: Site) -> Row:
+    async def step(site: AdminSite) -> Row:
         guard = await _require_guard(site)
         if await guard.read_one("guardian") == address:
             return {"state": "unchanged"}
@@ -122,7 +122,7 @@ async def veto(
     if revoked is not None and len(revoked) != WORD_BYTES:
         raise invalid_config_error(f"--revoke {revoke}: expected 0x and 64 hexadecimal digits.")
 
-    async def step(site: Site) -> Row:
+    async def step(site: AdminSite) -> Row:
         found = await site.chain.view_or_none(load_contract("GuardedPriceFeed"), address, "policy") or address
         if await site.chain.view_or_none(load_contract("TrustPolicy"), found, "guard") is None:
             return {"state": NO_POLICY}
@@ -157,7 +157,7 @@ async def status(
     """
     cache, ignored = LogCache.of_user(print_note), parse_ignored(ignore)
 
-    async def step(site: Site) -> Row:
+    async def step(site: AdminSite) -> Row:
         guard = await _require_guard(site)
         stopped, guardian, owner, resumed_at = [
             await guard.read_one(view) for view in ("stopped", "guardian", "owner", "resumedAt")
@@ -208,7 +208,7 @@ async def _read_proposals(history: History, guardian: Address, since: str, ignor
     ]
 
 
-async def _veto(site: Site, policy: DeployedContract, revoked: bytes | None) -> Row:
+async def _veto(site: AdminSite, policy: DeployedContract, revoked: bytes | None) -> Row:
     before, (pending, admitted_at) = await policy.read_one("current"), await policy.read("pending")
     payer, receipt, state = payer_on(site), None, "vetoed"
     # `revoke` reverts for a hash that is neither pending nor trusted by then, and the veto must happen anyway.
@@ -242,7 +242,7 @@ async def _veto(site: Site, policy: DeployedContract, revoked: bytes | None) -> 
     }
 
 
-async def _require_guard(site: Site) -> DeployedContract:
+async def _require_guard(site: AdminSite) -> DeployedContract:
     if (guard := await site.guard()) is None:
         raise invalid_config_error(
             f"Chain {site.chain.chain_id} has no guard: its deliveries contract has none, and the network file "

@@ -10,7 +10,7 @@ from hourglass.avs.log_cache import LogCache
 from hourglass.chain.block_time import first_block_since
 from hourglass.chain.contracts.call_descriptions import describe_call
 from hourglass.chain.contracts.timelock import DONE, Operation, Timelock
-from hourglass.cli.admin.every_chain import Site, payer_on
+from hourglass.cli.admin.every_chain import AdminSite, payer_on
 from hourglass.cli.common.arguments import parse_address_argument, parse_since
 from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.context import AccountContext, Context
@@ -55,7 +55,7 @@ async def operations(
     output: Output = Format.table,
 ) -> None:
     """List the timelock's operations that are waiting or ready, whoever scheduled them."""
-    site = await Site.connect(context, chain)
+    site = await AdminSite.connect(context, chain)
     now, history = (await site.chain.head()).timestamp, History(site.chain, LogCache.of_user(print_note))
     rows = [
         {
@@ -94,7 +94,7 @@ async def execute(
 ) -> None:
     """Execute a timelock operation whose delay has passed."""
     given_salt = None if salt is None else _parse_word(salt, "--salt", "a salt")
-    site = await Site.connect(context, chain)
+    site = await AdminSite.connect(context, chain)
     contract, operation_id = await _timelock_with(site, timelock, operation)
     ready_at, now = await contract.read_one("getTimestamp", operation_id), (await site.chain.head()).timestamp
     if ready_at > now:
@@ -124,7 +124,7 @@ async def cancel(
     output: Output = Format.table,
 ) -> None:
     """Cancel a timelock operation. The account needs the timelock's canceller role, which proposers have."""
-    site = await Site.connect(context, chain)
+    site = await AdminSite.connect(context, chain)
     contract, operation_id = await _timelock_with(site, timelock, operation)
     receipt = await payer_on(site).send(
         contract.build_call("cancel", operation_id), "Cancelling the operation"
@@ -132,7 +132,7 @@ async def cancel(
     show_record(output, {"cancelled": operation, "gas used": receipt.gas_used})
 
 
-async def _timelocks(site: Site, given: str | None, history: History) -> AsyncIterator[Timelock]:
+async def _timelocks(site: AdminSite, given: str | None, history: History) -> AsyncIterator[Timelock]:
     """Yield the given timelock, or else the chain's timelocks. Raises ConfigError if there is none."""
     found: set[Address] = set()
     async for account in _candidates(site, given, history):
@@ -147,7 +147,7 @@ async def _timelocks(site: Site, given: str | None, history: History) -> AsyncIt
         )
 
 
-async def _candidates(site: Site, given: str | None, history: History) -> AsyncIterator[Address]:
+async def _candidates(site: AdminSite, given: str | None, history: History) -> AsyncIterator[Address]:
     """Yield the accounts that may be timelocks. The guard's owner comes first, because it takes no log search."""
     if given is not None:
         yield parse_address_argument(given)
@@ -168,7 +168,7 @@ def _parse_word(text: str, name: str, kind: str) -> bytes:
     return word
 
 
-async def _timelock_with(site: Site, given: str | None, operation: str) -> tuple[Timelock, bytes]:
+async def _timelock_with(site: AdminSite, given: str | None, operation: str) -> tuple[Timelock, bytes]:
     """Return the timelock in which an operation is open, and the operation's ID. Raises ConfigError."""
     operation_id = _parse_word(operation, "OPERATION", "an operation ID")
     # With --safe, the chain is a simulation, whose logs must not be cached.

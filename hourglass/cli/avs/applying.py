@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from hourglass.avs.deployment import AvsDeployment, Site
+from hourglass.avs.deployment import AvsDeployment, AvsSite
 from hourglass.avs.planning.changes import Change
 from hourglass.avs.planning.next_calls import Turn, next_turn
 from hourglass.avs.record import record_path
@@ -103,7 +103,7 @@ class Applier:
             and turn.sender in (None, self.account.address)
         )
 
-    async def _send(self, site: Site, change: Change) -> None:
+    async def _send(self, site: AvsSite, change: Change) -> None:
         row = {"chain": site.chain_id, "change": change.description}
         if any(row.items() <= earlier.items() for earlier in self.sent):
             detail = (
@@ -120,7 +120,7 @@ class Applier:
             return
         self.sent.append(row | {"gas": receipt.gas_used, "transaction": "0x" + receipt.tx_hash.hex()})
 
-    async def _hand_over(self, site: Site, turn: Turn, changes: list[Change]) -> None:
+    async def _hand_over(self, site: AvsSite, turn: Turn, changes: list[Change]) -> None:
         if turn.ready_at:
             text = f"The timelock holds {len(changes)} changes until {format_timestamp(turn.ready_at)}."
             self.waiting.append({"chain": site.chain_id, "for": "timelock", "detail": text})
@@ -160,7 +160,7 @@ class Applier:
         part = f".part{batch.part}" if batch.parts > 1 else ""
         return self.avs_file.with_suffix(f".{batch.chain_id}{part}.safe.json")
 
-    def _remove_batch_files(self, site: Site) -> None:
+    def _remove_batch_files(self, site: AvsSite) -> None:
         for ending in ("safe.json", "safe.txt", "part*.safe.json", "part*.safe.txt"):
             for file in self.avs_file.parent.glob(
                 f"{glob.escape(self.avs_file.stem)}.{site.chain_id}.{ending}"

@@ -8,7 +8,7 @@ import yaml
 from pydantic import ValidationError
 
 from hourglass.avs.config import AvsConfig, Contracts
-from hourglass.avs.deployment import AvsDeployment, Site
+from hourglass.avs.deployment import AvsDeployment, AvsSite
 from hourglass.avs.history import REORG_MARGIN_BLOCKS
 from hourglass.avs.membership.invitation import InvitedBus, build_invitation
 from hourglass.avs.network_file import network_settings
@@ -42,7 +42,7 @@ def _dump(chains: dict[int, ChainRecord]) -> dict[int, Any]:
     return {chain_id: entry.model_dump(exclude_none=True, mode="json") for chain_id, entry in chains.items()}
 
 
-async def _chain_record(site: Site) -> ChainRecord:
+async def _chain_record(site: AvsSite) -> ChainRecord:
     roles = site.contracts.model_dump(exclude_none=True)
     existing = {
         role: address for role, address in roles.items() if await site.chain.has_code(site.addresses[role])

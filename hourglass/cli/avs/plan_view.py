@@ -5,7 +5,7 @@ from typing import Any
 
 import typer
 
-from hourglass.avs.deployment import AvsDeployment, Site
+from hourglass.avs.deployment import AvsDeployment, AvsSite
 from hourglass.avs.planning.changes import Change
 from hourglass.avs.planning.costs import estimate_costs
 from hourglass.avs.planning.fee_contracts import list_modules
@@ -51,7 +51,7 @@ async def review_plan(deployment: AvsDeployment, file: Path) -> tuple[Plan, dict
     return plan, {"avs": str(deployment.avs), "complete": not plan.changes, "chains": chains} | notes
 
 
-async def _cost_fields(site: Site, changes: list[Change]) -> dict[str, Any]:
+async def _cost_fields(site: AvsSite, changes: list[Change]) -> dict[str, Any]:
     if not changes:
         return {"changes": [], "gas": 0, "wei": 0, "simulated": True}
     costs = await estimate_costs(site, changes)

@@ -12,7 +12,7 @@ from hourglass.operations.feeds.bounds import BoundOptions, parse_period
 from hourglass.operations.feeds.consumers import ConsumerDeployer
 from hourglass.operations.feeds.decimals import choose_decimals
 from hourglass.operations.feeds.limits import choose_min_stake, low_stake_warning
-from hourglass.operations.feeds.site import Site
+from hourglass.operations.feeds.site import DeploymentSite
 from hourglass.operations.feeds.stream_feeds import (
     DEFAULT_MAX_AGE_S,
     FeedOptions,
@@ -38,7 +38,7 @@ class FeedDesign:
 
     contract: str
     terms: list[Term]
-    deploy: Callable[[Site, RegisteredWorkflow, Address], Awaitable[Address]]
+    deploy: Callable[[DeploymentSite, RegisteredWorkflow, Address], Awaitable[Address]]
     """Deploys the feed for a registered version, with the policy at an address."""
     warning: str = ""
 
@@ -129,7 +129,7 @@ def _design_price_feed(
         default_s = phase.timeout_s + DELIVERY_TIME_S
         terms.append(Term("max_age", "maxResultAge", default_s, exact_duration(default_s)))
 
-    async def deploy(site: Site, registered: RegisteredWorkflow, policy: Address) -> Address:
+    async def deploy(site: DeploymentSite, registered: RegisteredWorkflow, policy: Address) -> Address:
         options = PolicyOptions(policy, phase.name, decode_payload(config.payload), False, max_age_s)
         deployer = await ConsumerDeployer.guarded(site, registered, options, (phase.name,))
         deployer, decimals = replace(deployer, keeps_earlier=False), choose_decimals(config.decimals, phase)
@@ -178,7 +178,7 @@ async def _design_stream_feed(
         age_s = choose_table_age(table_age, phase, state)
         terms.append(Term("max_table_age", "maxTableAge", age_s, exact_duration(age_s)))
 
-    async def deploy(site: Site, registered: RegisteredWorkflow, policy: Address) -> Address:
+    async def deploy(site: DeploymentSite, registered: RegisteredWorkflow, policy: Address) -> Address:
         options = FeedOptions(
             payload=decode_payload(config.payload),
             decimals=choose_decimals(config.decimals, phase),

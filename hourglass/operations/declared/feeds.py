@@ -34,7 +34,7 @@ from hourglass.operations.feeds.policy import (
     deploy_trust_policy,
     require_guard,
 )
-from hourglass.operations.feeds.site import Site
+from hourglass.operations.feeds.site import DeploymentSite
 from hourglass.operations.feeds.stream_feeds import expiry_warning
 from hourglass.operations.feeds.subscribing import connect_consumer
 from hourglass.operations.feeds.verifiers import find_verifier, require_verifier
@@ -59,7 +59,7 @@ class PolicyPlanner:
     project: ProjectConfig
     folder: Path
     name: str
-    site: Site
+    site: DeploymentSite
     version: RegisteredWorkflow
     """The version that the release has or will have. Steps run only in a plan that is made after the registration."""
     address: Address | None = None

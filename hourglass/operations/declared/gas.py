@@ -12,7 +12,7 @@ from hourglass.extensions.schedules.contracts.budget import DEFAULT_DEPOSIT_DAYS
 from hourglass.operations.consumer_lookup import consumer_slots
 from hourglass.operations.declared.feed import DeclaredFeed
 from hourglass.operations.declared.plan import Plan, Step, describe_limits
-from hourglass.operations.feeds.site import Site
+from hourglass.operations.feeds.site import DeploymentSite
 from hourglass.operations.gas_deposits import (
     DEFAULT_FEED_INTERVAL_S,
     DEFAULT_GAS_PRICE_GWEI,
@@ -63,7 +63,7 @@ class Covered:
 
 
 def find_covered(
-    site: Site, definitions: Sequence[WorkflowDefinition], feeds: Sequence[DeclaredFeed]
+    site: DeploymentSite, definitions: Sequence[WorkflowDefinition], feeds: Sequence[DeclaredFeed]
 ) -> list[Covered]:
     """Return the streams' feeds on a chain, and its deliveries contract if it is a destination of other results."""
     chain, by_name = site.target.chain, {definition.name: definition for definition in definitions}
@@ -123,7 +123,7 @@ def _constant(address: Address) -> Callable[[], Address]:
 
 async def plan_gas(
     plan: Plan,
-    site: Site,
+    site: DeploymentSite,
     budget: GasBudget,
     covered: Sequence[Covered],
     *,
@@ -165,7 +165,7 @@ async def plan_gas(
         await planner.note_actions(costs)
 
 
-async def note_uncovered(plan: Plan, site: Site, covered: Sequence[Covered]) -> None:
+async def note_uncovered(plan: Plan, site: DeploymentSite, covered: Sequence[Covered]) -> None:
     """Name the feeds whose updates nobody pays for, on a chain without a declared deposit. Raises ChainError."""
     payer = site.target
     setting = "deposit" if site.destination_id is None else f"chains.{site.destination_id}"
@@ -198,7 +198,7 @@ def _list(accounts: Sequence[Address]) -> str:
 @dataclass(frozen=True, slots=True)
 class _GasPlanner:
     plan: Plan
-    site: Site
+    site: DeploymentSite
     budget: GasBudget
     deposits: GasDeposits
     account: GasAccount

@@ -8,7 +8,7 @@ from hourglass.extensions.schedules.contracts.renewals import open_renewals
 from hourglass.operations.declared.feed import DeclaredFeed
 from hourglass.operations.declared.gas import find_covered
 from hourglass.operations.declared.split import Needs
-from hourglass.operations.feeds.site import Site
+from hourglass.operations.feeds.site import DeploymentSite
 from hourglass.operations.payer import Payer
 from hourglass.operations.schedules.account import open_schedule_account
 from hourglass.operations.schedules.creating import WorkflowStartRules
@@ -34,7 +34,7 @@ async def read_needs(
     # A watcher's own schedule restarts it.
     has_streams = any(each.has_only_streams and not acts_on_alarms(each) for each in definitions)
     deliveries = find_deliveries(payer, definitions, feeds)
-    covered = find_covered(Site(payer, payer), definitions, feeds)
+    covered = find_covered(DeploymentSite(payer, payer), definitions, feeds)
     return Needs(
         schedules,
         renewals=has_streams and renewals is not None and await can_reject_tables(chain, payer.network),

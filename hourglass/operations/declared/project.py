@@ -35,7 +35,7 @@ from hourglass.operations.declared.split import (
     split_funding,
 )
 from hourglass.operations.declared.triggers import read_trigger_changes
-from hourglass.operations.feeds.site import Site, open_site
+from hourglass.operations.feeds.site import DeploymentSite, open_site
 from hourglass.operations.pay.delivery_gas import explain_unpaid_deliveries
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.feed_settings import decode_payload
@@ -149,7 +149,7 @@ class Declarations:
         self._noted.update(notes)
 
     @asynccontextmanager
-    async def _open_plan(self) -> AsyncIterator[tuple[Plan, list[DeclaredFeed], dict[int, Site]]]:
+    async def _open_plan(self) -> AsyncIterator[tuple[Plan, list[DeclaredFeed], dict[int, DeploymentSite]]]:
         """Yield the plan with the connections that its steps use."""
         payer, project, plan = self.payer, load_project(self.folder), Plan(daily_limits=self._daily_limits)
         self._check_names(project)
@@ -166,7 +166,7 @@ class Declarations:
         if project.funding.deposit is None and deliveries is not None:
             plan.notes += filter(None, [await explain_unpaid_deliveries(payer, deliveries)])
         async with AsyncExitStack() as stack:
-            sites: dict[int, Site] = {payer.chain.chain_id: Site(payer, payer)}
+            sites: dict[int, DeploymentSite] = {payer.chain.chain_id: DeploymentSite(payer, payer)}
             for chain_id in self._destinations(project, feeds):
                 try:
                     sites[chain_id] = await stack.enter_async_context(open_site(payer, chain_id))
@@ -249,7 +249,7 @@ class Declarations:
         project: ProjectConfig,
         feeds: Sequence[DeclaredFeed],
         versions: Sequence[RegisteredWorkflow],
-        sites: Mapping[int, Site],
+        sites: Mapping[int, DeploymentSite],
     ) -> None:
         for version in versions:
             by_policy: dict[tuple[str, int], list[DeclaredFeed]] = {}
@@ -269,7 +269,7 @@ class Declarations:
         project: ProjectConfig,
         feeds: Sequence[DeclaredFeed],
         versions: Sequence[RegisteredWorkflow],
-        sites: Mapping[int, Site],
+        sites: Mapping[int, DeploymentSite],
     ) -> None:
         """Plan the funding and the new schedules, and then the end of the old schedules."""
         if self.payer.network.chain.schedules is None and self.requested is None:
@@ -309,7 +309,7 @@ class Declarations:
         project: ProjectConfig,
         feeds: Sequence[DeclaredFeed],
         versions: Sequence[RegisteredWorkflow],
-        sites: Mapping[int, Site],
+        sites: Mapping[int, DeploymentSite],
     ) -> None:
         if not self._has_sections:
             return
@@ -356,7 +356,7 @@ class Declarations:
         project: ProjectConfig,
         split: Split,
         feeds: Sequence[DeclaredFeed],
-        sites: Mapping[int, Site],
+        sites: Mapping[int, DeploymentSite],
         advised_wei: int,
     ) -> None:
         # An unreachable chain has a warning of its own.
@@ -449,14 +449,14 @@ async def batch_cancelling_steps(payer: Payer, plan: Plan) -> None:
             await apply()
 
 
-async def _require_deposits(plan: Plan, sites: Mapping[int, Site]) -> None:
+async def _require_deposits(plan: Plan, sites: Mapping[int, DeploymentSite]) -> None:
     if shortfalls := await _find_shortfalls(plan, sites):
         error = ConfigError(Reason.INSUFFICIENT_FUNDS, " ".join(shortfalls))
         error.advice = "Add ether or lower the deposits, and run this command again."
         raise error
 
 
-async def _find_shortfalls(plan: Plan, sites: Mapping[int, Site]) -> list[str]:
+async def _find_shortfalls(plan: Plan, sites: Mapping[int, DeploymentSite]) -> list[str]:
     """Return a sentence for each chain on which the creator cannot pay the deposits."""
     sentences = []
     for chain_id, wei in plan.deposits().items():

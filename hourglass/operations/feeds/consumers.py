@@ -17,7 +17,7 @@ from hourglass.extensions.delivery.contracts.consumer_kinds import ConsumerKind,
 from hourglass.operations.feeds.bounds import Bounds
 from hourglass.operations.feeds.decimals import check_meaning, choose_decimals
 from hourglass.operations.feeds.earlier_builds import choose_build
-from hourglass.operations.feeds.site import DeployedContract, Site
+from hourglass.operations.feeds.site import DeployedContract, DeploymentSite
 from hourglass.operations.feeds.subscribing import PolicyOptions, Subscription, connect_consumer, subscribe
 from hourglass.operations.payer import Payer
 from hourglass.reasons import Reason
@@ -48,7 +48,7 @@ class DeployedConsumer:
 class ConsumerDeployer:
     """Deploys consumer contracts for one workflow."""
 
-    site: Site
+    site: DeploymentSite
     deliveries: EvmDeliveries
     creator: Address
     name: str
@@ -64,7 +64,11 @@ class ConsumerDeployer:
 
     @classmethod
     async def guarded(
-        cls, site: Site, workflow: RegisteredWorkflow, options: PolicyOptions, fitting: tuple[str, ...]
+        cls,
+        site: DeploymentSite,
+        workflow: RegisteredWorkflow,
+        options: PolicyOptions,
+        fitting: tuple[str, ...],
     ) -> Self:
         """Prepare to deploy consumers with a trust policy. Raises ConfigError or ChainError.
 
@@ -77,7 +81,9 @@ class ConsumerDeployer:
         )
 
     @classmethod
-    async def unguarded(cls, site: Site, creator: Address, name: str, remote_creator: Address | None) -> Self:
+    async def unguarded(
+        cls, site: DeploymentSite, creator: Address, name: str, remote_creator: Address | None
+    ) -> Self:
         """Prepare to deploy consumers that trust the creator alone. The workflow need not be registered yet.
 
         On a destination chain, `remote_creator` acts for the creator. An externally owned account has the same owner

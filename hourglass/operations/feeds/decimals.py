@@ -3,7 +3,7 @@
 from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
-from hourglass.operations.feeds.site import Site
+from hourglass.operations.feeds.site import DeploymentSite
 from hourglass.operations.policies.meanings import TO_RESCALE, objection_to_meanings
 from hourglass.operations.running_executions import versions_newest_first
 from hourglass.settings.usage_errors import invalid_config_error
@@ -35,7 +35,9 @@ def choose_decimals(given: int | None, phase: PhaseDefinition) -> int:
     return stated
 
 
-async def check_meaning(site: Site, policy: TrustPolicy, version: RegisteredWorkflow, index: int) -> None:
+async def check_meaning(
+    site: DeploymentSite, policy: TrustPolicy, version: RegisteredWorkflow, index: int
+) -> None:
     """Raise ConfigError if a new feed would reject the version's values, and warn if it could misread any."""
     source, creator, definition = site.source.chain, version.creator, version.definition
     cause = "" if await policy.records_meanings() else "is from an earlier release"

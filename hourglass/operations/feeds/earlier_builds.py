@@ -6,14 +6,14 @@ from hourglass.chain.contracts.builds import FIRST_HALTING_RELEASE, in_every_bui
 from hourglass.chain.contracts.create2 import compute_create2_address
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.operations.consumer_lookup import consumers_newest_first
-from hourglass.operations.feeds.site import Site
+from hourglass.operations.feeds.site import DeploymentSite
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.streams.decimals import decimals_of
 
 
-async def choose_build(site: Site, workflow: RegisteredWorkflow, name: str, code: bytes) -> bytes:
+async def choose_build(site: DeploymentSite, workflow: RegisteredWorkflow, name: str, code: bytes) -> bytes:
     """Return the creation code in the build that is deployed, or else `code`. Raises ConfigError or ChainError.
 
     Anyone can deploy either build. A definition with decimals, which 0.7.0 cannot have had, therefore never gets the
@@ -34,7 +34,9 @@ async def choose_build(site: Site, workflow: RegisteredWorkflow, name: str, code
     return build
 
 
-async def _find_in_use(site: Site, workflow: RegisteredWorkflow, deployed: Collection[Address]) -> Address:
+async def _find_in_use(
+    site: DeploymentSite, workflow: RegisteredWorkflow, deployed: Collection[Address]
+) -> Address:
     """Return the address that the creator last used as a consumer, or as a consumer's policy."""
     chain = site.target.chain
     async for _, consumer in consumers_newest_first(site.source, workflow, chain.chain_id):

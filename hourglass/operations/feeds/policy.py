@@ -18,7 +18,7 @@ from hourglass.extensions.delivery.contracts.trust_policy import (
 )
 from hourglass.operations.feeds.bounds import MAX_SECONDS
 from hourglass.operations.feeds.earlier_builds import choose_build
-from hourglass.operations.feeds.site import DeployedContract, Site
+from hourglass.operations.feeds.site import DeployedContract, DeploymentSite
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.causes import require_safe_starters
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
@@ -51,7 +51,7 @@ class PolicyTerms:
 
 
 async def deploy_trust_policy(
-    site: Site, workflow: RegisteredWorkflow, terms: PolicyTerms, *, must_trust: bool = False
+    site: DeploymentSite, workflow: RegisteredWorkflow, terms: PolicyTerms, *, must_trust: bool = False
 ) -> tuple[DeployedContract, RegisteredWorkflow]:
     """Deploy a policy, and return it with the version that it trusts first. Raises ConfigError or ChainError.
 

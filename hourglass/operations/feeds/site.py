@@ -31,7 +31,7 @@ class DeployedContract:
 
 
 @dataclass(frozen=True, slots=True)
-class Site:
+class DeploymentSite:
     """One account on the source chain, and on the chain where it deploys."""
 
     source: Payer
@@ -59,14 +59,14 @@ class Site:
 
 
 @asynccontextmanager
-async def open_site(payer: Payer, chain_id: int | None) -> AsyncIterator[Site]:
+async def open_site(payer: Payer, chain_id: int | None) -> AsyncIterator[DeploymentSite]:
     """Connect to the chain with this ID. None selects the source chain. Raises ConfigError or ChainError."""
     if chain_id in (None, payer.chain.chain_id):
-        yield Site(payer, payer)
+        yield DeploymentSite(payer, payer)
         return
     config = next((other for other in payer.network.chains if other.chain_id == chain_id), None)
     if config is None:
         raise invalid_config_error(f"The network file has no chain {chain_id} in `chains`.")
     async with open_remote_deliveries(config.to_chain_config(), monotonic=True) as remote:
         await remote.read_config()
-        yield Site(payer, payer.on_destination(remote.chain, config))
+        yield DeploymentSite(payer, payer.on_destination(remote.chain, config))

@@ -21,7 +21,7 @@ from hourglass.operations.feeds.limits import (
     low_stake_warning,
     parse_table_age,
 )
-from hourglass.operations.feeds.site import DeployedContract, Site
+from hourglass.operations.feeds.site import DeployedContract, DeploymentSite
 from hourglass.operations.feeds.subscribing import connect_consumer, require_policy_of
 from hourglass.operations.feeds.verifiers import find_verifier, require_verifier
 from hourglass.settings.usage_errors import invalid_config_error
@@ -66,7 +66,7 @@ class StreamFeed:
 
 
 async def deploy_stream_feed(
-    site: Site,
+    site: DeploymentSite,
     registered: RegisteredWorkflow,
     index: PhaseIndex,
     options: FeedOptions,
@@ -81,7 +81,7 @@ async def deploy_stream_feed(
 
 
 async def deploy_keyed_feed(
-    site: Site, registered: RegisteredWorkflow, index: PhaseIndex, options: FeedOptions
+    site: DeploymentSite, registered: RegisteredWorkflow, index: PhaseIndex, options: FeedOptions
 ) -> StreamFeed:
     """Deploy one feed for all keys of a keyed stream. It needs a policy. Raises ConfigError or ChainError."""
     assert options.policy is not None
@@ -95,7 +95,7 @@ async def deploy_keyed_feed(
 
 
 async def _deploy_feed(
-    site: Site,
+    site: DeploymentSite,
     registered: RegisteredWorkflow,
     index: PhaseIndex,
     options: FeedOptions,
@@ -171,7 +171,7 @@ async def _deploy_feed(
 
 
 async def _keeps_earlier_feed(
-    site: Site, registered: RegisteredWorkflow, index: PhaseIndex, old: Address, new: Address
+    site: DeploymentSite, registered: RegisteredWorkflow, index: PhaseIndex, old: Address, new: Address
 ) -> bool:
     """Return True if, of the two variants, the creator last connected the earlier one. Anyone can deploy either."""
     chain, progress = site.target.chain, site.target.progress

@@ -22,7 +22,7 @@ from hourglass.avs.deployment import (
     REGISTRAR,
     TABLE_REGISTRY,
     TIMELOCK,
-    Site,
+    AvsSite,
 )
 from hourglass.avs.planning import costs
 from hourglass.avs.planning.changes import Change
@@ -316,7 +316,7 @@ async def test_front_running_the_deployment_gains_nothing(
 ) -> None:
     stranger, send = launch.account("operator-1"), Applier._send
 
-    async def get_there_first(self: Applier, site: Site, change: Change) -> None:
+    async def get_there_first(self: Applier, site: AvsSite, change: Change) -> None:
         if change.creates:
             call = {
                 "from": str(stranger.address),

@@ -19,7 +19,7 @@ from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.deployment import OperatorRegistration, deploy_local
 from hourglass.localnet.second_chain import start_destination_chain
 from hourglass.operations.feeds.consumers import ConsumerDeployer
-from hourglass.operations.feeds.site import Site
+from hourglass.operations.feeds.site import DeploymentSite
 from hourglass.operations.feeds.unguarded import is_unguarded_consumer
 from hourglass.operations.network_config import network_of
 from hourglass.operations.payer import Payer, ReportingSender
@@ -105,7 +105,9 @@ async def test_an_unguarded_consumer_is_deployed_with_a_warning_on_a_public_chai
             sender = ReportingSender.for_network(chain, network, deployed.admin, ClientProgress(notes.append))
             (listed,) = await deploy_contracts(tmp_path, chain, sender, deployed.deliveries)
             payer = Payer(network, chain, sender)
-            deployer = await ConsumerDeployer.unguarded(Site(payer, payer), payer.address, "prices", None)
+            deployer = await ConsumerDeployer.unguarded(
+                DeploymentSite(payer, payer), payer.address, "prices", None
+            )
             single = (await deployer.deploy_price_feed(2, "", None)).deployed
     assert listed.gas_used
     assert single.gas_used
