@@ -43,9 +43,9 @@ def apply(folder: Path, block: str) -> None:
 
 
 async def test_operator_reviews_approves_and_rejects_releases(tmp_path: Path) -> None:
-    accept, with_secret = blocks(GUIDE, "yaml")
+    accept, with_secret, with_decisions = blocks(GUIDE, "yaml")
     doctor, listing, review, approve, reject = (
-        line for block in blocks(GUIDE, "sh") for line in block.splitlines()
+        line for block in blocks(GUIDE, "sh", until="## Keep decisions") for line in block.splitlines()
     )
     first, second = release("first"), release("second", ("api.example.com",), ("LLM_KEY",))
     (tmp_path / "local.py").write_text(source("b'local'"))
@@ -139,5 +139,5 @@ async def test_operator_reviews_approves_and_rejects_releases(tmp_path: Path) ->
 
         assert "+    return b'second'" in await run(f"hourglass agent review 0x… --url {api}", second)
         # This block binds the creator to another AVS's operator set.
-        apply(folder, blocks("docs/operators/release-policy.md", "yaml")[0])
+        apply(folder, with_decisions)
         await refused(await execute(first), {"reviewer": "creator_not_accepted"})

@@ -481,9 +481,10 @@ def test_checkout_without_symbolic_links_is_rejected(helm: Helm, tmp_path: Path,
 
 
 def test_the_values_that_the_operators_page_shows_are_taken(helm: Helm, tmp_path: Path) -> None:
-    page = (ROOT / "docs" / "operators" / "kubernetes.md").read_text("utf-8")
+    pages = ("operators/kubernetes.md", "reference/helm-chart.md")
+    page = "".join((ROOT / "docs" / name).read_text("utf-8") for name in pages)
     shown = re.findall(r"^```\n(program: .*?)^```$", page, re.MULTILINE | re.DOTALL)
-    assert len(shown) >= 2
+    assert len(shown) >= 3
     for text in shown:
         (tmp_path / "values.yaml").write_text(text, "utf-8")
         done = helm.template(tmp_path / "values.yaml")

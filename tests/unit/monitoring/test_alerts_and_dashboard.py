@@ -67,7 +67,8 @@ def test_every_reason_that_an_alert_names_exists() -> None:
 
 
 def test_every_alert_that_operators_read_of_exists() -> None:
-    page = (FOLDER.parents[1] / "docs" / "operators" / "watch-a-node.md").read_text("utf-8")
+    pages = ("operators/watch-a-node.md", "reference/monitoring.md")
+    page = "".join((FOLDER.parents[1] / "docs" / name).read_text("utf-8") for name in pages)
     named = set(re.findall(r"\bHourglass[A-Z]\w+", page))
     assert named
     assert named <= {rule["alert"] for rule in rules()}
