@@ -1,4 +1,4 @@
-"""For every test: the recursion limit stays what it is, whichever test loads py_ecc first; a slow machine has time."""
+"""Fixtures and hooks for all tests: isolation of process-wide state, and timeouts that scale with PATIENCE."""
 
 import gc
 import signal
@@ -25,13 +25,13 @@ with preserve_recursion_limit():
 pytest_plugins = ("tiers.resources", "tiers.costs")
 
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
-    # Where a shell runs tests in the background, they ignore Ctrl-C, and so does whatever they start and interrupt.
+    # A shell's background job ignores SIGINT, and so would the processes that tests start and interrupt.
     signal.signal(signal.SIGINT, signal.default_int_handler)
 if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
     # Under `nohup`, child processes would inherit the ignored signal. They do not inherit a handler.
     signal.signal(signal.SIGHUP, lambda *_: None)
 
-# How long a case takes says more of the machine than of the code.
+# The duration of a case depends more on the machine than on the code.
 settings.register_profile("any machine", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("any machine")
 
@@ -65,7 +65,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 @pytest.fixture(scope="session")
 def shared_chain() -> Iterator[SharedChain]:
-    """`async with shared_chain.world() as world`: the deployed contracts, as nobody has used them yet."""
+    """The session's anvil. `async with shared_chain.world() as world` yields the contracts as deployed."""
     with SharedChain.kept() as shared:
         yield shared
 
@@ -79,7 +79,7 @@ async def world(shared_chain: SharedChain) -> AsyncIterator[ChainUnderTest]:
 
 @pytest.fixture(autouse=True)
 def _logs_as_they_were(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    """A command sets up the logs of its process, and caches loggers: those of the tests after it would not be heard."""
+    """Undo a command's logging setup, whose cached loggers would keep later tests from capturing logs."""
     monkeypatch.setattr("hourglass.common.logger._setup_callbacks", [])
     configure = structlog.configure
     monkeypatch.setattr(
@@ -93,7 +93,7 @@ def _logs_as_they_were(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 
 @pytest.fixture(scope="session", autouse=True)
 def _trusting_nothing(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
-    """What the user of this machine has allowed by `hourglass trust` is no part of a test, and stays as it is."""
+    """Keep tests from reading or changing the user's own `hourglass trust` settings."""
     with pytest.MonkeyPatch.context() as patched:
         patched.setenv("XDG_CONFIG_HOME", str(tmp_path_factory.mktemp("settings")))
         yield
@@ -116,12 +116,12 @@ def _own_imports(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
 
 @pytest.fixture(autouse=True)
 def _no_known_secrets() -> None:
-    """Known secrets belong to a process, and tests share one."""
+    """Clear the known secrets, which are global to the process."""
     KNOWN.clear()
 
 
 @pytest.fixture(autouse=True)
 def _on_no_chain(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Commands note in the environment for which chain their process works, and tests share one."""
+    """Unset the variable in which commands record their chain, and restore it after the test."""
     monkeypatch.setenv(CHAIN, "")
     monkeypatch.delenv(CHAIN)

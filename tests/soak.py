@@ -58,7 +58,7 @@ STEPS: dict[str, tuple[str, ...]] = {
 
 @dataclass(frozen=True, slots=True)
 class Ended:
-    """What became of a step."""
+    """The duration and exit code of a step."""
 
     name: str
     seconds: float
@@ -66,7 +66,7 @@ class Ended:
 
 
 def run(name: str) -> Ended:
-    """Run one step, whose output is the screen's."""
+    """Run one step without capturing its output."""
     sys.stdout.write(f"\n── {name}: {' '.join(STEPS[name])}\n")
     sys.stdout.flush()
     settings = {"PATIENCE": "4", "PYTHONPATH": f"{ROOT / 'tests'}"} | os.environ
@@ -76,7 +76,7 @@ def run(name: str) -> Ended:
 
 
 def table(ended: Sequence[Ended]) -> Table:
-    """What ran, for how long, and what came of it."""
+    """Build the table of each step's duration and result."""
     made = Table(title="make soak")
     for column in ("step", "minutes", "result"):
         made.add_column(column)
@@ -88,7 +88,7 @@ def table(ended: Sequence[Ended]) -> Table:
 
 
 def main() -> int:
-    """1 if a step failed, 2 if there is none of that name."""
+    """Run the named steps, or all. Return 1 if a step failed, and 2 if a name is unknown."""
     wanted = sys.argv[1:] or list(STEPS)
     if unknown := set(wanted) - STEPS.keys():
         sys.stderr.write(f"There is no step {min(unknown)}: choose from {', '.join(STEPS)}.\n")

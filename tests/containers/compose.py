@@ -15,7 +15,7 @@ NODES = (
     *(f"operator-{number}" for number in range(1, 6)),
     *(f"aggregator-{number}" for number in range(1, 3)),
 )
-"""And what they depend on: the chain, and whoever deploys the contracts. Left out is Prometheus."""
+"""The services to start. Compose adds the chain and the deployment that they depend on, but not Prometheus."""
 
 Compose = Callable[..., str]
 

@@ -1,4 +1,4 @@
-"""An engine, the images, and a network of hosts for each test file."""
+"""Fixtures for a Docker engine, the images, and a container network for each test file."""
 
 import os
 import subprocess
@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from xdist.scheduler import LoadFileScheduling
 
-# testcontainers' own helper that removes what a killed test leaves behind would have to be pulled.
+# Ryuk, which removes the containers of a killed test, would need an image from a registry.
 os.environ["TESTCONTAINERS_RYUK_DISABLED"] = "true"
 
 from containers.engine import BUILD_IMAGES, BUILD_PREVIOUS_IMAGES, BUILT, engine
@@ -21,7 +21,7 @@ from hourglass.localnet.anvil import DEFAULT_CHAIN_ID
 from hourglass.operations.network_config import NetworkConfig
 
 NO_HISTORY = 3
-"""How deploy/build-images ends without it."""
+"""The exit code of deploy/build-images if the Git history lacks the previous release."""
 
 
 FIGURE = "measured"
@@ -56,7 +56,7 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
 
 @pytest.fixture(scope="session", autouse=True)
 def docker() -> Iterator[None]:
-    """The engine that runs, or one for as long as the tests."""
+    """Use the running Docker engine, or start one for the session."""
     try:
         with engine():
             yield
@@ -66,7 +66,7 @@ def docker() -> Iterator[None]:
 
 @pytest.fixture(scope="session")
 def images(docker: None) -> None:
-    """Built by the same script as anybody's, unless they have been for all workers."""
+    """Build the images with deploy/build-images, unless they were already built for all workers."""
     if BUILT not in os.environ:
         subprocess.run([BUILD_IMAGES], check=True, stdout=subprocess.DEVNULL)
 
@@ -89,14 +89,14 @@ def release(images: None) -> str:
 
 @pytest.fixture(scope="module")
 def hosts(release: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Hosts]:
-    """The network. Every test leaves it whole."""
+    """The container network. Each test must leave all hosts running and connected."""
     with Hosts.start(tmp_path_factory.mktemp("network"), release) as network:
         yield network
 
 
 @pytest.fixture
 async def driver(hosts: Hosts) -> AsyncIterator[NetworkDriver]:
-    """A hand in it, from this machine."""
+    """A driver that reaches the network through its published ports."""
     assert hosts.written is not None
     deployment = hosts.written.deployment
     settings = {

@@ -1,6 +1,6 @@
-"""Sends back what it gets; or, with the address of another that does, measures the way there and back.
+"""An echo server. Given another echo server's address, measures the round trip to that server instead.
 
-Containers run the text of this file, so it imports nothing of ours.
+Containers run the source of this file, so it imports nothing from the project.
 """
 
 import asyncio
@@ -16,7 +16,7 @@ PORT = 7
 DATAGRAMS, PAUSE_S = 1_000, 0.002
 LOST_AFTER_S = 1.0
 STREAM = 100_000
-"""Bytes: some 70 packets each way."""
+"""The size of the TCP transfer in bytes, which takes about 70 packets each way."""
 
 
 class Echo(asyncio.DatagramProtocol):
@@ -28,7 +28,7 @@ class Echo(asyncio.DatagramProtocol):
 
 
 class Stopwatch(asyncio.DatagramProtocol):
-    """Datagrams hold the time they were sent at."""
+    """Records round trips from the send time that each datagram contains."""
 
     def __init__(self) -> None:
         self.round_trips_ms: list[float] = []
@@ -54,7 +54,7 @@ async def serve() -> None:
 
 
 async def measure(host: str) -> dict[str, float | bool]:
-    """The median round trip and the share lost of datagrams, and whether a TCP stream came back whole."""
+    """Return the datagrams' median round trip and loss rate, and whether a TCP transfer returned intact."""
     loop = asyncio.get_running_loop()
     transport, stopwatch = await loop.create_datagram_endpoint(Stopwatch, remote_addr=(host, PORT))
     for _ in range(DATAGRAMS):

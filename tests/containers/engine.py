@@ -1,4 +1,4 @@
-"""A Docker engine for the tests: the one that runs, or one that is started and ended with them."""
+"""Provides a Docker engine for the tests, and starts one if none is running."""
 
 import os
 import subprocess
@@ -13,7 +13,7 @@ from support.waiting import TIMEOUT_S, eventually_blocking
 BUILD_IMAGES = Path(__file__).parents[2] / "deploy" / "build-images"
 BUILD_PREVIOUS_IMAGES = (BUILD_IMAGES, "--previous", "agent", "aggregator")
 BUILT = "IMAGES_ARE_BUILT"
-"""A variable that tells tests that they need not build the images."""
+"""The environment variable that is set once the images are built."""
 
 
 @contextmanager

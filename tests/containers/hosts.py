@@ -1,4 +1,4 @@
-"""A network of hosts: each node a container, as operators run them, on a bus of three servers and a site's own."""
+"""A network with one container per node, on a bus of three NATS servers and one leaf server."""
 
 import asyncio
 import json
@@ -42,7 +42,7 @@ OPERATORS = tuple(f"operator-{number}" for number in range(1, len(STAKES) + 1))
 AGGREGATORS = ("aggregator-1", "aggregator-2")
 SERVERS = ("nats-1", "nats-2", "nats-3")
 SITE, AT_THE_SITE = "site", ("operator-6", "operator-7")
-"""A server of their own, and the two operators that have it."""
+"""The leaf server, and the two operators that connect through it."""
 NODE_USER = 10_001
 CHAIN_PORT, FEED_PORT, API_PORT = 8545, 8000, 9000
 STOP_S = 10
@@ -109,7 +109,7 @@ class Hosts:
         self._wait(name, "start", is_up)
 
     def _start_world(self) -> None:
-        """What is there before operators come: prices, and a chain with the contracts on it."""
+        """Start the price feed and the chain, deploy the contracts, and write the nodes' settings."""
         anvil = (
             "anvil",
             "--host",
@@ -138,7 +138,7 @@ class Hosts:
             chown_recursively(self.folder, NODE_USER)
 
     def _hand_out_account_keys(self) -> None:
-        """Agents of the previous release need their operators' account keys."""
+        """Give each agent its operator's account key, which the previous release needs."""
         for name in OPERATORS:
             (self.folder / "user" / f"{name}.key").rename(self.folder / name / "operator.key")
             file, key = self.folder / name / "agent.yaml", Path("/etc/hourglass/operator.key")
@@ -149,13 +149,13 @@ class Hosts:
             return await write_network(plan, chain, self.folder)
 
     def _start_console(self) -> None:
-        """Where the network's user sits."""
+        """Start the container in which the user's commands run."""
         volumes = {self.folder / "user": ("/etc/hourglass", "ro")}
         settings = HARDENED | {"entrypoint": ["tini", "--", "sleep", "infinity"]}
         self._run("console", "hourglass-cli", (), volumes, **settings)
 
     def command(self, *arguments: str) -> str:
-        """What `hourglass …` prints on the console. Raises RuntimeError if it fails."""
+        """Run `hourglass` in the user's container, and return its output. Raises RuntimeError if it fails."""
         network = "HOURGLASS_NETWORK=/etc/hourglass/network.yaml"
         code, said = self.run_in("console", "env", network, "hourglass", *arguments)
         if code:
@@ -163,18 +163,18 @@ class Hosts:
         return said
 
     def run_in(self, name: str, *command: str) -> tuple[int, str]:
-        """Run a command on a host: its exit code, and what it prints."""
+        """Run a command on a host, and return its exit code and output."""
         done = self.host(name).exec_run(list(command), stderr=False)
         assert isinstance(done.output, bytes)
         return done.exit_code or 0, done.output.decode()
 
     def start_server(self, name: str) -> None:
-        """A server of the bus."""
+        """Start a NATS server."""
         volumes = {self.folder / "bus" / "servers" / name: ("/etc/nats", "rw")}
         self._run(name, "hourglass-local", ("nats-server", "-c", "/etc/nats/nats.conf"), volumes, **HARDENED)
 
     def start_node(self, name: str, release: str = "latest", **limits: Any) -> None:
-        """An agent or an aggregator, on its own files."""
+        """Start an agent or an aggregator with its own folder mounted."""
         own = self.folder / name
         volumes = {own: ("/etc/hourglass", "ro")}
         if name in AGGREGATORS:
@@ -210,16 +210,16 @@ class Hosts:
         if command:
             container.with_command(list(command))
         container.with_network(self.network).with_network_aliases(name)
-        # Nobody reads the health of these, and asking thirty containers takes a good part of a core.
+        # No test reads Docker's health status, and probing thirty containers takes much of a core.
         container.with_kwargs(hostname=name, healthcheck={"test": ["NONE"]}, **user, **settings)
         self.containers[name] = container.start()
 
     def host(self, name: str) -> Container:
-        """A node's container: to pause, kill, start again."""
+        """Return a node's container."""
         return self.containers[name].get_wrapped_container()
 
     def url(self, name: str, port: int) -> str:
-        """A published port, as this machine reaches it."""
+        """Return the URL of a container's published port."""
         container = self.containers[name]
         return f"http://{container.get_container_host_ip()}:{container.get_exposed_port(port)}"
 
@@ -263,7 +263,7 @@ class Hosts:
         )
 
     def complaint(self, name: str) -> str | None:
-        """What a node's own health check says is wrong; None if nothing is."""
+        """Return the error from a node's health check, or None if the check passes."""
         host = self.host(name)
         host.reload()
         if host.status != "running":
@@ -273,7 +273,7 @@ class Hosts:
 
     @contextmanager
     def cut_off(self, *names: str, together: bool = False) -> Iterator[None]:
-        """These hosts reach nobody; or, `together`, each other alone."""
+        """Disconnect these hosts from the network. With `together`, they can still reach each other."""
         with Network() as made:
             mainland, island = _links(self.network), _links(made)
             for name in names:
@@ -283,20 +283,20 @@ class Hosts:
             try:
                 yield
             finally:
-                # In another order, they come back with other addresses.
+                # Reconnecting in reverse order gives the hosts new addresses.
                 for name in reversed(names):
                     mainland.connect(self.host(name), aliases=[name])
                     if together:
                         island.disconnect(self.host(name), force=True)
 
     def signed_by(self, name: str) -> set[str]:
-        """The executions in which an operator has signed a result, by its log."""
+        """Return the executions for which an operator has logged a signature."""
         said: bytes = self.host(name).logs(stdout=False)
         lines = (json.loads(line) for line in said.splitlines() if line.startswith(b"{"))
         return {line["execution"] for line in lines if line["event"] == "signed"}
 
     def logs(self) -> dict[str, str]:
-        """What every node has said lately."""
+        """Return the end of each container's log."""
         return {name: self._said(name) for name in self.containers}
 
     def _said(self, name: str) -> str:
@@ -305,5 +305,5 @@ class Hosts:
 
 
 def _links(network: Network) -> Any:
-    """What hosts are connected to and disconnected from."""
+    """Return the Docker SDK's object for a network."""
     return docker.from_env().networks.get(network.name)

@@ -1,4 +1,4 @@
-"""Runs in a container: tries what the bus must not let it do, and prints how it was refused."""
+"""Runs in a container: publishes one message on the test's bus, and prints the reason code if it is denied."""
 
 import asyncio
 import sys

@@ -1,4 +1,4 @@
-"""A running container's network link made slow and lossy from outside: on real packets, and without its help."""
+"""Adds delay and packet loss to a running container's network link, from outside the container."""
 
 import json
 import subprocess
@@ -12,28 +12,27 @@ from containers.packet_queue import RESENT
 from support.system_tools import require_root, unavailable
 
 NETEM = ("tc", "qdisc", "add", "dev", "lo", "root", "netem")
-"""Succeeds where the kernel has it."""
+"""A command that succeeds if the kernel has netem."""
 PACKET_QUEUE = Path(__file__).with_name("packet_queue.py")
 ARRIVING = ("INPUT", "!", "--in-interface", "lo")
 LEAVING = ("OUTPUT", "!", "--out-interface", "lo", "--match", "mark", "!", "--mark", str(RESENT))
 QUEUED = ("--jump", "NFQUEUE", "--queue-bypass")
-"""Without a process that serves the queue, packets pass as if there were none."""
+"""The iptables target. Packets pass unchanged while no process serves the queue."""
 
 
 @contextmanager
 def slow_link(
     container_pid: int, *, delay_ms: float, jitter_ms: float = 0.0, loss: float = 0.0
 ) -> Iterator[None]:
-    """Slow all IPv4 that a container sends and receives, in every network it is in, until the context ends.
+    """Delay and drop a container's IPv4 packets, in all of its networks, until the context ends.
+
+    Skips the test if the kernel has neither netem nor NFQUEUE.
 
     Args:
-        container_pid: its process 1 as this machine calls it, `State.Pid`. Started again, a container has another, and
-            a link as fast as ever.
-        delay_ms: of each packet in each direction, so that a round trip takes twice as long.
-        jitter_ms: each packet's delay is drawn evenly from `delay_ms` ± this, so that packets overtake each other.
-        loss: the share of packets that do not arrive, from 0 to 1, in each direction.
-
-    Skips the test where there is no way to do it.
+        container_pid: The container's `State.Pid`. A restarted container has a new one, and an unaffected link.
+        delay_ms: The delay in each direction, so a round trip takes twice as long.
+        jitter_ms: Each delay is drawn uniformly from `delay_ms` ± `jitter_ms`, which reorders packets.
+        loss: The share of packets that are dropped in each direction, from 0 to 1.
     """
     if _possible(*NETEM):
         way = _by_netem
@@ -51,7 +50,7 @@ def slow_link(
 
 
 def _possible(*command: str) -> bool:
-    """Tried in a network namespace that ends with it."""
+    """Return True if the command succeeds in a temporary network namespace."""
     isolated = [*require_root(), "unshare", "--net", "--", *command]
     return subprocess.run(isolated, capture_output=True, check=False).returncode == 0
 
@@ -66,7 +65,7 @@ def _by_netem(inside: tuple[str, ...], delay_ms: float, jitter_ms: float, loss: 
 
 
 def _shape(inside: tuple[str, ...], *discipline: str) -> None:
-    """Both ends of each link of the container, because netem holds only what leaves."""
+    """Set the queueing discipline on both ends of each link, because netem delays only outgoing packets."""
     outside = {link["ifindex"]: link["ifname"] for link in _links()}
     for link in _links(*inside):
         _run(*inside, "tc", "qdisc", "replace", "dev", link["ifname"], "root", *discipline)

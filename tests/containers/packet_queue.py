@@ -1,12 +1,12 @@
-"""The packets of a slow link, held for their time or lost: what netem does, for kernels without it.
+"""Delays and drops packets as netem does, for kernels without netem.
 
-`packet_queue.py DELAY_MS JITTER_MS LOSS` serves queue 0 of the network namespace it runs in. It says when it is ready,
-and ends with its input. The kernel tells of each packet and waits for a verdict, both over netlink and in the words of
+`packet_queue.py DELAY_MS JITTER_MS LOSS` serves queue 0 of its network namespace. It prints "ready", and exits when
+its input closes. The kernel reports each packet over netlink and waits for a verdict, in the format of
 linux/netfilter/nfnetlink_queue.h.
 
-A packet that arrives is held by the kernel. One that leaves is taken from it at once and sent anew in its time: while
-the kernel holds it, TCP counts it as not sent yet, and sends only a few packets in each round trip. Datagrams that
-would have to be fragmented are lost.
+The kernel holds an incoming packet for its delay. An outgoing packet is dropped at once and resent after its delay,
+because TCP counts a held packet as unsent, and would send only a few packets per round trip. Datagrams that need
+fragmentation are lost.
 """
 
 import asyncio
@@ -22,11 +22,11 @@ from typing import Any
 NETLINK_NETFILTER = 12
 SO_RCVBUFFORCE = 33
 ROOM = 8 << 20
-"""Bytes of packets told and not read yet: as many as the queue takes (1,024)."""
+"""The size of the receive buffer, which holds a full queue of 1,024 packets."""
 LARGEST = 1 << 17
-"""Bytes of a message: above those of any packet."""
+"""The size of one read, which exceeds that of any packet."""
 RESENT = 1
-"""The mark of packets that had their time. The firewall must not queue them again."""
+"""The mark of packets that were already delayed. The firewall must not queue them again."""
 
 PACKET, VERDICT, CONFIG = 0x300, 0x301, 0x302
 PACKET_HEADER, PAYLOAD = 1, 10
@@ -39,13 +39,13 @@ REQUEST, ACKNOWLEDGE = 1, 4
 
 
 def message(kind: int, attribute: int, value: bytes, flags: int = REQUEST) -> bytes:
-    """With one attribute, about queue 0."""
+    """Build a netlink message for queue 0 with one attribute."""
     body = struct.pack("=4xHH", 4 + len(value), attribute) + value
     return struct.pack("=IHHII", 16 + len(body), kind, flags, 0, 0) + body
 
 
 def attributes(told: bytes) -> Iterator[tuple[int, bytes]]:
-    """Of a message about a packet."""
+    """Yield the type and value of each attribute of a packet message."""
     at = 20
     while at < len(told):
         size, attribute = struct.unpack_from("=HH", told, at)
@@ -54,7 +54,7 @@ def attributes(told: bytes) -> Iterator[tuple[int, bytes]]:
 
 
 def open_queue() -> socket.socket:
-    """Raises OSError where the kernel has no queues, or another process serves this one."""
+    """Bind to queue 0. Raises OSError if the kernel lacks NFQUEUE, or another process serves the queue."""
     queue = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER)
     queue.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, ROOM)
     for setting in (BIND, COPY_WHOLE_PACKETS):
@@ -67,7 +67,7 @@ def open_queue() -> socket.socket:
 
 
 def open_sender() -> socket.socket:
-    """Takes whole IPv4 packets."""
+    """Open a raw socket that sends complete IPv4 packets."""
     sender = socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_RAW)
     sender.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, RESENT)
     return sender
@@ -75,7 +75,7 @@ def open_sender() -> socket.socket:
 
 @dataclass(frozen=True, slots=True)
 class SlowLink:
-    """Decides on each packet that the kernel tells of."""
+    """Delays or drops each queued packet."""
 
     queue: socket.socket
     sender: socket.socket
@@ -86,7 +86,7 @@ class SlowLink:
     def receive(self) -> None:
         told = self.queue.recv(LARGEST)
         if struct.unpack_from("=H", told, 4) != (PACKET,):
-            return  # A verdict came too late: the packet has gone with its network.
+            return  # The error for a late verdict, whose packet was removed with its network.
         packet = dict(attributes(told))
         number, hook = struct.unpack(">4s2xB", packet[PACKET_HEADER])
         lost = random.random() < self.loss
@@ -109,7 +109,7 @@ class SlowLink:
 
 
 async def serve(delay_ms: float, jitter_ms: float, loss: float) -> None:
-    """Until the input ends."""
+    """Serve the queue until standard input closes."""
     loop, ended = asyncio.get_running_loop(), asyncio.Event()
     with open_queue() as queue, open_sender() as sender:
         loop.add_reader(queue, SlowLink(queue, sender, delay_ms, jitter_ms, loss).receive)

@@ -38,7 +38,7 @@ class Load:
 
     async def keep_starting(self) -> None:
         while True:
-            # Real time: the pace of the load.
+            # Real time: the rate of the load.
             execution, _ = await asyncio.gather(self.driver.execute(BEAT, b"0"), asyncio.sleep(1))
             self.started.append(execution)
 
@@ -83,7 +83,7 @@ async def under_load(driver: NetworkDriver) -> AsyncIterator[Load]:
 
 
 def responses(hosts: Hosts, server: str) -> dict[str, Any]:
-    """Return this server's state of the answers' stream; empty while it has none."""
+    """Return this server's state of the RESPONSES stream, or an empty dict if it has none."""
     code, printed = hosts.run_in(server, "python3", "-IS", "-c", STREAM_STATES)
     accounts = () if code else json.loads(printed).get("account_details", ())
     streams = (stream for account in accounts for stream in account.get("stream_detail", ()))
@@ -91,7 +91,7 @@ def responses(hosts: Hosts, server: str) -> dict[str, Any]:
 
 
 async def leader_seen_by(hosts: Hosts, driver: NetworkDriver, server: str) -> str:
-    """Wait until this server knows the leader of the answers' stream. It knows none during an election."""
+    """Wait until this server reports a leader of the RESPONSES stream, and return the leader's name."""
     leader = ""
 
     async def is_elected() -> bool:

@@ -1,4 +1,4 @@
-"""`docker compose up`, as anybody would try it."""
+"""The network that `docker compose up` starts."""
 
 import asyncio
 import json
@@ -97,7 +97,7 @@ def test_restart_bus_replaces_every_server_and_keeps_stored_responses(compose: C
 
 
 def _oldest_answer(compose: Compose) -> str:
-    """Return the time of the oldest stored answer, as the first server's monitoring port reports it."""
+    """Return the time of the oldest stored response, from the first server's monitoring port."""
     fetch = (
         "import urllib.request as r; print(r.urlopen('http://127.0.0.1:8222/jsz?streams=1').read().decode())"
     )
@@ -128,6 +128,6 @@ def test_prometheus_has_the_name_of_every_operator(compose: Compose, prometheus:
 
 
 def _states(prometheus: int) -> list[str]:
-    """Of all nodes, as Prometheus finds them."""
+    """Return the health of each Prometheus target."""
     with urlopen(f"http://127.0.0.1:{prometheus}/api/v1/targets", timeout=TIMEOUT_S) as answer:
         return [one["health"] for one in json.load(answer)["data"]["activeTargets"]]

@@ -1,4 +1,4 @@
-"""Seven operators, two aggregators and four bus servers, each on a host of its own, and what happens between them."""
+"""Faults between seven operators, two aggregators and four bus servers, each on its own host."""
 
 import asyncio
 import json
@@ -25,19 +25,19 @@ INTRUDER = (Path(__file__).parent / "intruder.py").read_text("utf-8")
 
 
 async def completes(driver: NetworkDriver, spec: str = BEAT, payload: bytes = b"0") -> ExecutionId:
-    """Start one, and see it through."""
+    """Start an execution, and require that it completes."""
     execution = await driver.execute(spec, payload)
     assert await driver.until_ended(execution) is ExecutionStatus.COMPLETED
     return execution
 
 
 async def everybody_signs(driver: NetworkDriver) -> None:
-    """Require that every operator is back at work."""
+    """Require that every operator signs again."""
     await completes(driver, UNANIMOUS)
 
 
 async def until_late(hosts: Hosts, driver: NetworkDriver, execution: ExecutionId, who: Sequence[str]) -> None:
-    """Wait until the participation record has these as late for it, and nobody for anything worse."""
+    """Wait until the participation record shows exactly these operators as late, and no other miss."""
 
     async def are_late() -> bool:
         rows = json.loads(hosts.command("operator", "score", "--each", "-o", "json"))
@@ -64,7 +64,7 @@ async def test_phase_completes_without_two_partitioned_operators(hosts: Hosts, d
 async def test_executions_complete_after_any_bus_server_is_killed(
     hosts: Hosts, driver: NetworkDriver
 ) -> None:
-    """One of the three leads the streams."""
+    """Killing each server in turn includes the streams' leader."""
     for server in SERVERS:
         hosts.host(server).kill()
         try:
@@ -152,7 +152,7 @@ async def test_agent_sustains_one_phase_per_second_on_a_quarter_core_and_128_mb(
     begun, cpu_before_s = set(), hosts.cpu_time_s(small)
     for _ in range(20):
         begun.add((await driver.execute(UNANIMOUS, b"0")).hex())
-        # Real time: the pace of the load.
+        # Real time: the rate of the load.
         await asyncio.sleep(1)
 
     async def all_are_signed() -> bool:

@@ -1,4 +1,4 @@
-"""Links between containers, made slow and lossy on real packets."""
+"""Delay and packet loss on real links between containers."""
 
 import json
 from collections.abc import AsyncIterator, Iterator
@@ -20,7 +20,7 @@ ECHO = Path(__file__).with_name("echo.py").read_text("utf-8")
 
 @dataclass(frozen=True, slots=True)
 class Measured:
-    """Between two containers, there and back."""
+    """The round-trip measurements between two containers."""
 
     round_trip_ms: float
     lost: float
@@ -29,7 +29,7 @@ class Measured:
 
 @dataclass(frozen=True, slots=True)
 class Host:
-    """A container without capabilities that sends back what it gets."""
+    """An echo server in a container without capabilities."""
 
     container: DockerContainer
     program: tuple[str, ...]

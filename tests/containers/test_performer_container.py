@@ -1,4 +1,4 @@
-"""A performer in a container: started, killed, started again, held to its limits, and removed."""
+"""The start, restart, resource limits and removal of a performer's container."""
 
 import asyncio
 import os

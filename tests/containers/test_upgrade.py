@@ -1,4 +1,4 @@
-"""A rolling upgrade: every node replaced, one by one, while a phase goes on."""
+"""A rolling upgrade that replaces every node while a continuous phase runs."""
 
 import asyncio
 import time

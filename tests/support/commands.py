@@ -1,4 +1,4 @@
-"""The `hourglass` command as a process of its own, and a local network for it to talk to."""
+"""Runs the `hourglass` command as a process, and starts a local network for it."""
 
 import json
 import os
@@ -19,7 +19,7 @@ from agent.performers.code_files import RELOADED
 from hourglass.runtime.process_group import child_process_group
 
 READY = "hourglass doctor --config"
-"""Among the last that `hourglass dev` says, whatever it serves."""
+"""Text near the end of the start-up output of `hourglass dev`, for any workflows."""
 
 
 def run(*arguments: str, cwd: Path, **environment: str) -> subprocess.CompletedProcess[str]:
@@ -37,7 +37,7 @@ def run(*arguments: str, cwd: Path, **environment: str) -> subprocess.CompletedP
 
 
 def refusal(finished: subprocess.CompletedProcess[str], code: int = 2) -> str:
-    """What a command said that would not do it: a sentence, no traceback, and nothing for other programs to read."""
+    """Require that a command failed with a message, no traceback and no standard output. Return the message."""
     assert finished.returncode == code, finished.stdout + finished.stderr
     assert finished.stdout == ""
     assert "Traceback" not in finished.stderr
@@ -47,7 +47,7 @@ def refusal(finished: subprocess.CompletedProcess[str], code: int = 2) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Shell:
-    """A folder near which a network is found."""
+    """A working folder from which commands find a local network."""
 
     folder: Path
     network_file: Path
@@ -67,13 +67,13 @@ class Shell:
         return run(*arguments, cwd=self.folder)
 
     def ask(self, *arguments: str, code: int = 0) -> Any:
-        """What a command answers in JSON."""
+        """Run a command, and return its JSON output."""
         finished = self.run(*arguments, "-o", "json")
         assert finished.returncode == code, finished.stdout + finished.stderr
         return json.loads(finished.stdout)
 
     def refused(self, *arguments: str) -> str:
-        """Why a command would not do it."""
+        """Run a command that must fail, and return its error message."""
         return refusal(self.run(*arguments))
 
     def reloads(self) -> list[int]:
@@ -82,7 +82,7 @@ class Shell:
         return [log.read_text("utf-8").count(RELOADED) for log in logs]
 
     def file(self, name: str, text: str) -> str:
-        """Write a file here; its name."""
+        """Write a file in the folder, and return its name."""
         (self.folder / name).write_text(text, "utf-8")
         return name
 
@@ -96,7 +96,7 @@ def local_network(
     fees: bool = False,
     options: tuple[str, ...] = (),
 ) -> Iterator[Shell]:
-    """`hourglass dev` in this folder, serving these workflows, until the context is left."""
+    """Run `hourglass dev` with these workflows in a folder, until the context ends."""
     served = [part for spec in specs for part in ("--workflow", spec)]
     served += ["--operators", str(operators), "--chains", str(chains), *(["--fees"] if fees else [])]
     process = subprocess.Popen(

@@ -1,7 +1,7 @@
-"""How much one run of the tests draws at random, and how long it waits, for machines that are not as ours.
+"""Scales the number of random cases and the timeouts of a test run.
 
-EFFORT=1 draws everything, as `make soak` does; each change draws a part. PATIENCE=4 waits four times as long before
-what does not come is a failure.
+EFFORT=1 runs all random cases, as `make soak` does. The default runs a fraction. PATIENCE=4 makes every timeout four
+times as long, for a slow machine.
 """
 
 import os
@@ -11,5 +11,5 @@ PATIENCE = float(os.environ.get("PATIENCE", "1"))
 
 
 def share(whole: int) -> int:
-    """Of so many cases; one at least."""
+    """Return the number of cases to run out of `whole`, which is at least one."""
     return max(1, round(whole * EFFORT))

@@ -8,14 +8,13 @@ from support.waiting import eventually_blocking
 
 
 def until_gone(*pids: int) -> None:
-    """Wait for the end of processes that are no children of this one."""
+    """Wait for the exit of processes that are not children of this process."""
     eventually_blocking(
         lambda: not any(map(is_there, pids)), "processes to end", details=lambda: list(filter(is_there, pids))
     )
 
 
 def is_there(pid: int) -> bool:
-    """Does it run?"""
     try:
         os.kill(pid, 0)
     except ProcessLookupError:

@@ -91,7 +91,7 @@ TABLE = OperatorTable(
 
 
 def operator_keys(number: int) -> OperatorKeys:
-    """All that one of the operators signs with."""
+    """Return all of an operator's signing keys."""
     account = Account(OPERATORS[number], SECRETS[number])
     return OperatorKeys(account, {SET: LocalBlsSigner(KEYS[number], BACKEND)})
 
@@ -115,7 +115,7 @@ def phase(phase_type: PhaseType = PhaseType.IMMEDIATE, **changes: Any) -> PhaseD
 
 
 INTERVAL_S, UPDATES = 50, 12
-"""Of the CONTINUOUS phase: its last tick is due after 550 of 600 seconds."""
+"""The schedule of the CONTINUOUS phase, whose last tick is due after 550 of 600 seconds."""
 
 
 def continuous(**changes: Any) -> PhaseDefinition:
@@ -185,7 +185,7 @@ def attempt(**changes: Any) -> PhaseAttempt:
 
 
 def request(**changes: Any) -> PhaseRequest:
-    """An aggregator's request to work the phase."""
+    """An aggregator's request to execute the phase."""
     made = PhaseRequest(
         OBSERVATION_SLOT, SET, TIMESTAMP, INPUTS, PAYLOAD, (), None, (), AGGREGATORS[0].address
     )
@@ -193,14 +193,14 @@ def request(**changes: Any) -> PhaseRequest:
 
 
 def observation(number: int, value: int, **changes: Any) -> SignedObservation:
-    """Operator `number`'s observation of an integer, properly signed; then changed, which makes it a forgery."""
+    """Operator `number`'s signed observation of an integer. `changes` apply after signing, which makes a forgery."""
     data = value.to_bytes(32, "big", signed=True)
     signature = sign_digest(SECRETS[number], observation_digest(OBSERVATION_SLOT, SET, INPUTS, data))
     return replace(SignedObservation(OPERATORS[number], data, signature), **changes)
 
 
 def observation_message(number: int, value: int, **changes: Any) -> Observation:
-    """The same as a message."""
+    """A message with the result of `observation`."""
     return replace(Observation(OBSERVATION_SLOT, SET, INPUTS, observation(number, value)), **changes)
 
 
@@ -213,21 +213,21 @@ def keyed_observation(number: int, values: dict[str, int], tick: int = 1) -> Obs
 
 
 def proposal_of(by: Account, observations: tuple[SignedObservation, ...], round: int = 0) -> Proposal:
-    """`by`'s proposal of exactly these observations, properly signed."""
+    """An aggregator's signed proposal of exactly these observations."""
     slot = OBSERVATION_SLOT.in_round(Round(round))
     signature = sign_digest(by.secret, proposal_digest(slot, SET, INPUTS, observations))
     return Proposal(slot, SET, INPUTS, observations, by.address, signature)
 
 
 def proposal(by: Account, values: dict[int, int], round: int = 0, **changes: Any) -> Proposal:
-    """`by`'s proposal of these operators' observations, properly signed; then changed."""
+    """An aggregator's signed proposal of these operators' values. `changes` apply after signing."""
     observations = (observation(number, value) for number, value in values.items())
     made = proposal_of(by, tuple(sorted(observations, key=lambda one: one.operator)), round)
     return replace(made, **changes)
 
 
 def attestation(number: int, result: bytes, slot: Slot = SLOT, **changes: Any) -> Attestation:
-    """Operator `number`'s attestation of a result, properly signed; then changed."""
+    """Operator `number`'s signed attestation of a result. `changes` apply after signing."""
     digest = certificate_digest(TIMESTAMP, message_hash(slot, SET, INPUTS, result))
     signature = sign(KEYS[number], digest, BACKEND).to_bytes()
     made = Attestation(slot, SET, OPERATORS[number], INPUTS, TIMESTAMP, result, signature)
@@ -235,12 +235,12 @@ def attestation(number: int, result: bytes, slot: Slot = SLOT, **changes: Any) -
 
 
 def unsigned(result: bytes = b"result", **changes: Any) -> UnsignedAttestation:
-    """What an operator's signer is asked to attest to."""
+    """An attestation for a signer to sign."""
     return replace(UnsignedAttestation(SLOT, SET, INPUTS, TIMESTAMP, result, STARTED_AT), **changes)
 
 
 def unsigned_observation(value: bytes, slot: ObservationSlot = OBSERVATION_SLOT) -> UnsignedObservation:
-    """What an operator's signer is asked to observe."""
+    """An observation for a signer to sign."""
     return UnsignedObservation(slot, SET, INPUTS, value)
 
 
@@ -260,7 +260,7 @@ def certified_tick(
     stop: bool = False,
     **changes: Any,
 ) -> CertifiedTick:
-    """A tick's value with these operators' summed signature; then changed."""
+    """A tick's value with these operators' aggregate signature. `changes` apply after signing."""
     data = TickValue(stop, value.to_bytes(32, "big", signed=True)).encode()
     return _certified(tick, data, signers, round, changes)
 
@@ -268,7 +268,7 @@ def certified_tick(
 def streamed_tick(
     tick: int, value: int, count: int | None = None, signers: Sequence[int] = range(5), **changes: Any
 ) -> CertifiedTick:
-    """The same of a phase that keeps the latest value. `count`: by default none was missed before."""
+    """A certified tick of a stream. By default, `count` shows no missed tick."""
     due = ChainTime(STARTED_AT + (tick - 1) * STREAM_INTERVAL_S)
     signed = StreamValue(due, tick if count is None else count, value.to_bytes(32, "big", signed=True))
     return _certified(tick, signed.encode(), signers, 0, changes)
@@ -284,14 +284,14 @@ def _certified(
 
 
 def tick_certificate(tick: int, value: int, **changes: Any) -> TickCertificate:
-    """The same as a message."""
+    """A message with the result of `certified_tick`."""
     return TickCertificate(OBSERVATION_SLOT, SET, INPUTS, certified_tick(tick, value, **changes))
 
 
 def series_proposal(
     by: Account, certified: Sequence[CertifiedTick], ticks: int, round: int = 0, **changes: Any
 ) -> SeriesProposal:
-    """`by`'s proposal of a series of these ticks, properly signed; then changed."""
+    """An aggregator's signed proposal of a series of these ticks. `changes` apply after signing."""
     slot = OBSERVATION_SLOT.in_round(Round(round))
     digest = series_proposal_digest(
         slot, SET, INPUTS, ticks, [(one.tick, one.round, one.value) for one in certified]

@@ -1,4 +1,4 @@
-"""Asks the command for completions, as a shell does that has learnt it."""
+"""Requests completions from the command, as bash does with the completion script installed."""
 
 import os
 import subprocess
@@ -23,7 +23,7 @@ printf '%s\\n' "${COMPREPLY[@]}"
 
 
 def completed(*words: str, cwd: Path, **environment: str) -> list[str]:
-    """What bash offers for the last word."""
+    """Return bash's completions for the last word."""
     tools = cwd / "tools"
     tools.mkdir(exist_ok=True)
     command = tools / "hourglass"

@@ -1,4 +1,4 @@
-"""One short phase, as long as its payload says in seconds."""
+"""Workflows of one short phase."""
 
 import asyncio
 
@@ -10,7 +10,7 @@ beat = Workflow("beat")
 # The timeout outlasts a bus outage and its backlog on a busy machine. The tests have their own time limits.
 @beat.immediate(operator_set=1, threshold="66.67%", timeout=600)
 async def pulse(ctx: Context) -> bytes:
-    """Says what it was asked, after a while."""
+    """Sleep for the number of seconds in the payload, and return the payload."""
     await asyncio.sleep(float(ctx.payload or 0))
     return ctx.payload
 

@@ -1,4 +1,4 @@
-"""Watches until it is told to stop, then says what it saw."""
+"""A series that runs until a stop file appears, and a phase that counts its values."""
 
 import asyncio
 from pathlib import Path
@@ -6,14 +6,14 @@ from pathlib import Path
 from hourglass import Context, EarlyStop, Workflow
 
 OVER = Path("/var/lib/hourglass/over")
-"""In an operator's container."""
+"""The stop file in an operator's container."""
 
 watch = Workflow("watch")
 
 
 @watch.continuous(operator_set=1, threshold="66.67%", timeout=900, interval=6, updates=120)
 async def look(ctx: Context) -> int:
-    """Each operator sees something else."""
+    """Return a value that differs between operators."""
     seen = 100 * ctx.tick + ctx.operator[0] % 10
     if await asyncio.to_thread(OVER.exists):
         raise EarlyStop(seen)
@@ -22,5 +22,5 @@ async def look(ctx: Context) -> int:
 
 @watch.immediate(after=[look], operator_set=1, threshold="66.67%", timeout=120)
 async def tell(ctx: Context) -> int:
-    """How many ticks a quorum has certified."""
+    """Return the number of certified ticks."""
     return len(ctx.result(look).values)

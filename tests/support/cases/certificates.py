@@ -1,6 +1,6 @@
-"""Operator tables, signers and certificates for laws about them, of any size and cheap to make.
+"""Operator tables, signers and certificates of any size, for property tests.
 
-Keys are base + i·step for the i-th, so that keys and signatures of a thousand operators are a thousand additions.
+The i-th key is base + i·step, so the keys and signatures of a thousand operators cost a thousand additions.
 """
 
 from collections.abc import Sequence
@@ -39,13 +39,12 @@ Weights = tuple[StakeWeight, ...]
 
 
 def secret_key(number: int) -> SecretKey:
-    """The number-th operator's."""
     return SecretKey((BASE + number * STEP) % SUBGROUP_ORDER)
 
 
 @cache
 def public_keys() -> tuple[PublicKey, ...]:
-    """Of all operators there can be."""
+    """Return the public keys of the largest table."""
     g1, g2 = (
         BACKEND.g1_linear_combination([G1_GENERATOR], [BASE]),
         BACKEND.g2_linear_combination([G2_GENERATOR], [BASE]),
@@ -60,7 +59,6 @@ def public_keys() -> tuple[PublicKey, ...]:
 
 @cache
 def address(number: int) -> Address:
-    """The number-th operator."""
     return Address(keccak(b"operator %d" % number)[-20:])
 
 
@@ -70,7 +68,7 @@ def table_of(
     operator_set: OperatorSetId = SET,
     reference_timestamp: ReferenceTimestamp = TIMESTAMP,
 ) -> OperatorTable:
-    """So many operators, who take turns in having these weights."""
+    """Build a table of `size` operators, whose weights cycle through `palette`."""
     operators = tuple(
         Operator(address(number), key.g1, key.g2, palette[number % len(palette)])
         for number, key in enumerate(islice(public_keys(), size))
@@ -81,7 +79,7 @@ def table_of(
 def signatures(
     table: OperatorTable, message_hash: MessageHash, signers: Sequence[int]
 ) -> dict[Address, G1Point]:
-    """Of the operators at these rising indices of a table that `table_of` made."""
+    """Return the signatures of the operators at these indices of a table from `table_of`."""
     point = hash_to_g1(table.digest(message_hash))
     signature, step = (BACKEND.g1_linear_combination([point], [scalar]) for scalar in (BASE, STEP))
     found = {}
@@ -95,27 +93,27 @@ def signatures(
 
 @dataclass(frozen=True)
 class Case:
-    """A table, and who of it signed what."""
+    """A table, a message and its signers."""
 
     table: OperatorTable
     signers: tuple[int, ...]
-    """Rising indices, at least one."""
+    """At least one index, in ascending order."""
     message_hash: MessageHash
 
     @cached_property
     def certificate(self) -> Certificate:
-        """What our code makes of it."""
+        """The certificate that `certify` builds."""
         made = signatures(self.table, self.message_hash, self.signers)
         return certify(self.table, self.message_hash, made, BACKEND)
 
     @property
     def absent(self) -> int:
-        """How many did not sign."""
+        """The number of non-signers."""
         return len(self.table.operators) - len(self.signers)
 
     @property
     def signed(self) -> Weights:
-        """The signers' weights, counted one by one."""
+        """The signers' total weights, summed independently of the product's code."""
         totals = [0] * len(self.table.operators[0].weights)
         for index in self.signers:
             for column, weight in enumerate(self.table.operators[index].weights):
@@ -128,14 +126,14 @@ class Case:
 
 
 def palettes(columns: int) -> st.SearchStrategy[list[Weights]]:
-    """Rows of weights, all of so many columns; also zeros, which the verifier takes."""
+    """Generate rows of `columns` weights. They include zeros, which the verifier accepts."""
     weight = st.integers(0, 9) | st.integers(0, MAX_WEIGHT)
     row = st.tuples(*[weight.map(StakeWeight)] * columns)
     return st.lists(row, min_size=1, max_size=PALETTE)
 
 
 def signer_sets(size: int) -> st.SearchStrategy[tuple[int, ...]]:
-    """Any of them but nobody; everybody, all but one and a single one more often than chance has it."""
+    """Generate non-empty signer sets, with a bias towards all, all but one, and a single signer."""
     everybody = 2**size - 1
     one = st.integers(0, size - 1).map(lambda index: 1 << index)
     masks = st.integers(1, everybody) | st.just(everybody) | one
@@ -146,7 +144,7 @@ def signer_sets(size: int) -> st.SearchStrategy[tuple[int, ...]]:
 
 @st.composite
 def cases(draw: st.DrawFn, smallest: int = 1, largest: int = 17) -> Case:
-    """Mostly small, sometimes past the next powers of two."""
+    """Generate cases that are mostly small, and sometimes exceed the next powers of two."""
     size = draw(st.integers(smallest, MOSTLY_UP_TO) | st.integers(smallest, largest))
     palette = draw(st.integers(1, COLUMNS).flatmap(palettes))
     signers = draw(signer_sets(size))
@@ -157,7 +155,7 @@ def cases(draw: st.DrawFn, smallest: int = 1, largest: int = 17) -> Case:
 def verifier_accepts(
     signed: Sequence[StakeWeight], total: Sequence[StakeWeight], threshold: BasisPoints
 ) -> bool:
-    """`verifyCertificateProportion`'s own rule, which floors: signed ≥ ⌊total · bps / 10,000⌋ per column."""
+    """Apply the rule of `verifyCertificateProportion`: signed ≥ ⌊total · bps / 10,000⌋ for each weight type."""
     return all(
         have >= whole * threshold // FULL_BASIS_POINTS for have, whole in zip(signed, total, strict=True)
     )

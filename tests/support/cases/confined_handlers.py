@@ -32,7 +32,7 @@ async def act(ctx: Context) -> bytes:
 async def confined_cases(
     folder: Path, source: str, packages: tuple[Path, ...] = (), egress: Egress | None = None
 ) -> AsyncIterator[Callable[[str, str], Awaitable[str]]]:
-    """Yield a function that takes a case's name and a URL, and returns the case's value or its refusal's detail."""
+    """Yield a function that takes a case's name and a URL, and returns the case's value or its error's detail."""
     try:
         await probe_sandbox()
     except ConfigError as error:

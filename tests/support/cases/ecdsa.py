@@ -1,4 +1,4 @@
-"""Operator tables with ECDSA keys, signers and certificates for laws about them."""
+"""Operator tables with ECDSA keys, signers and certificates, for property tests."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -23,12 +23,11 @@ FOREIGN = b"\x11" * 32
 
 
 def secret(number: int) -> bytes:
-    """The number-th operator's."""
     return keccak(b"secret %d" % number)
 
 
 def ecdsa_table_of(size: int, palette: Sequence[Weights], domain_separator: bytes) -> EcdsaOperatorTable:
-    """So many operators, who take turns in having these weights; in no order of their keys."""
+    """Build a table of `size` operators, whose weights cycle through `palette`. The keys are unsorted."""
     operators = tuple(
         EcdsaOperator(address(number), address_of(secret(number)), palette[number % len(palette)])
         for number in range(size)
@@ -38,7 +37,7 @@ def ecdsa_table_of(size: int, palette: Sequence[Weights], domain_separator: byte
 
 @dataclass(frozen=True)
 class EcdsaCase:
-    """A table, and who of it signed what."""
+    """A table, a message and its signers."""
 
     table: EcdsaOperatorTable
     signers: tuple[int, ...]
@@ -46,25 +45,25 @@ class EcdsaCase:
 
     @cached_property
     def certificate(self) -> EcdsaCertificate:
-        """What our code makes of it."""
+        """The certificate that `certify_ecdsa` builds."""
         digest = self.table.digest(self.message_hash)
         made = {address(number): sign_digest(secret(number), digest) for number in self.signers}
         return certify_ecdsa(self.table, self.message_hash, made)
 
     @property
     def blocks(self) -> list[bytes]:
-        """The signatures, one by one."""
+        """The certificate's individual signatures."""
         joined = self.certificate.signatures
         return [joined[at : at + SIGNATURE_BYTES] for at in range(0, len(joined), SIGNATURE_BYTES)]
 
     @property
     def foreign(self) -> bytes:
-        """A signature of somebody who is in no table."""
+        """A non-member's signature of the message."""
         return sign_digest(FOREIGN, self.table.digest(self.message_hash))
 
     @property
     def signed(self) -> Weights:
-        """The signers' weights, counted one by one."""
+        """The signers' total weights, summed independently of the product's code."""
         rows = [self.table.operators[index].weights for index in self.signers]
         return tuple(StakeWeight(sum(column)) for column in zip(*rows, strict=True))
 
@@ -74,7 +73,7 @@ class EcdsaCase:
 
 @st.composite
 def ecdsa_cases(draw: st.DrawFn, domain_separator: bytes, fewest_signers: int = 1) -> EcdsaCase:
-    """Mostly small."""
+    """Generate cases that are mostly small."""
     size = draw(st.integers(fewest_signers, 5) | st.integers(fewest_signers, LARGEST))
     palette = draw(st.integers(1, COLUMNS).flatmap(palettes))
     signers = draw(signer_sets(size).filter(lambda found: len(found) >= fewest_signers))

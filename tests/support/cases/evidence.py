@@ -1,4 +1,4 @@
-"""Evidence for laws about it: two statements by one operator, on either curve, for phases and tasks."""
+"""Samples of equivocation evidence: two statements by one operator, on either curve, for phases and tasks."""
 
 from dataclasses import replace
 
@@ -31,7 +31,7 @@ ECDSA_TABLE = ecdsa_table_of(5, [(StakeWeight(1),)], b"\xd0" * 32)
 def stated(
     number: int, result: bytes, slot: Slot = samples.SLOT, table: AnyTable = samples.TABLE
 ) -> Statement:
-    """What operator `number` of this table signed."""
+    """Return a statement that operator `number` of this table has signed."""
     operator, operator_set = table.operators[number].address, operator_set_of(table)
     digest = table.digest(message_hash(slot, operator_set, samples.INPUTS, result))
     if table is ECDSA_TABLE:
@@ -47,7 +47,7 @@ def equivocation(
     slot: Slot = samples.SLOT,
     table: AnyTable = samples.TABLE,
 ) -> Equivocation:
-    """Operator `number` signed both."""
+    """Return evidence that operator `number` signed both results for one slot."""
     operator = table.operators[number].address
     first, second = (stated(number, result, slot, table) for result in results)
     return Equivocation(
@@ -61,19 +61,18 @@ def across_rounds(
     results: tuple[bytes, bytes] = (b"one", b"other"),
     table: AnyTable = samples.TABLE,
 ) -> Equivocation:
-    """Operator 0 signed one result in each of two rounds."""
+    """Return evidence that operator 0 signed one result in each of two rounds."""
     slot, other = (samples.SLOT._replace(tick=Tick(tick), round=Round(round)) for round in rounds)
     evidence = equivocation(0, results, slot, table)
     return replace(evidence, second=stated(0, results[1], other, table), second_round=other.round)
 
 
 def operator_set_of(table: AnyTable) -> OperatorSetId:
-    """Whose table it is."""
     return table.operator_set
 
 
 def elsewhere(slot: Slot) -> tuple[Slot, ...]:
-    """Slots that differ from this one in one field each."""
+    """Return slots that each differ from `slot` in one field."""
     return (
         slot._replace(chain_id=ChainId(slot.chain_id + 1)),
         slot._replace(state_machine=Address(b"\x0b" * 20)),

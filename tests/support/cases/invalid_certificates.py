@@ -1,4 +1,4 @@
-"""Every way to spoil a certificate that its own bytes allow, and the reason for which it is then refused."""
+"""Corruptions of a valid certificate, and the error with which the verifier rejects each."""
 
 from collections.abc import Callable, Iterable
 from dataclasses import replace
@@ -30,7 +30,7 @@ def witness_missing(case: Case) -> Certificate:
 
 
 def witness_of_a_signer(case: Case) -> Certificate:
-    """Duly proven and in its place, but its signature is in the sum."""
+    """Add a correctly proven and sorted witness for an operator whose signature is in the aggregate."""
     index = case.signers[0]
     surplus = NonSignerWitness(index, case.table.proof(index), case.table.operators[index].info)
     found = [*case.certificate.non_signer_witnesses, surplus]
@@ -53,7 +53,7 @@ def index_past_the_end(case: Case) -> Certificate:
 
 
 def index_of_a_signer(case: Case) -> Certificate:
-    """In its place among the others, so that only its proof can tell."""
+    """Give a witness a signer's index and keep the order, so that only its proof is invalid."""
     first, *others = case.certificate.non_signer_witnesses
     moved = [replace(first, operator_index=case.signers[0]), *others]
     return with_witnesses(case.certificate, sorted(moved, key=lambda witness: witness.operator_index))
@@ -83,7 +83,7 @@ def key_of_a_signer(case: Case) -> Certificate:
 
 
 def key_from_the_bytes_of_g2(case: Case) -> Certificate:
-    """As Hourglass' aggregator submits it."""
+    """Use the first two words of the G2 key as the G1 key, as Hourglass' aggregator does."""
     witness = case.certificate.non_signer_witnesses[0]
     g2 = case.table.operators[witness.operator_index].pubkey_g2
     info = replace(witness.operator_info, pubkey=G1Point(g2.x_imaginary, g2.x_real))
@@ -173,7 +173,7 @@ def key_in_the_other_order(case: Case) -> Certificate:
 
 
 def somebody_signed_something_else(case: Case) -> Certificate:
-    """One signature of the sum is over another message."""
+    """Replace one signature of the aggregate with a signature of another message."""
     who = case.signers[0]
     right, wrong = (
         signatures(case.table, message, (who,))[address(who)]
@@ -216,4 +216,4 @@ SPOILT: dict[Spoil, tuple[str, int]] = {
     key_in_the_other_order: (FAILED, 0),
     somebody_signed_something_else: (FAILED, 0),
 }
-"""The reason for which it is refused, and how many non-signers it takes."""
+"""For each corruption, the verifier's error and the number of non-signers that the corruption needs."""

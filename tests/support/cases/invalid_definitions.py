@@ -1,6 +1,6 @@
-"""One definition for every rule that it breaks, and some that keep to the very limit of each.
+"""Definitions that break each validation rule, and valid definitions at each rule's limit.
 
-Held against `validate`, the in-memory chain and the contract: all must give the same answer, by the same name.
+`validate`, the in-memory chain and the contract must accept the same definitions, and raise errors of the same name.
 """
 
 from typing import Any
@@ -52,12 +52,12 @@ def falling(name: str, to: int, *after: int) -> PhaseDefinition:
 
 
 def leaf(kind: int, types: list[str], *values: Any) -> bytes:
-    """A condition as bytes, whatever its values."""
+    """Encode a condition without validating its values."""
     return abi.encode(["uint8", "bytes"], [kind, abi.encode(types, values)])
 
 
 def nested(inner: bytes, depth: int) -> bytes:
-    """The condition behind so many NOTs."""
+    """Wrap a condition in `depth` NOTs."""
     for _ in range(depth):
         inner = abi.encode(["uint8", "bytes"], [11, inner])
     return inner
@@ -150,7 +150,7 @@ IMPOSSIBLE: dict[str, tuple[WorkflowDefinition, ...]] = {
     "TriggerUnknownType": (of(gated(leaf(12, []))),),
     "TriggerTooLarge": (of(gated(bytes(2_049))),),
     "TriggerTooDeep": (of(gated(nested(encode(always()), 4))),),
-    # The seventeenth is counted before it is looked at; one that is well formed would be too large as well.
+    # The seventeenth condition is counted before it is decoded. A well-formed one would also exceed the size limit.
     "TriggerTooManyConditions": (
         of(gated(leaf(9, ["bytes[]"], (*(nested(encode(always()), 2),) * 5, b"")))),
     ),
@@ -184,7 +184,7 @@ IMPOSSIBLE: dict[str, tuple[WorkflowDefinition, ...]] = {
     ),
     "TriggerTopicZero": (of(gated(leaf(8, ["address", "bytes32[]"], ALICE, (bytes(WORD),)))),),
 }
-"""By the contract's error."""
+"""Invalid definitions, by the contract's error."""
 
 POSSIBLE: dict[str, WorkflowDefinition] = {
     "names as long as may be": of(
@@ -232,4 +232,4 @@ POSSIBLE: dict[str, WorkflowDefinition] = {
         build_phase_definition("approved", kind=PhaseType.CONDITIONAL, condition=encode(approved_by(ALICE))),
     ),
 }
-"""By what is at its limit in it."""
+"""Valid definitions, by the limit that each reaches."""

@@ -1,4 +1,4 @@
-"""Ended attempts, and what may have been said about them: by the honest, the late, the wrong, and by forgers."""
+"""Ended attempts and their responses: honest, late, wrong and forged."""
 
 from dataclasses import replace
 from functools import cache
@@ -25,18 +25,18 @@ from messages.wire import Message
 
 RESULT, OTHER = b"the result", b"another"
 MINED_S = 5
-"""After the start."""
+"""The seconds from the attempt's start until its result is mined."""
 TABLES: tuple[AnyTable, ...] = (samples.TABLE, ECDSA_TABLE)
 MEMBERS = range(5)
 
 
 def entropy(size: int) -> bytes:
-    """Good enough where nobody tries to foresee it."""
+    """Return fixed bytes in place of random ones."""
     return b"\x5e" * size
 
 
 def ms(seconds: float) -> int:
-    """So long after the attempt's start, as a bus tells it."""
+    """Return the bus timestamp, in milliseconds, of this many seconds after the attempt's start."""
     return int((samples.STARTED_AT + seconds) * 1_000)
 
 
@@ -50,7 +50,7 @@ def attempt(
     result: bytes = RESULT,
     round: int = 0,
 ) -> PhaseAttempt:
-    """With a certificate of these; None: it timed out."""
+    """Return an attempt that `signers` certified, or one that timed out if `signers` is None."""
     certified = None
     if signers is not None:
         whom = frozenset(table.operators[number].address for number in signers)
@@ -67,7 +67,7 @@ def attempt(
 def answer(
     number: int, result: bytes = RESULT, table: AnyTable = samples.TABLE, slot: Slot = samples.SLOT
 ) -> Attestation:
-    """Properly signed by a member of the table."""
+    """Return a member's validly signed attestation."""
     who = table.operators[number].address
     digest = table.digest(message_hash(slot, table.operator_set, samples.INPUTS, result))
     if table is ECDSA_TABLE:
@@ -80,7 +80,7 @@ def answer(
 
 
 def judged(one: PhaseAttempt, said: dict[Message, int]) -> ClassifiedAttempt:
-    """Everybody's standing."""
+    """Classify each operator's participation, given the messages and their timestamps."""
     return classify_attempt(one, said, entropy)
 
 
@@ -94,7 +94,7 @@ REQUEST = _kept(samples.request())
 
 
 def refused(number: int, table: AnyTable = samples.TABLE, code: str = "handler_failed") -> Message:
-    """Nobody signs that."""
+    """Return an operator's refusal message, which has no signature."""
     made = samples.refusal(number, code)
     return _kept(replace(made, operator=table.operators[number].address))
 
@@ -106,7 +106,7 @@ members = st.sampled_from(MEMBERS)
 
 @st.composite
 def attempts(draw: st.DrawFn) -> PhaseAttempt:
-    """Of either curve, with a quorum's certificate or without."""
+    """Generate attempts on either curve, with or without a certificate."""
     whom = st.sets(members, min_size=1).map(lambda found: tuple(sorted(found)))
     return attempt(draw(st.none() | whom), draw(tables))
 
@@ -118,13 +118,13 @@ def _answers(curve: CurveType) -> tuple[Attestation, ...]:
 
 
 def honest(table: AnyTable) -> st.SearchStrategy[dict[Message, int]]:
-    """What members of this table really signed."""
+    """Generate validly signed attestations of this table's members, with timestamps."""
     return st.dictionaries(st.sampled_from(_answers(table.curve)), times, max_size=8)
 
 
 @st.composite
 def forged(draw: st.DrawFn, table: AnyTable) -> dict[Message, int]:
-    """In a member's name, with a signature that is another's, of something else, or none at all."""
+    """Generate a member's attestation whose signature is another member's, of another result, or random."""
     number, result = draw(members), draw(st.sampled_from((RESULT, OTHER)))
     real = answer(number, result, table)
     other = answer((number + 1) % len(MEMBERS), result, table)

@@ -1,4 +1,4 @@
-"""Work for performers: plain tasks and phases."""
+"""Sample calls to performers, for TaskMailbox tasks and phases."""
 
 from dataclasses import replace
 from typing import Any
@@ -14,7 +14,7 @@ TASK_HASH = ExecutionId(bytes(range(32)))
 
 
 def task(payload: bytes, **changes: Any) -> PerformerCall:
-    """A plain task."""
+    """Return the call for a TaskMailbox task."""
     made = PerformerCall(
         definition_hash=bytes(32),
         execution_id=TASK_HASH,
@@ -35,7 +35,7 @@ def task(payload: bytes, **changes: Any) -> PerformerCall:
 
 
 def phase(phase_type: PhaseType = PhaseType.IMMEDIATE, **changes: Any) -> PerformerCall:
-    """A phase's first attempt."""
+    """Return the call for a phase's first attempt."""
     made = task(
         b"payload", kind=ContractKind.PHASE, attempt=Attempt(1), phase_type=phase_type, phase_name="work"
     )
@@ -43,5 +43,5 @@ def phase(phase_type: PhaseType = PhaseType.IMMEDIATE, **changes: Any) -> Perfor
 
 
 def word(value: int) -> bytes:
-    """As handlers encode an integer."""
+    """Encode an integer as handlers do."""
     return value.to_bytes(32, "big", signed=True)

@@ -1,4 +1,4 @@
-"""One report to another chain, as its aggregator, its operators and the contract `Reports` see it."""
+"""One report to a destination chain, in the forms that aggregators, operators and the `Reports` contract use."""
 
 from typing import Any
 
@@ -22,7 +22,7 @@ ME = Identity(samples.OPERATORS[0], samples.CHAIN_ID, samples.MACHINE, reports=R
 
 
 def slot(expiry: int | None = None, definition: bytes | None = None, **told: Any) -> ObservationSlot:
-    """The slot of the report that `answer` gives."""
+    """Return the slot of the report that `encoded_report` returns."""
     (report,) = decode([REPORT_ABI], answer(**told))
     which = report_id(samples.SET, report)
     if expiry is not None:
@@ -33,7 +33,7 @@ def slot(expiry: int | None = None, definition: bytes | None = None, **told: Any
 
 
 def request(**changes: Any) -> ReportRequest:
-    """What an aggregator asks for."""
+    """Return an aggregator's request to sign the report."""
     about: dict[str, Any] = {
         "slot": slot(),
         "operator_set": samples.SET,
@@ -49,7 +49,7 @@ def request(**changes: Any) -> ReportRequest:
 
 
 def answer(result: bytes = RESULT, confirmations: int = 0, is_own_start: bool = True) -> bytes:
-    """What `Reports.reportOf` answers for it, as it is signed."""
+    """Return the result of `Reports.reportOf`, which operators sign."""
     owner = str(samples.OPERATORS[1])
     times = samples.STARTED_AT - 1, samples.STARTED_AT
     certified = (

@@ -1,4 +1,4 @@
-"""One TaskMailbox task, and everything that is said about it."""
+"""One TaskMailbox task, with its event, view and messages."""
 
 from dataclasses import replace
 from typing import Any
@@ -64,13 +64,13 @@ def task(**changes: Any) -> TaskView:
 
 
 def evidence(**changes: Any) -> ChainSnapshot:
-    """What an agent finds when it looks."""
+    """Return the chain snapshot that an agent reads for the task."""
     found = task(**changes)
     return ChainSnapshot(task_to_phase_view(found), samples.TABLE, task_to_phase_definition(found))
 
 
 def request(**changes: Any) -> PhaseRequest:
-    """An aggregator's request to work the task."""
+    """Return an aggregator's request to execute the task."""
     made = PhaseRequest(
         OBSERVATION_SLOT,
         samples.SET,
@@ -86,7 +86,7 @@ def request(**changes: Any) -> PhaseRequest:
 
 
 def terms(me: Address) -> AttemptContext:
-    """What a session of it opens with."""
+    """Return the context of an aggregator's session for the task."""
     found = task()
     return AttemptContext(
         me=me,

@@ -1,4 +1,4 @@
-"""Trigger conditions, facts and data at random: likely to hold, likely not to, and every way to spoil them."""
+"""Random trigger conditions, facts and trigger data, both valid and corrupted."""
 
 from collections.abc import Sequence
 from random import Random
@@ -35,7 +35,7 @@ from hourglass.workflow.identifiers import Address, ChainId, Digest, PhaseIndex
 WORD = 32
 LEAST, MOST = -(2**255), 2**255 - 1
 ORDER = 0xFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFEBAAEDCE6AF48A03BBFD25E8CD0364141
-"""Of secp256k1's group."""
+"""The order of secp256k1's group."""
 SECRETS = {address_of(bytes([n]) * 32): bytes([n]) * 32 for n in range(1, 8)}
 SIGNERS = tuple(sorted(SECRETS))
 DEPENDENCIES = (PhaseIndex(0), PhaseIndex(3), PhaseIndex(63))
@@ -46,25 +46,25 @@ NUMBERS = (0, 1, 5_000, 2**64 - 1)
 
 
 def envelope(kind: int, params: bytes) -> bytes:
-    """Any type with any params, as abi.encode writes it."""
+    """Encode any condition type with any parameters, as `abi.encode` does."""
     return abi.encode(["uint256", "bytes"], [kind, params])
 
 
 class TriggerCases:
-    """A source of cases: one chance, one sequence of them."""
+    """Generates cases. The same seed gives the same sequence."""
 
     def __init__(self, chance: Random) -> None:
         self.chance = chance
 
-    # ── What can be ───────────────────────────────────────────────────────────────────────────────────
+    # ── Valid conditions ──────────────────────────────────────────────────────────────────────────────
 
     def condition(self) -> Condition:
-        """Any that the contract takes, of any type, nested or not."""
+        """Return a valid condition of any type, nested or not."""
         while True:
             condition = self._tree(self.chance.choice((1, 1, 2, 3, 4)))
             try:
                 encode(condition)
-            except TriggerError:  # three deep and five wide: too large, which is another test's matter
+            except TriggerError:  # too large, which another test covers
                 continue
             return condition
 
@@ -76,7 +76,7 @@ class TriggerCases:
         return self.chance.choice((AllOf(children), AnyOf(children), Not(children[0])))
 
     def leaf(self, kind: int) -> Condition:
-        """One of this type, numbered as the contract does."""
+        """Return a leaf condition of the type with this number in the contract."""
         pick = self.chance.choice
         match TriggerConditionType(kind):
             case TriggerConditionType.PRICE_THRESHOLD:
@@ -102,14 +102,14 @@ class TriggerCases:
                 return Always()
 
     def delivery(self) -> ResultDelivered:
-        """On this chain, or on another one."""
+        """Return a delivery condition for the source chain or a destination chain."""
         chain_id = self.chance.choice((None, 1, 8_453, 2**64 - 1))
         return ResultDelivered(
             self.chance.choice(DEPENDENCIES), None if chain_id is None else ChainId(chain_id)
         )
 
     def facts(self) -> ConditionFacts:
-        """A moment of the chain."""
+        """Return the chain state against which a condition is evaluated."""
         results = [self.chance.choice((self.word(0), self.word(0), b"", bytes(33))) for _ in DEPENDENCIES]
         return ConditionFacts(
             timestamp=self.chance.choice(NUMBERS),
@@ -120,10 +120,10 @@ class TriggerCases:
             present=tuple(self.chance.random() < 0.8 for _ in DEPENDENCIES),
         )
 
-    # ── What it is judged by ──────────────────────────────────────────────────────────────────────────
+    # ── Trigger data ──────────────────────────────────────────────────────────────────────────────────
 
     def data(self, condition: Condition, facts: ConditionFacts) -> bytes:
-        """Data that nearly fits: at a limit or beside it, seldom none, seldom malformed."""
+        """Return trigger data at or next to the condition's limit. It is occasionally empty or malformed."""
         match condition:
             case AllOf(children) | AnyOf(children):
                 parts = [self.data(child, facts) for child in children]
@@ -150,16 +150,16 @@ class TriggerCases:
         return condition.expected + self.chance.choice((-1, 1)) * condition.tolerance
 
     def value(self, near: int) -> int:
-        """An int256, often close to this one."""
+        """Return an int256 that is often close to `near`."""
         value = self.chance.choice((near, near, near, LEAST, MOST, 0)) + self.chance.choice((-1, 0, 1))
         return min(max(value, LEAST), MOST)
 
     def word(self, near: int) -> bytes:
-        """abi.encode of such a value."""
+        """Return the ABI encoding of `value(near)`."""
         return abi.encode(["int256"], [self.value(near)])
 
     def approvals(self, condition: MultiSig, facts: ConditionFacts) -> bytes:
-        """Signatures of listed signers, mostly enough and in order, with now and then one that is none."""
+        """Return approvals that are mostly sufficient and sorted, and occasionally contain an invalid signature."""
         count = min(len(condition.signers), max(0, condition.required + self.chance.choice((-1, 0, 0, 1))))
         signers = sorted(self.chance.sample(condition.signers, count))
         if self.chance.random() < 0.1:
@@ -180,7 +180,7 @@ class TriggerCases:
         return abi.encode(["bytes[]"], [signatures])
 
     def log(self, condition: ChainEvent) -> bytes:
-        """A log that mostly matches, with topics beyond the filter's or one too few."""
+        """Return a log that mostly matches, and sometimes has extra topics or lacks one."""
         topics = [self.chance.choice(TOPICS) if not any(one) else one for one in condition.topics]
         topics += self.chance.choices(TOPICS, k=self.chance.randrange(5 - len(topics)))
         if self.chance.random() < 0.1:
@@ -195,10 +195,10 @@ class TriggerCases:
     def _usually(self) -> bool:
         return self.chance.random() < 0.9
 
-    # ── What can't be ─────────────────────────────────────────────────────────────────────────────────
+    # ── Invalid input ─────────────────────────────────────────────────────────────────────────────────
 
     def unruly(self) -> bytes:
-        """Encoded as abi.encode does, and mostly against some rule, at some depth."""
+        """Return an ABI-encoded condition that usually breaks a rule at some depth."""
         pick = self.chance.choice
         address = Address(b"\xad" * 20)
         encoded = pick(
@@ -232,7 +232,7 @@ class TriggerCases:
         return encoded + bytes(pick((0, 0, 0, 0, 0, 0, 0, 2_048)))
 
     def spoiled(self, data: bytes) -> bytes:
-        """These bytes with something wrong somewhere; now and then what results is well-formed all the same."""
+        """Return `data` with one random corruption. The result is occasionally still well-formed."""
         if not data:
             return self.chance.randbytes(self.chance.choice((1, WORD, 3 * WORD)))
         at = self.chance.randrange(len(data))
@@ -266,7 +266,7 @@ class TriggerCases:
 
 
 def bad_signatures(signature: bytes) -> Sequence[bytes]:
-    """This signature in every form that a careful contract refuses, and one that recovers to somebody else."""
+    """Return the invalid forms of a signature, and one form that recovers to another address."""
     r, s, v = signature[:WORD], int.from_bytes(signature[WORD:-1], "big"), signature[-1]
     assert s <= HALF_ORDER
     flipped = (ORDER - s).to_bytes(WORD, "big") + bytes([55 - v])

@@ -1,7 +1,7 @@
-"""One account on a chain that forgets, replaces and overcharges: what a sender must live with, and a judge of it.
+"""A model of one account on a chain that drops transactions, reorganizes and raises fees.
 
-Blocks take the account's transactions in the order of their nonces, as far as their fee covers the base fee. Receipts
-are known a little later than nonces. The judge watches every transaction that is handed over.
+Blocks include the account's transactions in nonce order while their fees cover the base fee. Receipts appear slightly
+later than nonces. The model checks the sender's invariants on every submitted transaction.
 """
 
 import asyncio
@@ -32,7 +32,7 @@ RECEIPT_LAG_S = 0.6
 
 @dataclass(frozen=True, slots=True)
 class Sent:
-    """A transaction of the account. One whose call is None is somebody else's, who has the same key."""
+    """A transaction of the account. Its call is None if another process with the same key sent it."""
 
     call: Call | None
     plan: TransactionPlan
@@ -46,21 +46,21 @@ class AccountModel:
     cap_wei: int
     base_fee_wei: int = GWEI
     failing: int = 0
-    """So many of the next requests fail."""
+    """The number of upcoming requests that fail."""
     losing: bool = False
-    """What is handed over is taken and forgotten."""
+    """Whether submitted transactions are accepted and then dropped."""
     blocks: list[list[tuple[Sent, Receipt]]] = field(default_factory=list)
     pool: dict[int, Sent] = field(default_factory=dict)
     offered: list[tuple[Call, int]] = field(default_factory=list)
-    """Every call that the sender ever offered, with its nonce."""
+    """Every call that the sender has submitted, with its nonce."""
     decided: set[Call] = field(default_factory=set)
-    """What others have brought about."""
+    """The calls that other accounts have already executed."""
     others_wait: set[Call] = field(default_factory=set)
-    """What others' transactions in the pool would bring about."""
+    """The calls that other accounts have pending in the mempool."""
     reorged: bool = False
     _included_at: dict[TxHash, float] = field(default_factory=dict)
 
-    # ── As a chain ────────────────────────────────────────────────────────────────────────────────────
+    # ── The chain interface ───────────────────────────────────────────────────────────────────────────
 
     async def mined_nonce(self, _address: Address) -> int:
         await self._request()
@@ -118,7 +118,7 @@ class AccountModel:
             self.failing -= 1
             raise ChainError(Reason.CHAIN_UNREACHABLE, "for the test")
 
-    # ── What happens to it ────────────────────────────────────────────────────────────────────────────
+    # ── Blocks and faults ─────────────────────────────────────────────────────────────────────────────
 
     @property
     def mined(self) -> int:
@@ -126,7 +126,7 @@ class AccountModel:
         return sum(map(len, self.blocks))
 
     def mine(self) -> None:
-        """A block with all that pays."""
+        """Mine a block with every pending transaction that covers the base fee."""
         self.blocks.append([])
         while (sent := self.pool.get(self.mined)) is not None:
             if sent.plan.max_fee_per_gas_wei < self.base_fee_wei:
@@ -134,24 +134,27 @@ class AccountModel:
             self._include(sent)
 
     def intrude(self) -> None:
-        """Somebody else's transaction with this key is mined with the account's next nonce, and never taken back."""
+        """Mine another process's transaction with the account's next nonce. No reorg removes it."""
         self.offered = [(call, nonce) for call, nonce in self.offered if nonce != self.mined]
         plan = TransactionPlan(self.mined, GAS, GWEI, GWEI)
         self.blocks.append([])
         self._include(Sent(None, plan, TxHash(keccak(b"intruder%d" % self.mined))))
 
     def occupy(self) -> None:
-        """Somebody else's waits in the pool, for little."""
+        """Add another process's underpriced transaction to the mempool."""
         nonce = max(self.pool, default=self.mined - 1) + 1
         self.pool[nonce] = Sent(None, TransactionPlan(nonce, GAS, 1, 1), TxHash(keccak(b"%d" % nonce)))
 
     def drop(self, which: int) -> None:
-        """The pool forgets one."""
+        """Drop one transaction from the mempool."""
         if self.pool:
             del self.pool[sorted(self.pool)[which % len(self.pool)]]
 
     def reorg(self, depth: int, forget: bool) -> None:
-        """The newest blocks are replaced; what they held is mined again later, or forgotten. Others' come back."""
+        """Remove the latest blocks. Their transactions return to the mempool, unless `forget` is set.
+
+        Another process's transactions are never dropped.
+        """
         taken = self.blocks[-depth:]
         self.blocks = self.blocks[:-depth]
         for sent, _ in (one for block in taken for one in block):
@@ -172,16 +175,16 @@ class AccountModel:
         block = BlockNumber(len(self.blocks))
         self.blocks[-1].append((sent, Receipt(sent.tx_hash, block, succeeds, GAS, price, ())))
 
-    # ── The judge ─────────────────────────────────────────────────────────────────────────────────────
+    # ── Invariants ────────────────────────────────────────────────────────────────────────────────────
 
     def succeeded(self) -> Counter[Call]:
-        """How often each call was brought about, as the chain stands."""
+        """Count the successful transactions of each call on the current chain."""
         return Counter(
             sent.call for block in self.blocks for sent, r in block if sent.call is not None and r.succeeded
         )
 
     def _is_refused(self, call: Call) -> bool:
-        """A phase ends once; an execution can be started any number of times."""
+        """Return True for the timeout of a phase that has ended. An execution can start any number of times."""
         return isinstance(call, CheckPhaseTimeout) and (call in self.decided or self.succeeded()[call] > 0)
 
     def _is_pending(self, call: Call) -> bool:

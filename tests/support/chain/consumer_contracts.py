@@ -1,4 +1,4 @@
-"""Contracts that take certified results, deployed and named on a local chain as a workflow's creator would."""
+"""Deploys consumer contracts on a local chain and connects them, as a workflow's creator would."""
 
 from support.chain.fee_vaults import create
 
@@ -13,44 +13,44 @@ from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, PhaseIndex, Wo
 
 GAS_LIMIT = 300_000
 BURNER = bytes.fromhex("60003560e01c6301ffc9a714601057fe5b60043560e01c63ffffffff18151560005260206000f3")
-"""Says that it takes results (ERC-165), and uses up all gas that it gets for one."""
+"""The code of a consumer (by ERC-165) that uses up all the gas of a delivery."""
 RECEIVER = bytes.fromhex(
     "5f3560e01c6301ffc9a714600f57005b60043560e01c8063ffffffff141590631a2b3c4d1415165f5260205ff3".replace(
         "1a2b3c4d", RESULT_CONSUMER_INTERFACE_ID.hex()
     )
 )
-"""Written for Chainlink's CRE: says so (ERC-165), is no IResultConsumer, and takes everything."""
+"""The code of a Chainlink CRE receiver (by ERC-165) that is no IResultConsumer, and accepts every call."""
 
 
 async def deploy(chain: EvmChain, admin: SigningAccount, contract: str, *arguments: object) -> Address:
-    """One of the ready-made consumers. The endpoint holds the admin's key."""
+    """Deploy a built-in consumer. The endpoint holds the admin's key."""
     return await create(chain, admin, load_contract(contract).encode_creation_code(*arguments))
 
 
 async def deploy_burner(chain: EvmChain, admin: SigningAccount) -> Address:
-    """A consumer that uses up its gas."""
+    """Deploy a consumer that uses up its gas."""
     return await create(chain, admin, _returning(BURNER))
 
 
 async def deploy_receiver(chain: EvmChain, admin: SigningAccount) -> Address:
-    """A consumer written for CRE."""
+    """Deploy a consumer that was written for CRE."""
     return await create(chain, admin, _returning(RECEIVER))
 
 
 async def deploy_first_deliveries(chain: EvmChain, admin: SigningAccount) -> Address:
-    """The first release of `Deliveries`, which lets strangers have consumers written for CRE act."""
+    """Deploy the first `Deliveries`, which lets third parties trigger consumers that were written for CRE."""
     code = Build("Deliveries", "babd88a9").contract.encode_creation_code(str(chain.state_machine))
     return await create(chain, admin, code)
 
 
 async def deploy_first_remote_deliveries(chain: EvmChain, admin: SigningAccount, *terms: object) -> Address:
-    """The first release of `RemoteDeliveries`, which has no limits and takes reports without an expiry."""
+    """Deploy the first `RemoteDeliveries`, which has no limits and accepts reports without an expiry."""
     code = Build("RemoteDeliveries", "f1ac5e8d").contract.encode_creation_code(*terms)
     return await create(chain, admin, code)
 
 
 def _returning(code: bytes) -> bytes:
-    """Creation code for this one, which follows its 11 bytes."""
+    """Return the creation code for this runtime code: an 11-byte prefix, and the code itself."""
     return bytes([0x60, len(code)]) + bytes.fromhex("80600b6000396000f3") + code
 
 
@@ -63,7 +63,7 @@ async def set_consumer(
     consumer: Address | None,
     gas_limit: int = GAS_LIMIT,
 ) -> None:
-    """Name it, or nobody."""
+    """Set a phase's consumer, or remove it if `consumer` is None."""
     data = load_contract("Deliveries").encode_call(
         "setConsumer", workflow, phase, str(consumer or ZERO_ADDRESS), gas_limit
     )

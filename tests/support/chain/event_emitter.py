@@ -1,4 +1,4 @@
-"""A contract on a real chain that logs events when it is told to."""
+"""A contract on a real chain that emits events on request."""
 
 from eth_hash.auto import keccak
 from support.nodes.local_network_driver import LocalNetworkDriver
@@ -8,8 +8,8 @@ from hourglass.workflow.identifiers import Address
 
 
 async def deploy_emitter(play: LocalNetworkDriver, event: str) -> Address:
-    """Deploy a contract that logs this event for each of `count` numbers from `first` on: these two words call it."""
-    # first, first + count; then for each: mstore(0, first), log1(0, 32, event), first += 1; again while it is below.
+    """Deploy a contract that emits `event` for each of `count` numbers from `first`. `numbers` encodes its call."""
+    # For each n in [first, first + count): mstore(0, n), log1(0, 32, event).
     begins, again = (
         bytes.fromhex("5f3560203581015b815f527f"),
         bytes.fromhex("60205fa1906001019080821060075700"),
@@ -23,5 +23,5 @@ async def deploy_emitter(play: LocalNetworkDriver, event: str) -> Address:
 
 
 def numbers(first: int, count: int = 1) -> bytes:
-    """What the contract is called with."""
+    """Return the calldata that makes the emitter log `count` numbers from `first`."""
     return first.to_bytes(32, "big") + count.to_bytes(32, "big")

@@ -6,12 +6,12 @@ from hourglass.extensions.schedules.contracts.port import EventSchedule, Occurre
 
 
 async def event_schedules(schedules: Schedules) -> tuple[EventSchedule, ...]:
-    """What aggregators watch for, the first to serve first."""
+    """Return the funded event schedules, in the order in which aggregators serve them."""
     found = await schedules.list_served_schedules(for_events=True)
     return tuple(one.awaits for one in found if one.awaits is not None and one.balance_wei)
 
 
 async def due_occurrences(schedules: EvmSchedules) -> tuple[Occurrence, ...]:
-    """The contract's own list, of its first hundred schedules."""
+    """Return the due occurrences that the contract lists for its first 100 schedules."""
     (found,) = await schedules.chain.view(load_contract("Schedules"), schedules.address, "due", 1, 100)
     return tuple(Occurrence(*one) for one in found)

@@ -1,4 +1,4 @@
-"""A fee vault on a local chain, as a deployment of a user's own would have it."""
+"""Deploys and configures fee vaults on a local chain."""
 
 from pathlib import Path
 
@@ -31,21 +31,20 @@ PRICES = FeeSchedule(
     submitter_bounty=0,
     gas_rate=0,
 )
-"""A tenth of a phase's fee is the protocol's, the rest the operators'."""
+"""The protocol gets a tenth of a phase's fee, and the operators get the rest."""
 TERMS = FeesConfig.model_validate(DEFAULT_FEES).terms(RECIPIENT)
 DEPLOY_GAS = 5_000_000
 BASE_FEE_WEI = 15 * 10**9
 
 
 async def raise_base_fee(chain: EvmChain) -> None:
-    """Make gas so dear that the tip is small beside it, for some twenty blocks: a larger tip is not paid back."""
+    """Raise the base fee far above the tip for about twenty blocks, because a larger tip is not reimbursed."""
     await chain.rpc.request("anvil_setNextBlockBaseFeePerGas", hex(BASE_FEE_WEI))
     await chain.rpc.request("evm_mine")
 
 
 async def open_vault(chain: EvmChain, admin: SigningAccount, schedule: FeeSchedule = PRICES) -> EarlierVault:
-    """Deploy a vault, set its prices, and have the state machine's new executions pay into it. The endpoint holds the
-    admin's key, as anvil does."""
+    """Deploy a vault with these prices, and make it the state machine's. The endpoint holds the admin's key."""
     (verifier,) = await chain.view(chain.machine, chain.state_machine, "verifier")
     code = load_contract("FeeVault").encode_creation_code(str(chain.state_machine), verifier)
     vault = EarlierVault(chain, await create(chain, admin, code))
@@ -76,7 +75,7 @@ async def open_at_cost_vault(chain: EvmChain, admin: SigningAccount, key_registr
 
 
 async def open_vault_of_network(network_file: Path) -> None:
-    """The same for a running network, by the file that commands read."""
+    """Call `open_vault` for the running network that this file describes."""
     config = load_network(network_file)
     assert config.key is not None
     async with EvmChain.connect(config.chain) as chain:
@@ -84,12 +83,12 @@ async def open_vault_of_network(network_file: Path) -> None:
 
 
 async def create(chain: EvmChain, admin: SigningAccount, code: bytes) -> Address:
-    """Run this code as a contract's creation; the contract's address. The endpoint holds the account's key."""
+    """Deploy creation code, and return the contract's address. The endpoint holds the account's key."""
     deployment = {"from": str(admin.address), "data": "0x" + code.hex(), "gas": hex(DEPLOY_GAS)}
     receipt = await transact(chain.rpc, deployment)
     return Address.parse(receipt["contractAddress"])
 
 
 async def set_schedule(vault: FeeVault, admin: SigningAccount, schedule: FeeSchedule) -> None:
-    """Charge so from now on."""
+    """Set the vault's fee schedule."""
     await TransactionSender(vault.chain, admin).send(EarlierVault.of(vault).build_set_schedule_call(schedule))

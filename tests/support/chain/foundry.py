@@ -1,4 +1,4 @@
-"""What authors of contracts do with Foundry and a chain's JSON-RPC: deploy, call, send."""
+"""Deploys and calls contracts with Foundry and JSON-RPC, as a contract's author does."""
 
 import json
 import os
@@ -18,25 +18,25 @@ from hourglass.workflow.encoding.abi_signatures import parse_function_signature
 
 CONTRACTS = ROOT / "contracts"
 COMPILER = {"FOUNDRY_SOLC": str(CONTRACTS / "solc"), "FOUNDRY_OFFLINE": "true"}
-"""Whoever installs Foundry gets one with it, by way of the internet."""
+"""The variables that make Foundry use this checkout's compiler instead of downloading one."""
 
 
 def forge() -> Path:
-    """The one that npm installed."""
+    """Return the path of the forge that npm installed."""
     (found,) = CONTRACTS.glob("node_modules/@foundry-rs/forge-*/bin/forge")
     return found
 
 
 @dataclass(frozen=True, slots=True)
 class Author:
-    """Somebody with an account whose key anvil holds."""
+    """A contract author whose account anvil has unlocked."""
 
     rpc_url: str
     account: str = "0xf39Fd6e51aad88F6F4ce6aB8827279cffFb92266"
-    """anvil's first, which also administers a local network."""
+    """Anvil's first account, which also administers a local network."""
 
     def create(self, folder: Path, contract: str, *arguments: str) -> str:
-        """Deploy `FILE.sol:NAME`; its address. `folder`: Foundry writes there."""
+        """Deploy `FILE.sol:NAME`, and return its address. Foundry writes its output to `folder`."""
         command = [forge(), "create", contract, "--json", "--broadcast", "--rpc-url", self.rpc_url]
         command += ["--unlocked", "--from", self.account]
         finished = subprocess.run(
@@ -52,7 +52,7 @@ class Author:
         return str(json.loads(finished.stdout)["deployedTo"])
 
     def send(self, to: str, function: str, *arguments: object) -> None:
-        """A transaction, mined when this returns."""
+        """Send a transaction, and wait until it is mined."""
         call = {"from": self.account, "to": to, "data": _data(function, arguments)}
         sent = self._ask("eth_sendTransaction", call)
         eventually_blocking(lambda: self._ask("eth_getTransactionReceipt", sent), f"{function} to be mined")

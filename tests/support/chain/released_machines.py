@@ -13,13 +13,13 @@ GAS = 12_000_000
 
 
 def released_with(version: str, name: str) -> Contract:
-    """A contract as it was released beside this version of the state machine."""
+    """Return a contract as it was released with this version of the state machine."""
     releases = [RELEASES[earlier] for earlier in VERSIONS[: VERSIONS.index(version) + 1]]
     return [build for build in builds_of(name) if build.release in releases][-1].contract
 
 
 async def put_behind_proxy(chain: DevelopmentChain, deployed: Deployment, version: str) -> Address:
-    """Give a state machine that has no executions yet the first implementation of this version; its address."""
+    """Upgrade a state machine without executions to this version, and return the implementation's address."""
     script = await DeploymentScript.for_account(chain, deployed.admin)
 
     def create(name: str, *arguments: str) -> Address:

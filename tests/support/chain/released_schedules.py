@@ -15,7 +15,7 @@ SECOND = Build("Schedules", "f1ac5e8d")
 
 
 async def deployed_beside(chain: DevelopmentChain, state_machine: Address, build: Build = FIRST) -> Address:
-    """Deploy it for this state machine."""
+    """Deploy a released `Schedules` for this state machine."""
     script = await DeploymentScript.for_account(chain, chain.accounts[0])
     address = script.create(
         "a released Schedules", build.contract.encode_creation_code(str(state_machine)), 12_000_000
@@ -25,7 +25,7 @@ async def deployed_beside(chain: DevelopmentChain, state_machine: Address, build
 
 
 def deploy_released_schedules(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Local networks that start from now on have it instead of the present one."""
+    """Make new local networks deploy the first released `Schedules` instead of the current one."""
 
     def load(name: str) -> Contract:
         return FIRST.contract if name == "Schedules" else load_contract(name)

@@ -1,4 +1,4 @@
-"""One anvil with the contracts for many tests: each finds it as it was deployed."""
+"""One anvil with the deployed contracts, which is reset after each test that uses it."""
 
 import asyncio
 import time
@@ -21,12 +21,14 @@ from hourglass.testing.chain_under_test import (
 )
 
 MOST_BLOCKS = 200
-"""Anvil remembers what accounts held at its latest 500 blocks, also those that it has gone back from. A test may mine
-130 and replace 64."""
+"""The number of mined blocks after which anvil is restarted.
+
+Anvil keeps the state of its latest 500 blocks, including reverted ones. A test may mine 130 and replace 64.
+"""
 
 
 class SharedChain:
-    """Its anvil lives in an event loop of its own, since each test has another one."""
+    """Runs anvil in a separate event loop, because each test has its own loop."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
@@ -37,7 +39,7 @@ class SharedChain:
     @classmethod
     @contextmanager
     def kept(cls) -> Iterator["SharedChain"]:
-        """Starts no anvil before a test needs one, and ends it on leaving."""
+        """Yield a shared chain. Anvil starts on first use, and stops when the context ends."""
         with asyncio.Runner() as runner:
             loop = runner.get_loop()
             thread = Thread(target=loop.run_forever)
@@ -52,19 +54,19 @@ class SharedChain:
 
     @asynccontextmanager
     async def world(self) -> AsyncIterator[ChainUnderTest]:
-        """The chain, and hands to do anything with it."""
+        """Yield a `ChainUnderTest` for the contracts as deployed."""
         async with self.as_deployed() as (chain, deployed), open_anvil_chain(chain, deployed) as world:
             yield world
 
     @asynccontextmanager
     async def as_deployed(self) -> AsyncIterator[tuple[DevelopmentChain, Deployment]]:
-        """The chain itself."""
+        """Yield the chain and its deployment, and revert the test's changes afterwards."""
         anvil, deployed = await self._there(self._start())
         async with open_rpc(anvil.rpc_url, RPC_TIMEOUT_S) as rpc:
             chain = DevelopmentChain(anvil.rpc_url, anvil.chain_id, anvil.accounts, rpc)
             snapshot = await chain.request("evm_snapshot")
             first = await _newest(chain)
-            # Going back to a snapshot sets the clock back, too.
+            # Reverting to a snapshot also sets the clock back.
             await chain.mine_at(max(int(time.time()), first.timestamp + 1))
             try:
                 yield chain, deployed
@@ -89,7 +91,7 @@ class SharedChain:
 
 @dataclass(frozen=True, slots=True)
 class Block:
-    """A block, and what the next one costs."""
+    """A block, and the base fee of the next block."""
 
     number: int
     hash: str
@@ -106,7 +108,7 @@ async def _newest(chain: DevelopmentChain) -> Block:
 
 
 async def _gone_back(chain: DevelopmentChain, snapshot: str, first: Block) -> bool:
-    """False if the snapshot's own blocks have been replaced."""
+    """Revert to the snapshot. Return False if a reorg has replaced the snapshot's own blocks."""
     await chain.request("anvil_dropAllTransactions")
     await chain.set_automine(True)
     await chain.request("evm_revert", snapshot)
@@ -115,6 +117,6 @@ async def _gone_back(chain: DevelopmentChain, snapshot: str, first: Block) -> bo
 
 
 def evm(world: ChainUnderTest) -> EvmChain:
-    """The real chain of a test that runs on no other."""
+    """Return the chain of a test that runs only on anvil."""
     assert isinstance(world.chain, EvmChain)
     return world.chain

@@ -1,4 +1,4 @@
-"""A chain with one feed for streams, as far as those who bring it values ask."""
+"""A fake chain with one stream feed, which implements the calls that relayers make."""
 
 from dataclasses import dataclass, field
 from types import SimpleNamespace

@@ -10,7 +10,7 @@ from hourglass.chain.endpoints.rpc import RpcConnection
 async def transact(rpc: RpcConnection, transaction: dict[str, Any]) -> dict[str, Any]:
     """Send a transaction that must succeed, and return its receipt. The chain must be mining.
 
-    Even with automine, anvil answers `eth_sendTransaction` before it mines. Without the wait, the next read can miss
+    Even with automine, `eth_sendTransaction` returns before anvil mines. Without the wait, the next read can miss
     the transaction, and a later change of the clock can apply to it.
     """
     tx_hash = await rpc.request("eth_sendTransaction", transaction)

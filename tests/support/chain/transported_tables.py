@@ -1,4 +1,4 @@
-"""A local chain as EigenLayer has it: a core that knows members, keys and stake, a verifier that is handed roots."""
+"""A local chain with EigenLayer's layout: core contracts hold members, keys and stake, and a verifier gets roots."""
 
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
@@ -20,7 +20,7 @@ GAS = 12_000_000
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """One member of the set; without a key if `key` is None."""
+    """A member of the operator set. `key` is None if it has no BLS key."""
 
     operator: Address
     weights: tuple[int, ...]
@@ -28,7 +28,7 @@ class Member:
     ecdsa_key: Address = field(default=Address(bytes(20)))
 
     def as_call(self) -> tuple[object, ...]:
-        """`setMember`'s arguments after the set."""
+        """Return the arguments of `setMember` that follow the operator set."""
         g1, g2 = NO_KEY
         if self.key is not None:
             public = self.key.public_key(default_backend())
@@ -39,7 +39,7 @@ class Member:
 
 @dataclass(slots=True)
 class Transported:
-    """The contracts, and a hand to change what they hold."""
+    """The deployed contracts, with methods that change their state."""
 
     anvil: Anvil
     core: Address
@@ -48,7 +48,7 @@ class Transported:
 
     @classmethod
     async def deploy(cls, anvil: Anvil, aggregators: Sequence[Address] = ()) -> "Transported":
-        """All of it; the admin is anvil's first account."""
+        """Deploy all contracts, with anvil's first account as the admin."""
         admin = anvil.accounts[0]
         script = await DeploymentScript.for_account(anvil, admin)
         core = script.deploy("LocalCore", str(admin.address))
@@ -64,7 +64,7 @@ class Transported:
         return cls(anvil, core, verifier, machine)
 
     async def set_members(self, members: Sequence[Member]) -> None:
-        """Who is in the set from now on, in this order, with which keys and stake."""
+        """Replace the set's members, keys and stake, in this order."""
         script = await DeploymentScript.for_account(self.anvil, self.anvil.accounts[0])
         operators = [str(one.operator) for one in members]
         script.call("LocalCore", self.core, GAS, "setMembers", WHICH, operators)
@@ -73,20 +73,20 @@ class Transported:
         await script.run()
 
     async def transport(self, staleness_s: int = 0) -> None:
-        """Hand the verifier the table as it is now; at least a second after the one before."""
+        """Transport the current table to the verifier, at least one second after the previous table."""
         await self.anvil.increase_time(1)
         script = await DeploymentScript.for_account(self.anvil, self.anvil.accounts[0])
         script.call("TransportedTables", self.verifier, GAS, "transport", WHICH, str(self.core), staleness_s)
         await script.run()
 
     async def disable(self, timestamp: ReferenceTimestamp) -> None:
-        """Take no certificate by this table any more."""
+        """Disable a table, so that the verifier rejects its certificates."""
         script = await DeploymentScript.for_account(self.anvil, self.anvil.accounts[0])
         script.call("TransportedTables", self.verifier, GAS, "disableRoot", timestamp)
         await script.run()
 
     def settings(self, **changes: object) -> ChainConfig:
-        """How a node reaches all this."""
+        """Return a node's settings for this chain."""
         eigenlayer = {"key_registrar": str(self.core), "cross_chain_registry": str(self.core)}
         return ChainConfig.model_validate(
             {
@@ -101,19 +101,19 @@ class Transported:
 
     @asynccontextmanager
     async def chain(self, **changes: object) -> AsyncIterator[EvmChain]:
-        """The chain as a node sees it that has just started."""
+        """Yield a new client of the chain, with empty caches."""
         async with EvmChain.connect(self.settings(**changes)) as chain:
             yield chain
 
     async def newest(self, chain: EvmChain) -> ReferenceTimestamp:
-        """The newest table's timestamp."""
+        """Return the reference timestamp of the latest table."""
         contract = load_contract("TransportedTables")
         (timestamp,) = await chain.view(contract, self.verifier, "latestReferenceTimestamp", WHICH)
         return ReferenceTimestamp(timestamp)
 
 
 def keys(count: int, seed: int = 0) -> Mapping[int, SecretKey]:
-    """As many keys, the same each time."""
+    """Return `count` deterministic keys."""
     return {number: SecretKey(1_000_003 * (seed + 1) + 7_919 * number) for number in range(count)}
 
 

@@ -1,4 +1,4 @@
-"""Certificates put to the contract, and to our Python, as the bytes that they are."""
+"""Verifies encoded certificates with the contract and with the Python implementation."""
 
 from collections.abc import AsyncIterator, Collection, Sequence
 from contextlib import asynccontextmanager
@@ -17,7 +17,7 @@ from hourglass.localnet.anvil import Anvil
 from hourglass.workflow.identifiers import BasisPoints, StakeWeight
 
 Outcome = tuple[StakeWeight, ...] | str
-"""The signed weights, or the name of the error; `UNREADABLE` where the bytes are no certificate at all."""
+"""The signed weights or the error's name. `UNREADABLE` means that the bytes do not decode."""
 
 UNREADABLE = "unreadable"
 WORD = 32
@@ -25,28 +25,28 @@ CALL_GAS = 500_000_000
 """Enough for a thousand non-signers."""
 DEPLOY_GAS = 8_000_000
 TABLES_SLOT = 7
-"""Where OperatorRegistry keeps `_tables`."""
+"""The storage slot of OperatorRegistry's `_tables`."""
 ECDSA_TABLES_SLOT = 2
-"""Where EcdsaOperatorTable keeps them."""
+"""The storage slot of EcdsaOperatorTable's tables."""
 NO_CERTIFICATE = (0, bytes(32), (0, 0), ((0, 0), (0, 0)), ())
 NO_ECDSA_CERTIFICATE = (0, bytes(32), b"")
 
 
 @dataclass(frozen=True, slots=True)
 class Verifier:
-    """A deployed verifier that is shown any table, for the length of one call, as if it were published.
+    """A deployed verifier. Each call passes its table as a state override.
 
-    Nothing is written: registering and publishing a thousand operators for each case would take hours.
+    Nothing is written, because registering and publishing a thousand operators for each case would take hours.
     """
 
     anvil: Anvil
     address: str
     contract: Contract
     empty: tuple[object, ...]
-    """A certificate as its ABI takes it, with nothing in it."""
+    """An empty certificate in the form that the ABI encoder takes."""
 
     async def verify(self, encoded: bytes, table: AnyTable, stored: Collection[int] = ()) -> Outcome:
-        """`verifyCertificate` of abi.encode(certificate). `stored`: who was proven absent before."""
+        """Call `verifyCertificate`. `stored` has the non-signers whose proofs the contract has cached."""
         answer = await self._call("verifyCertificate", encoded, table, stored=stored)
         if isinstance(answer, str):
             return answer
@@ -54,7 +54,7 @@ class Verifier:
         return tuple(weights)
 
     async def accepts(self, encoded: bytes, table: AnyTable, thresholds: Sequence[BasisPoints]) -> bool | str:
-        """`verifyCertificateProportion`, one threshold for each column."""
+        """Call `verifyCertificateProportion` with one threshold for each weight type."""
         answer = await self._call("verifyCertificateProportion", encoded, table, thresholds)
         if isinstance(answer, str):
             return answer
@@ -62,7 +62,7 @@ class Verifier:
         return bool(accepted)
 
     async def ask(self, table: AnyTable, function: str, *arguments: object) -> tuple[object, ...]:
-        """Any view, while this table is shown."""
+        """Call a view function with this table in place."""
         return self.contract.decode_result(
             function, await self._request(self.contract.encode_call(function, *arguments), table)
         )
@@ -75,7 +75,7 @@ class Verifier:
         thresholds: Sequence[int] | None = None,
         stored: Collection[int] = (),
     ) -> bytes | str:
-        """The calldata is laid around the encoded certificate, so that no encoder of ours stands between."""
+        """Build the calldata around the encoded certificate, so that the product's encoder is not involved."""
         empty = (_set(table), self.empty) if thresholds is None else (_set(table), self.empty, ())
         head = self.contract.encode_call(function, *empty)[: 4 + 2 * WORD]
         words = 3 if thresholds is None else 4
@@ -103,7 +103,7 @@ class Verifier:
 
 @asynccontextmanager
 async def deployed_verifier() -> AsyncIterator[Verifier]:
-    """An OperatorTable without any operator, on a chain of its own."""
+    """Yield an empty OperatorTable on a new chain."""
     async with Anvil.start() as anvil:
         contract = load_contract("OperatorTable")
         yield Verifier(
@@ -113,7 +113,7 @@ async def deployed_verifier() -> AsyncIterator[Verifier]:
 
 @asynccontextmanager
 async def deployed_ecdsa_verifier() -> AsyncIterator[Verifier]:
-    """An EcdsaOperatorTable without any operator, on a chain of its own."""
+    """Yield an empty EcdsaOperatorTable on a new chain."""
     async with Anvil.start() as anvil:
         contract = load_contract("EcdsaOperatorTable")
         yield Verifier(
@@ -125,7 +125,7 @@ async def deployed_ecdsa_verifier() -> AsyncIterator[Verifier]:
 
 
 async def deploy(anvil: Anvil, contract: Contract, *arguments: object) -> str:
-    """The address of a contract that anvil's first account has deployed."""
+    """Deploy a contract from anvil's first account, and return its address."""
     created = {
         "from": str(anvil.accounts[0].address),
         "data": "0x" + contract.encode_creation_code(*arguments).hex(),
@@ -142,7 +142,7 @@ async def deploy(anvil: Anvil, contract: Contract, *arguments: object) -> str:
 
 
 async def encoded_by_mailbox(anvil: Anvil, mailbox: str, function: str, encoded: bytes) -> bytes:
-    """What Solidity's own abi.encode makes of a certificate that it was given as these bytes: a pure function."""
+    """Return Solidity's own `abi.encode` of a certificate, from a pure function of the TaskMailbox."""
     contract = load_contract("TaskMailbox")
     empty = NO_ECDSA_CERTIFICATE if function == "getECDSACertificateBytes" else NO_CERTIFICATE
     data = contract.encode_call(function, empty)[:4] + encoded
@@ -152,8 +152,10 @@ async def encoded_by_mailbox(anvil: Anvil, mailbox: str, function: str, encoded:
 
 
 def published(table: AnyTable, stored: Collection[int] = ()) -> dict[str, str]:
-    """The storage that publishing this table leaves behind, as far as certificates are verified with it; and what
-    certificates leave in which these operators of a BN254 table were absent."""
+    """Return the storage that verification reads once this table is published.
+
+    `stored` has the non-signers of a BN254 table whose proofs earlier certificates have cached.
+    """
     match table:
         case OperatorTable():
             storage = _bn254_storage(table) | _absent_storage(table, stored)
@@ -212,7 +214,7 @@ def _hashed(data: bytes) -> int:
 
 
 def judge(encoded: bytes, table: AnyTable, stored: Collection[int] = ()) -> Outcome:
-    """What our Python says of the same bytes, in the contract's words."""
+    """Verify the bytes with the Python implementation, and return the outcome in the contract's terms."""
     try:
         certificate = decode_certificate(table, encoded)
     except ValueError:

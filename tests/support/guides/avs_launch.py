@@ -1,4 +1,4 @@
-"""Runs `hourglass avs` against two local chains with the stand-ins for EigenLayer."""
+"""Runs `hourglass avs` against two local chains with mocks of EigenLayer's contracts."""
 
 import asyncio
 import json

@@ -262,7 +262,7 @@ class Reader:
         sys.stdout.flush()
 
     async def start(self, terminal: Terminal, words: list[str], ready: str) -> None:
-        """Start a command that keeps running, and wait until it says that it is ready."""
+        """Start a long-running command, and wait until it prints `ready`."""
         name = re.sub(r"\W+", "-", " ".join([terminal.name, *words[:3]]))
         log = self.stack.enter_context((self.folder.parent / f"{name}.log").open("w+b"))
         terminal.node, output = await self.spawn(terminal, words, log)

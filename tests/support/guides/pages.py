@@ -20,7 +20,7 @@ def blocks(page: str | Path, language: str, section: str = "", until: str = "") 
 
 
 def done(shell: Shell, line: str, address: str = "") -> str:
-    """What a command of a guide prints. `address`: what the reader puts in the place of 0x…"""
+    """Run a guide's command with `address` in place of 0x…, require success, and return the output."""
     finished = shell.run(*shlex.split(line.replace("0x…", address), comments=True)[1:])
     assert finished.returncode == 0, finished.stdout + finished.stderr
     return finished.stdout

@@ -1,4 +1,4 @@
-"""Follows the Sepolia guide line by line, on a local chain with the stand-ins for EigenLayer.
+"""Follows the Sepolia guide line by line, on a local chain with mocks of EigenLayer's contracts.
 
 Each machine has its own folder and cache, and each account holds only the ether that the guide's table names.
 """
@@ -39,10 +39,10 @@ from hourglass.workflow.identifiers import Address
 PAGE = ROOT / "docs/developers/sepolia.md"
 BLOCK = re.compile(r'^```(\w+)(?: title="(.+?)")?\n(.*?)^```$', re.MULTILINE | re.DOTALL)
 CHAIN_ID = 1_337
-"""Commands refuse stand-ins on Sepolia's own ID, and skip checks and delays on that of a local network."""
+"""Commands reject mocks on Sepolia's own ID, and skip checks and delays on that of a local network."""
 MACHINES = 4
 STAND_IN_STAKE = Decimal(100)
-"""The ether of stake that the stand-ins give every operator, without a deposit."""
+"""The ether of stake that the mocks give every operator, without a deposit."""
 FUNDING_ROW = re.compile(r"^\| (?:`\$|Each )(\w+)`? \| ([\d.]+) ether \| ([\d.]+) million \|", re.MULTILINE)
 PATTERNS = PRINTED | {"TARGET": r"^\W*Target\b.*?(0x\w{40})"}
 ADDRESS = r"^address +(0x\w+)"
@@ -83,7 +83,7 @@ class SepoliaReader(Reader):
     """A team that follows the guide. On machine 1, the operator has a second terminal in the same folder."""
 
     deposits: list[list[str]] = field(default_factory=list)
-    """The `cast` commands for WETH and the StrategyManager, which have no stand-ins."""
+    """The `cast` commands for WETH and the StrategyManager, which have no mocks."""
     accounts: dict[str, str] = field(default_factory=dict)
     """The addresses by their variables' names."""
     before: dict[str, Callable[[], Awaitable[object]]] = field(default_factory=dict)

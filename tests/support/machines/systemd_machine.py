@@ -28,7 +28,7 @@ PYTHON_S_PLACE = """\
 ProtectHome=tmpfs
 BindReadOnlyPaths={}
 """
-"""Tests may run with a Python that is in somebody's home, which services do not see."""
+"""A drop-in that exposes the tests' Python, which may be in a home directory that services cannot see."""
 OPTIONS = ("--volatile=overlay", "--register=no", "--keep-unit", "--link-journal=no", "--console=pipe")
 LANDLOCK = "--system-call-filter=landlock_create_ruleset landlock_add_rule landlock_restrict_self"
 """A real host has these calls, but the default filter of older versions of nspawn lacks them."""
@@ -38,8 +38,10 @@ for hierarchy in /sys/fs/cgroup /sys/fs/cgroup/systemd /sys/fs/cgroup/unified; d
 done
 echo $$ && mount --bind "$2" "$3" && shift 3 && exec "$@" > /dev/null
 """
-"""nspawn wants the root, without what is mounted in it, as a folder; and two machines in one control group would end
-each other's services."""
+"""Runs nspawn on a bind mount of the root without its submounts, and in its own control group.
+
+Two machines in one control group would stop each other's services.
+"""
 CLEAN_UP = """\
 for hierarchy in /sys/fs/cgroup /sys/fs/cgroup/systemd /sys/fs/cgroup/unified; do
     [ ! -e "$hierarchy/$1" ] || find "$hierarchy/$1" -depth -type d -delete
@@ -111,7 +113,7 @@ def booted(system: Path, mounts: Mapping[str, Path]) -> Iterator[Machine]:
                 machine.run("sh", "-c", "systemctl is-system-running --wait || true")
                 yield machine
             finally:
-                # All that runs in the machine ends with its process 1, and would not with nspawn.
+                # Killing process 1 ends everything in the machine. Killing nspawn would not.
                 if children := _children(pid):
                     as_root("sh", "-c", 'kill -KILL "$@"', "sh", *map(str, children))
                 process.wait()
@@ -134,7 +136,7 @@ def booted_with_checkout() -> Iterator[Machine]:
 
 
 def _files(folder: Path) -> dict[str, Path]:
-    """What is put into the machine, by the place where it is seen there: units, and this project with its packages."""
+    """Return the units, this project and its packages, by their paths in the machine."""
     units = folder / "units"
     shutil.copytree(UNITS, units, ignore=shutil.ignore_patterns("*.conf"))
     _write(units / "hourglass-.service.d" / "python.conf", PYTHON_S_PLACE.format(sys.base_prefix))
@@ -153,7 +155,7 @@ def _files(folder: Path) -> dict[str, Path]:
 
 
 def _environment(folder: Path, found: Iterable[str]) -> Path:
-    """A virtual environment as `python3 -m venv` makes it, where these folders are found in place of packages."""
+    """Create a virtual environment as `python3 -m venv` does, with these folders on its import path."""
     version = f"python{sys.version_info.major}.{sys.version_info.minor}"
     _write(folder / "pyvenv.cfg", f"home = {sys.base_prefix}/bin\n")
     _write(folder / "lib" / version / "site-packages" / "project.pth", "\n".join(found))

@@ -1,4 +1,4 @@
-"""Wheels of this project, built away from it."""
+"""Builds this project's wheel outside the checkout."""
 
 import os
 import shutil
@@ -14,7 +14,7 @@ BUILD = "import sys; from setuptools import build_meta; build_meta.build_wheel(s
 
 
 def copied_source(folder: Path) -> Path:
-    """A copy of what a clone has, without what was set up or built in it."""
+    """Copy the files that Git does not ignore into the folder, and return the folder."""
     listed = subprocess.run(FILES, cwd=ROOT, capture_output=True, text=True, check=True).stdout
     for name in filter(None, listed.split("\0")):
         if os.path.lexists(ROOT / name):
@@ -24,14 +24,14 @@ def copied_source(folder: Path) -> Path:
 
 
 def built_wheel(source: Path, folder: Path) -> Path:
-    """The wheel, in this folder."""
+    """Build the wheel into the folder, and return its path."""
     subprocess.run([sys.executable, "-c", BUILD, str(folder)], cwd=source, capture_output=True, check=True)
     (wheel,) = folder.glob("*.whl")
     return wheel
 
 
 def package_files(source: Path) -> Iterator[str]:
-    """Every file of the packages, by its path in the wheel."""
+    """Yield the path in the wheel of every file of the packages."""
     for package in ("agent", "aggregator", "hourglass", "messages"):
         for folder, _, names in os.walk(source / package, followlinks=True):
             yield from (str(Path(folder, name).relative_to(source)) for name in names)

@@ -1,4 +1,4 @@
-"""What a test knows and a type does not say: that this set signs on BN254."""
+"""Narrows curve-independent types to their BN254 forms, and verifies aggregate signatures."""
 
 from collections.abc import Mapping, Sequence
 
@@ -11,19 +11,16 @@ from hourglass.workflow.identifiers import Address
 
 
 def certificate_of(certificate: AnyCertificate) -> Certificate:
-    """A BN254 certificate."""
     assert isinstance(certificate, Certificate)
     return certificate
 
 
 def table_of(table: AnyTable) -> OperatorTable:
-    """A BN254 set's table."""
     assert isinstance(table, OperatorTable)
     return table
 
 
 def points_of(signatures: Mapping[Address, Signature]) -> dict[Address, G1Point]:
-    """BN254 signatures."""
     points = {who: one for who, one in signatures.items() if isinstance(one, G1Point)}
     assert len(points) == len(signatures)
     return points
@@ -32,8 +29,8 @@ def points_of(signatures: Mapping[Address, Signature]) -> dict[Address, G1Point]
 def verify_sum(
     public_keys: Sequence[G2Point], digest: bytes, signatures: Sequence[G1Point], backend: Backend
 ) -> bool:
-    """Do these signatures of one digest, summed, verify against these keys, summed?
+    """Return True if the aggregate of these signatures verifies against the aggregate of these keys.
 
-    True says nothing about single ones: two bad signatures may cancel, and the sum is valid all the same.
+    The individual signatures may still be invalid, because two errors can cancel out.
     """
     return verify(backend.g2_sum(public_keys), digest, backend.g1_sum(signatures), backend)

@@ -1,4 +1,4 @@
-"""A BLS key somewhere else, that counts how often it is asked."""
+"""A mock of a remote BLS key that counts its signing requests."""
 
 from dataclasses import dataclass
 
@@ -8,7 +8,7 @@ from hourglass.bls.signatures import LocalBlsSigner, PublicKey
 
 @dataclass(slots=True)
 class CountingKey:
-    """Signs as the kept one does."""
+    """Signs with a local key."""
 
     kept: LocalBlsSigner
     asked: int = 0

@@ -1,4 +1,4 @@
-"""Drives an operator's duty by hand: a test says what comes of each step, and may let any step wait."""
+"""Steps through an operator's duty. A test sets the outcome of each step, and can suspend any step."""
 
 from collections.abc import Coroutine
 from types import coroutine
@@ -26,16 +26,16 @@ Step = tuple[Any, ...]
 
 
 class Answering:
-    """One message on its way through a duty."""
+    """The handling of one message by a duty."""
 
     def __init__(self, work: Coroutine[Any, Any, None]) -> None:
         self._work = work
         self.step: Step | None = None
-        """The step that it waits for; None: it is answered."""
+        """The suspended step, or None once the message is handled."""
         self.ends(None)
 
     def ends(self, outcome: object) -> None:
-        """What came of the step that it waited for."""
+        """Resume the suspended step with this outcome."""
         try:
             self.step = self._work.send(outcome)
         except StopIteration:
@@ -48,7 +48,7 @@ def _waiting(step: Step) -> Any:
 
 
 class Operator:
-    """A duty and its `OperatorIO`: by default, every step ends well at once."""
+    """A duty and its `OperatorIO`. By default, every step succeeds at once."""
 
     def __init__(
         self,
@@ -64,9 +64,9 @@ class Operator:
         self.origins = []
         self.conflicts = []
         self.waits_s = []
-        """The delays after which it wanted to begin a tick."""
+        """The delays with which the duty scheduled ticks."""
         self.steps: list[Step] = []
-        """All that it did, except to publish and to report."""
+        """Every step, except publishing and logging rejections."""
         self.published: list[Response] = []
         self.reported: list[Rejection] = []
         self.outcomes = {
@@ -84,22 +84,22 @@ class Operator:
         }
         self.looks_again = False
         self.counted = 0
-        """How many values its stream has had."""
+        """The number of values that the stream has had."""
         self.built = ()
         """The completed phases on which it has speculated."""
         self.completed = None
-        """What a later phase was built on."""
+        """The speculation base that `get_speculation_base` returns."""
 
     def hears(self, message: AggregatorMessage) -> Answering:
-        """Let an aggregator send it a message."""
+        """Deliver an aggregator's message to the duty."""
         return Answering(self.duty.handle(message))
 
     def looks(self, request: Any) -> Answering:
-        """Let the time come at which it looks at its condition again."""
+        """Make the duty poll its condition again."""
         return Answering(self.duty.poll_condition(request))
 
     def did(self, name: str) -> list[Step]:
-        """All steps of this name."""
+        """Return all steps with this name."""
         return [one for one in self.steps if one[0] == name]
 
     @property
@@ -109,12 +109,12 @@ class Operator:
 
     @property
     def reason(self) -> Reason:
-        """Why it did the latest thing not that it was asked for."""
+        """The reason of the latest rejection."""
         return self.reported[-1].reason
 
     @property
     def refusals(self) -> list[str]:
-        """The codes that aggregators were told."""
+        """The reason codes of the published refusals."""
         return [one.reason_code for one in self.published if isinstance(one, Refusal)]
 
     async def publish(self, answer: Response) -> None:

@@ -1,4 +1,4 @@
-"""A local network of real processes under test: its driver, and a witness of its attestations."""
+"""Drives a local network of real processes, and records its attestations."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
@@ -52,7 +52,7 @@ async def start_serving(*specs: str, **plan: Any) -> AsyncIterator[LocalNetworkD
 
 
 class Witness:
-    """Reads every attestation that is ever said on the bus."""
+    """Records every attestation that is published on the bus."""
 
     def __init__(self) -> None:
         self.attestations: list[Attestation] = []
@@ -66,21 +66,21 @@ class Witness:
                 await delivery.ack()
 
     async def until_heard(self, *operators: Address) -> None:
-        """Wait for an attestation of each operator. The witness may hear it later than the aggregators."""
+        """Wait for an attestation of each operator. The witness may receive it later than the aggregators."""
         await eventually(
             lambda: {attestation.operator for attestation in self.attestations} >= set(operators),
             "each operator's attestation",
         )
 
     def slots_signed_twice(self) -> list[Attestation]:
-        """Attestations of an operator that has signed another result in the same slot, or another signature."""
+        """Return the attestations that differ from the same operator's first attestation for their slot."""
         first: dict[Any, Attestation] = {}
         return [one for one in self.attestations if first.setdefault((one.operator, one.slot), one) != one]
 
 
 @asynccontextmanager
 async def witnessing(network: LocalNetwork) -> AsyncIterator[Witness]:
-    """Listen for as long as the context lasts."""
+    """Record attestations until the context ends."""
     witness = Witness()
     async with NatsBus.connect(BusConfig(url=network.nats.url)) as bus:
         task = asyncio.create_task(witness.listen(bus))
@@ -91,7 +91,7 @@ async def witnessing(network: LocalNetwork) -> AsyncIterator[Witness]:
 
 
 class Start(Protocol):
-    """Starts a network of five operators with unequal stakes, and gives its driver."""
+    """Starts a network of five operators with unequal stakes, and returns its driver."""
 
     async def __call__(
         self,
@@ -107,8 +107,10 @@ class Start(Protocol):
         block_s: int | None = None,
         price_feed: str | None = None,
     ) -> LocalNetworkDriver:
-        """Every operator serves `spec`, those in `specs` another one; all are in all sets, unless `weights` says
-        otherwise, operator by operator."""
+        """Start operators that serve `spec`, or their entry in `specs`.
+
+        Every operator is in every set, unless `weights` gives each operator's sets.
+        """
         ...
 
 

@@ -1,4 +1,4 @@
-"""Starts executions in any running network, wherever its nodes run, and waits for what follows."""
+"""Starts executions in any running network, and waits for their progress."""
 
 import asyncio
 from collections.abc import Callable, Mapping
@@ -22,7 +22,7 @@ from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 
 LAST_WORDS = 3_000
-"""Characters of a node's log that are shown."""
+"""The number of characters that a failure shows from the end of each node's log."""
 
 
 @dataclass
@@ -33,7 +33,7 @@ class NetworkDriver:
     config: NetworkConfig
     admin: Account
     logs: Callable[[], Mapping[str, str]]
-    """Every node's, by name: what to look at when something went wrong."""
+    """Returns each node's log by name, for failure messages."""
     patience_s: float = TIMEOUT_S
 
     async def execute(self, spec: str, payload: bytes = b"") -> ExecutionId:
@@ -45,7 +45,7 @@ class NetworkDriver:
         return started.execution_id
 
     async def until(self, what: str, holds: Callable[[], object]) -> None:
-        """Wait for a plain or async condition; when it does not come, fail with every node's log."""
+        """Wait for a plain or async condition. After the timeout, fail with every node's log."""
         await eventually(holds, what, timeout_s=self.patience_s, details=self._format_logs)
         # Real time: anvil has no event for the moment from which every call sees a new block.
         await asyncio.sleep(PUBLISH_S)
@@ -54,9 +54,9 @@ class NetworkDriver:
         return "\n".join(f"── {name}\n{text[-LAST_WORDS:]}" for name, text in self.logs().items())
 
     async def until_ended(self, execution_id: ExecutionId) -> ExecutionStatus:
-        """Wait for the end of an execution, and say which.
+        """Wait for the end of an execution, and return its status.
 
-        It has to be seen twice: anvil may answer by a block that it is still making, and then by the one before.
+        Two polls must see the end, because anvil may serve an unfinished block and then the previous block.
         """
         seen = [ExecutionStatus.RUNNING]
 
@@ -69,25 +69,25 @@ class NetworkDriver:
         return seen[-1]
 
     async def phase(self, execution_id: ExecutionId, index: int) -> PhaseView:
-        """A phase as the contract holds it."""
+        """Return the contract's view of a phase."""
         view = await self.chain.phase(execution_id, PhaseIndex(index))
         assert view is not None
         return view
 
     async def result(self, execution_id: ExecutionId, index: int) -> bytes:
-        """A completed phase's, also where the contract stores its hash alone."""
+        """Return a completed phase's result, even if the contract stores only its hash."""
         view = await self.phase(execution_id, index)
         found = await read_phase_result(self.chain, execution_id, PhaseIndex(index), view)
         assert found is not None
         return found
 
     async def known(self, execution_id: ExecutionId, index: int) -> dict[str, Any]:
-        """A phase as an aggregator knows it; empty if it does not."""
+        """Return an aggregator's report of a phase, or an empty dict if it has none."""
         phases = await asyncio.to_thread(fetch_phase_reports, self.config, execution_id)
         return next((phase for phase in phases if phase["phase"] == index), {})
 
     async def reasons(self, execution_id: ExecutionId, index: int) -> dict[str, str]:
-        """Why operators' answers did not count, by name."""
+        """Return the reason why each operator's response did not count, by the operator's name."""
         known = await self.known(execution_id, index)
         return {
             self.config.names.get(one["operator"], one["operator"]): one["reason"]

@@ -1,4 +1,4 @@
-"""A workflow, a client of it, and certificates in the operators' place: for tests of programs on a real chain."""
+"""A sample workflow, its client and its certificates, for tests of client programs on a real chain."""
 
 from typing import Any
 
@@ -22,13 +22,13 @@ async def update(ctx: Context) -> str:
 
 
 def url_of(world: ChainUnderTest) -> str:
-    """Its HTTP endpoint."""
+    """Return the chain's HTTP endpoint."""
     assert isinstance(world.chain, EvmChain)
     return world.chain.rpc.url
 
 
 def client_of(world: ChainUnderTest, rpc: Any = None, **settings: Any) -> Client:
-    """The admin's, unless another account is named."""
+    """Return a client for the admin's account, unless `settings` names another account."""
     given = {"account": world.admin, "poll_interval_s": 0.02} | settings
     return Client(rpc or url_of(world), str(world.chain.state_machine), **given)
 

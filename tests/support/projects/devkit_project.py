@@ -1,4 +1,4 @@
-"""A project made of the DevKit template, and its scripts started as DevKit starts them."""
+"""A project from the DevKit template, whose scripts run as DevKit runs them."""
 
 import json
 import os
@@ -39,7 +39,7 @@ KEYS = (
     "0x92db14e403b83dfe3df233f83dfa3a0d7096f21ca9b0d6d6b8d88b2b4ec1564e",
     "0x4bbbf85ce3377467afe5d46f804f221813b2bb87f24d81f60f1fcdbf7cbf4356",
 )
-"""anvil's first eight: the deployer's, the AVS's, the application's, and five operators'."""
+"""Anvil's first eight keys: for the deployer, the AVS, the application and five operators."""
 OPERATORS = (
     "0x90F79bf6EB2c4f870365E785982E1f101E93b906",
     "0x15d34AAf54267DB7D7c367839AAf71A00a2C6A65",
@@ -52,7 +52,7 @@ LIGHT_SCRYPT_N = 2**4
 
 
 def context(rpc_url: str = CLOSED_URL, **changes: Any) -> dict[str, Any]:
-    """A context of version 0.1.2, as a newly created project has it, with both of its chains at one endpoint."""
+    """Return a new project's context of version 0.1.2, with both chains at one endpoint."""
     chain = {"chain_id": 31337, "rpc_url": rpc_url, "fork": {"block": 1, "url": "", "block_time": 3}}
     operators = [
         {
@@ -103,9 +103,9 @@ class Project:
     def create(
         cls, folder: Path, context: dict[str, Any], light_keystores: bool = True, **workflow: Any
     ) -> "Project":
-        """What `devkit avs create` makes: the template, the keystores; and these settings of `workflow`.
+        """Write the template and keystores as `devkit avs create` does, with these `workflow` settings.
 
-        Light keystores have DevKit's keys, and are opened in no time.
+        Light keystores hold DevKit's keys, but are fast to decrypt.
         """
         shutil.copytree(TEMPLATE, folder, ignore=shutil.ignore_patterns("__pycache__"))
         (folder / "keystores").mkdir()
@@ -137,11 +137,11 @@ class Project:
         path.write_text(yaml.safe_dump(settings), "utf-8")
 
     def command(self, script: str, *arguments: str) -> tuple[str, ...]:
-        """As DevKit starts it: from the project's folder, by its path."""
+        """Return a script's command line as DevKit runs it, relative to the project's folder."""
         return (f".devkit/scripts/{script}", *arguments)
 
     def environment(self, **more: str) -> dict[str, str]:
-        """With this checkout's command."""
+        """Return an environment in which scripts run this checkout's `hourglass`."""
         return {**os.environ, "HOURGLASS": hourglass_program(), "COLUMNS": "240", **more}
 
     def run(self, script: str, *arguments: str, **environment: str) -> subprocess.CompletedProcess[str]:
@@ -162,29 +162,29 @@ class Project:
 
     @property
     def context_json(self) -> str:
-        """As DevKit passes it."""
+        """The context as DevKit passes it to a script."""
         return json.dumps({"context": self.context})
 
     def merge(self, script: str) -> dict[str, Any]:
-        """What DevKit does with a script's answer: keep it in the context."""
+        """Run a script, and merge its output into the context as DevKit does."""
         answer: dict[str, Any] = printed(self.with_context(script))
         self.context |= answer
         return answer
 
     def call(self, **pairs: str) -> subprocess.CompletedProcess[str]:
-        """`devkit avs call -- key=value …`."""
+        """Run the script of `devkit avs call -- key=value …`."""
         return self.with_context("call", json.dumps(pairs))
 
 
 @dataclass(slots=True)
 class Nodes:
-    """`devkit avs run`, up."""
+    """A running `devkit avs run`, and its nodes' process IDs."""
 
     process: subprocess.Popen[str]
     pids: list[int]
 
     def alive(self) -> list[int]:
-        """Those of its nodes that have not ended."""
+        """Return the process IDs of the nodes that still run."""
         return [pid for pid in self.pids if is_there(pid)]
 
 
@@ -194,9 +194,9 @@ def ignore_interrupts() -> None:
 
 @contextmanager
 def running(project: Project) -> Iterator[Nodes]:
-    """`devkit avs run` as DevKit starts it, in a group of its own; interrupted at the end if it still runs.
+    """Run `devkit avs run` in its own process group as DevKit does, and interrupt it when the context ends.
 
-    SIGINT is ignored at its start, as a shell has it for what it starts in the background.
+    The script starts with SIGINT ignored, like a shell's background job.
     """
     process = subprocess.Popen(
         project.command("run", project.context_json, "go"),
@@ -209,7 +209,7 @@ def running(project: Project) -> Iterator[Nodes]:
         start_new_session=True,
         preexec_fn=ignore_interrupts,
     )
-    # Its group ends with this process, too.
+    # The guard kills the group if this process dies.
     guard = subprocess.Popen(
         ["sh", "-c", f"read _; kill -KILL -{process.pid}"], stdin=subprocess.PIPE, start_new_session=True
     )
@@ -232,13 +232,13 @@ def running(project: Project) -> Iterator[Nodes]:
 
 
 def printed(finished: subprocess.CompletedProcess[str]) -> Any:
-    """A script's answer: all that it printed is one JSON value."""
+    """Require that a script succeeded, and return its whole output as one JSON value."""
     assert finished.returncode == 0, finished.stdout + finished.stderr
     return json.loads(finished.stdout)
 
 
 def devkit_keys() -> list[SecretKey]:
-    """Of the keystores that DevKit puts into every project."""
+    """Return the BLS keys of the keystores that DevKit puts into every project."""
     return [SecretKey(int(row["effective_scalar"])) for row in _rows()]
 
 

@@ -26,7 +26,7 @@ LENGTH_DELIMITED = 2
 
 
 def fields(message: bytes) -> dict[int, bytes]:
-    """A protobuf message of short strings and bytes, read by hand."""
+    """Decode a protobuf message of short strings and bytes, without a protobuf library."""
     found = {}
     while message:
         tag, length = message[0], message[1]
@@ -38,19 +38,19 @@ def fields(message: bytes) -> dict[int, bytes]:
 
 
 def response(signature: bytes) -> bytes:
-    """A SignGenericResponse, written by hand."""
+    """Encode a SignGenericResponse, without a protobuf library."""
     return bytes([1 << 3 | LENGTH_DELIMITED, len(signature)]) + signature
 
 
 @dataclass
 class Cerberus:
-    """The server: keeps one key, wants its API key and password, and misbehaves on request."""
+    """A server with one key, which requires its API key and password. Its fields inject faults."""
 
     secret: SecretKey
     port: int = 0
     answer: Callable[[bytes], bytes] | None = None
     holds: bool = False
-    """Answers nothing until it is stopped."""
+    """Whether requests hang until the server stops."""
     stopping: threading.Event = field(default_factory=threading.Event)
     asked: list[dict[int, bytes]] = field(default_factory=list)
 
@@ -72,7 +72,7 @@ class Cerberus:
 
     @property
     def key_id(self) -> str:
-        """X, and the larger of the two roots of Y marked with 0b11 on top, the smaller with 0b10."""
+        """The compressed G1 key: X, with 0b11 in the top bits for the larger root of Y, and 0b10 for the smaller."""
         point = self.secret.public_key(MCL).g1
         mark = 0b11 if 2 * point.y > FIELD_MODULUS else 0b10
         return f"{point.x | mark << 254:064x}"
@@ -80,7 +80,7 @@ class Cerberus:
 
 @contextmanager
 def serving(server: Cerberus, tls: bool = False, port: int = 0) -> Iterator[Cerberus]:
-    """The server on this port, or on one of its own."""
+    """Run the server on this port, or on a free port."""
     with ThreadPoolExecutor(4) as threads:
         running = grpc.server(threads)
         handler: Any = grpc.unary_unary_rpc_method_handler(server.sign_generic)

@@ -1,4 +1,4 @@
-"""An HTTP proxy that opens CONNECT tunnels. It takes every name for 127.0.0.1, so its clients need no DNS."""
+"""An HTTP proxy that opens CONNECT tunnels. It resolves every name to 127.0.0.1, so its clients need no DNS."""
 
 import asyncio
 import ssl

@@ -1,4 +1,4 @@
-"""A JSON-RPC endpoint between a client and a real node, with the faults of endpoints: it errs, stalls, lags, lies."""
+"""A JSON-RPC proxy in front of a real node that injects faults: errors, stalls, lag and altered responses."""
 
 import asyncio
 import json
@@ -18,49 +18,49 @@ LOOPBACK = "127.0.0.1"
 
 @dataclass(slots=True)
 class FaultyEndpoint:
-    """Well, until told otherwise. Every field may be changed at any time."""
+    """An endpoint that is healthy by default. Every field may be changed at any time."""
 
     node: str
     session: aiohttp.ClientSession
     url: str = ""
     errs: bool = False
-    """502 for everything."""
+    """Whether every request gets a 502."""
     refuses: str = ""
-    """A JSON-RPC error with these words for everything."""
+    """If set, every request gets a JSON-RPC error with this message."""
     limits: str = ""
-    """429 for everything, with these words."""
+    """If set, every request gets a 429 with this text."""
     too_many: frozenset[str] = frozenset()
-    """429 for these methods."""
+    """The methods that get a 429."""
     most_per_s: int = 0
-    """More requests within a second are refused with 429; 0: none is."""
+    """The requests per second above which a request gets a 429. 0 means no limit."""
     stalls: bool = False
-    """No answer at all."""
+    """Whether requests hang until `healed` is set."""
     swallows: bool = False
-    """Takes transactions and forgets them."""
+    """Whether transactions are accepted and then dropped."""
     most_blocks: int = 0
-    """An eth_getLogs of more is refused, as most endpoints do; 0: none is."""
+    """The widest block range of an `eth_getLogs`, which most endpoints limit. 0 means no limit."""
     oldest: int = 0
-    """Earlier blocks have been let go of."""
+    """The oldest block that is not pruned."""
     forgets: bool = False
-    """The state of every block but the newest."""
+    """Whether the state of every block but the latest is pruned."""
     lag: int = 0
-    """So many of the newest blocks are not known here."""
+    """The number of latest blocks that the endpoint lacks."""
     takes_turns: bool = False
-    """Every other request is answered by a node that does not lag."""
+    """Whether every second request goes to a node that does not lag."""
     guesses: bool = False
-    """Of blocks that are not known here it says that nothing happened in them, as some clients do."""
+    """Whether an unknown block has empty logs instead of an error, as in some clients."""
     says_null: bool = False
-    """Of blocks that are not known here it answers null, as Besu does."""
+    """Whether a request for an unknown block returns null instead of an error, as in Besu."""
     earlier: dict[str, str] = field(default_factory=dict)
-    """Selectors of functions that are answered once as of this block instead of the one asked for."""
+    """For each function selector, the block at which its next call runs instead of the requested block."""
     lies: dict[str, str] = field(default_factory=dict)
-    """What is found in the node's answers, and what is said instead."""
+    """The text to replace in the node's responses, and its replacement."""
     asked: Counter[str] = field(default_factory=Counter)
-    """Requests by method."""
+    """The number of requests by method."""
     too_wide: int = 0
-    """Requests for more than `most_blocks`."""
+    """The number of requests that exceeded `max_log_blocks`."""
     lately: list[float] = field(default_factory=list)
-    """When the requests of the last second came."""
+    """The arrival times of the last second's requests."""
     healed: asyncio.Event = field(default_factory=asyncio.Event)
     """Ends every stall."""
 
@@ -80,7 +80,7 @@ class FaultyEndpoint:
             failed = next((one for one in answers if one.status != HTTPStatus.OK), None)
             return failed or web.json_response([json.loads(one.text or "") for one in answers])
         except aiohttp.ClientError:
-            # The node is away, or goes: a gateway says so.
+            # A gateway returns 502 while its node is down.
             return web.Response(status=502, text="<html>Bad Gateway</html>")
 
     async def _answer(self, asked: dict[str, Any]) -> web.Response:
@@ -123,7 +123,7 @@ class FaultyEndpoint:
         return web.json_response(text=text)
 
     async def _as_lagging(self, asked: dict[str, Any]) -> dict[str, Any] | None:
-        """What is said by a node that has not seen the newest blocks; None if that makes no difference."""
+        """Return a lagging node's response, or None if the request can be forwarded."""
         head = int((await self._node({**asked, "method": "eth_blockNumber", "params": []}))["result"], 16)
         newest = max(0, head - self.lag)
         parameters = asked["params"]
@@ -183,7 +183,7 @@ def _number(asked: dict[str, Any]) -> float:
 
 @asynccontextmanager
 async def faulty_endpoint(node: str) -> AsyncIterator[FaultyEndpoint]:
-    """In front of this node, on a free port of loopback."""
+    """Run a proxy for this node on a free loopback port."""
     async with aiohttp.ClientSession() as session:
         endpoint = FaultyEndpoint(node, session)
         app = web.Application()

@@ -14,7 +14,7 @@ SERVER = TESTS / "e2e" / "performers" / "foreign_performer.py"
 
 
 def command(address: str) -> tuple[str, ...]:
-    """What starts it."""
+    """Return the command that starts the performer."""
     return sys.executable, str(SERVER), address
 
 
@@ -22,7 +22,7 @@ def command(address: str) -> tuple[str, ...]:
 def foreign_performer(
     address: str = "127.0.0.1:0", **environment: str
 ) -> Iterator[tuple[str, subprocess.Popen[str]]]:
-    """One that listens: its address, and its process."""
+    """Start the performer, and yield its address and process."""
     process = subprocess.Popen(
         command(address),
         stdout=subprocess.PIPE,

@@ -1,4 +1,4 @@
-"""An image of the foreign performer, made of this machine's own Python: nothing is pulled."""
+"""Builds an image of the foreign performer from this machine's Python, so that nothing is pulled."""
 
 import asyncio
 import io
@@ -28,7 +28,7 @@ PACKAGES = Path("/packages")
 
 @contextmanager
 def built() -> Iterator[str]:
-    """The image's name, until the context ends. Skips the test where no engine answers."""
+    """Build the image, yield its name, and remove it afterwards. Skips the test without a Docker engine."""
     name = f"hourglass-test-performer:{os.getpid()}"
     try:
         asyncio.run(_build(name))
@@ -52,12 +52,12 @@ async def _forget(name: str) -> None:
 
 
 def _context() -> io.BytesIO:
-    """What the engine builds from: a Dockerfile and a root file system, as a tar."""
+    """Return the build context: a tar archive with a Dockerfile and a root file system."""
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode="w", dereference=True) as tar:
         packages = _packages()
         for path in sorted(set(_files())):
-            # Not where they are here: that may be below what the container has a file system of its own for.
+            # Packages move, because the container may mount another file system over their path on this machine.
             inside = PACKAGES / path.relative_to(packages) if path.is_relative_to(packages) else path
             tar.add(path, f"root{inside}", recursive=False)
         tar.add(SERVER, "root/foreign_performer.py")

@@ -1,4 +1,4 @@
-"""Runs go-ethereum in development mode, with its default pruning and the stand-ins for EigenLayer."""
+"""Runs go-ethereum in development mode, with its default pruning and mocks of EigenLayer's contracts."""
 
 import asyncio
 import json

@@ -1,4 +1,4 @@
-"""Real NATS servers on settings that `write_bus_config` has written, and nodes that connect to them by these."""
+"""Runs real NATS servers and connects nodes to them, with the settings that `write_bus_config` writes."""
 
 import asyncio
 import shutil
@@ -35,7 +35,7 @@ ALICE, BOB, AGGREGATOR = Address(b"\xaa" * 20), Address(b"\xbb" * 20), Address(b
 HOSTS = ("localhost", "127.0.0.1")
 EXECUTION = "00" * 32
 ELECTION_S = TIMEOUT_S
-"""Longer than servers take to agree on who leads, on the slowest machine."""
+"""The timeout of a leader election among the servers."""
 
 
 def agent(operator: Address, public_key: str | None = None) -> BusMember:
@@ -91,7 +91,7 @@ async def hearing(node: NatsBus, stream: str, consumer: str) -> AsyncIterator[as
 
 
 async def end(task: asyncio.Task[None]) -> None:
-    """Until Python 3.12 a cancellation that comes together with what the client waits for is swallowed."""
+    """Cancel a task until it ends. Before Python 3.12, a cancellation that coincides with a result is lost."""
     while not task.done():
         task.cancel()
         await asyncio.wait((task,), timeout=0.5)
@@ -104,7 +104,7 @@ async def next_of(heard: asyncio.Queue[Any]) -> tuple[str, bytes]:
 
 
 async def until(heard: asyncio.Queue[Any], *wanted: bytes) -> None:
-    """Return once all of these have come, whatever comes again: what a server has forgotten to be acknowledged does."""
+    """Wait until all these payloads have arrived. A server that lost acknowledgements may redeliver others."""
     missing = set(wanted)
     async with asyncio.timeout(ELECTION_S):
         while missing:
@@ -113,21 +113,21 @@ async def until(heard: asyncio.Queue[Any], *wanted: bytes) -> None:
 
 @dataclass(slots=True)
 class SecuredBus:
-    """The servers, their folder, and whoever is connected."""
+    """The running servers, their folder and the open connections."""
 
     folder: Path
     place: Topology
     servers: dict[str, NatsServer]
-    """By name; the only one has none."""
+    """The servers by name. A single server has the empty name."""
     connections: AsyncExitStack
 
     @property
     def server(self) -> NatsServer:
-        """The only one."""
+        """The server of a bus without a cluster."""
         return self.servers[""]
 
     def config(self, member: BusMember, **changes: Any) -> BusConfig:
-        """A node's settings, as they were written for it, with its files on a host of its own."""
+        """Return the settings that were written for a node, with its files copied to a separate host's folder."""
         written, host = self.folder / "nodes" / member.name, self.folder / "hosts" / member.name
         if written.exists():
             shutil.copytree(written, host, dirs_exist_ok=True)
@@ -135,12 +135,12 @@ class SecuredBus:
         return BusConfig.model_validate({"publish_timeout_s": TIMEOUT_S, **settings["bus"], **changes})
 
     async def connect(self, member: BusMember, **changes: Any) -> NatsBus:
-        """Be this node."""
+        """Connect with a member's credentials."""
         config = self.config(member, **changes)
         return await self.connections.enter_async_context(NatsBus.connect(config))
 
     async def change(self, *members: BusMember, with_former_keys: bool = False) -> BusChanges:
-        """Another operator set, which the running server takes."""
+        """Replace the members, and make the running server reload its settings."""
         changes = write_bus_config(self.folder, members, self.place, datetime.now(UTC), with_former_keys)
         await self.server.reload()
         return changes
@@ -150,7 +150,10 @@ class SecuredBus:
 async def secured_bus(
     folder: Path, *members: BusMember, place: Topology | None = None, more: str = ""
 ) -> AsyncIterator[SecuredBus]:
-    """For these nodes, or for everybody; on one server, unless another place is named, with `more` in its settings."""
+    """Start a bus for these members, or for `EVERYBODY`.
+
+    The bus has one server, unless a topology is given. `more` is appended to each server's settings.
+    """
     place = place or Topology((Server(HOSTS, await free_port()),))
     write_bus_config(folder, members or EVERYBODY, place, datetime.now(UTC))
     servers = {}
@@ -164,7 +167,7 @@ async def secured_bus(
 
 
 async def cluster(*behind_leaf: BusMember) -> Topology:
-    """Three servers, and one more for a site with these nodes, if there are any."""
+    """Return a topology of three servers, with a leaf server for these members if there are any."""
     servers = [
         Server(
             HOSTS,
@@ -180,5 +183,5 @@ async def cluster(*behind_leaf: BusMember) -> Topology:
 
 
 async def site(*nodes: BusMember) -> Leaf:
-    """A site's own server, for these nodes."""
+    """Return a leaf server for these members."""
     return Leaf(Server(HOSTS, await free_port(), "site"), tuple(one.name for one in nodes))

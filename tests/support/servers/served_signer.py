@@ -1,4 +1,4 @@
-"""An operator of a local network whose keys and journal are with a signer, in a process of its own."""
+"""Moves the keys and journal of a local network's operator to a separate signer process."""
 
 from pathlib import Path
 from typing import Any
@@ -12,7 +12,7 @@ SECRETS = ("file", "keystore", "password_file")
 
 
 def secrets_of(settings: Any) -> list[Path]:
-    """Every file with a secret that these settings name."""
+    """Return every secret file that these settings name."""
     match settings:
         case dict():
             named = [Path(value) for name, value in settings.items() if name in SECRETS]
@@ -24,7 +24,7 @@ def secrets_of(settings: Any) -> list[Path]:
 
 
 def move_keys_out(process: NodeProcess, operator: str) -> NodeProcess:
-    """The agent's keys and journal go into a signer's settings; the agent is told where to ask."""
+    """Move an agent's keys and journal to a signer, point the agent at it, and return the signer's process."""
     path = process.log.parent / "config.yaml"
     found: dict[str, Any] = yaml.safe_load(path.read_text())
     folder = process.log.parent / "signer"

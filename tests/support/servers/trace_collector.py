@@ -1,4 +1,4 @@
-"""A collector of traces: takes OTLP over HTTP as the real ones do, and keeps it."""
+"""A mock trace collector that receives OTLP over HTTP and stores the spans."""
 
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
 from contextlib import asynccontextmanager
@@ -13,14 +13,14 @@ from support.waiting import eventually
 
 @dataclass(frozen=True, slots=True)
 class Told:
-    """One span as it arrived."""
+    """A received span."""
 
     node: str
     name: str
     trace_id: str
     span_id: str
     parent_id: str
-    """Empty: it has none."""
+    """Empty for a root span."""
     began_ns: int
     ended_ns: int
     failed: bool
@@ -29,20 +29,20 @@ class Told:
 
 @dataclass(slots=True)
 class Collector:
-    """What was told, in the order in which it came."""
+    """The received spans and requests, in order of arrival."""
 
     url: str = ""
     spans: list[Told] = field(default_factory=list)
     headers: list[Mapping[str, str]] = field(default_factory=list)
-    """Of each request."""
+    """The headers of each request."""
     bodies: list[bytes] = field(default_factory=list)
     status: int = 200
-    """What it answers."""
+    """The HTTP status of each response."""
     retry_after: str = ""
-    """With it."""
+    """The Retry-After header of each response, if set."""
 
     async def take(self, request: web.Request) -> web.Response:
-        """An export."""
+        """Handle an export request."""
         self.headers.append(request.headers)
         if self.status == 200:
             self.bodies.append(await request.read())
@@ -51,23 +51,23 @@ class Collector:
         return web.Response(status=self.status, headers=headers)
 
     def orphans(self) -> list[str]:
-        """Names of spans whose parent nobody has told of."""
+        """Return the names of the spans whose parent has not arrived."""
         known = {one.span_id for one in self.spans} | {""}
         return [one.name for one in self.spans if one.parent_id not in known]
 
     def named(self, name: str) -> list[Told]:
-        """Those of one name."""
+        """Return the spans with this name."""
         return [one for one in self.spans if one.name == name]
 
     async def until(self, name: str, count: int = 1) -> list[Told]:
-        """Wait for so many spans of a name."""
+        """Wait for `count` spans with this name, and return the spans."""
         await eventually(lambda: len(self.named(name)) >= count, f"{count} spans named {name}")
         return self.named(name)
 
 
 @asynccontextmanager
 async def collecting() -> AsyncIterator[Collector]:
-    """A collector on a free port of this machine."""
+    """Run a collector on a free loopback port."""
     collector = Collector()
     async with listening(web.post("/v1/traces", collector.take)) as collector.url:
         yield collector

@@ -1,7 +1,7 @@
-"""An HTTP server that speaks Web3Signer's protocol, signing with eth-account.
+"""A mock Web3Signer that signs with eth-account.
 
-As Web3Signer does, it names accounts by address in JSON-RPC and by public key in REST, has a chain id of its own,
-ignores what it does not know, and hashes what it signs unless told not to.
+Like Web3Signer, it names accounts by address in JSON-RPC and by public key in REST, has its own chain ID, ignores
+unknown fields, and hashes the data before signing by default.
 """
 
 import ssl
@@ -23,17 +23,17 @@ Answer = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 @dataclass
 class Web3Signer:
-    """The server: keeps keys, and misbehaves on request."""
+    """A server that holds keys. Its fields inject faults."""
 
     secrets: tuple[bytes, ...]
     chain_id: int
     url: str = ""
     signs_with: bytes | None = None
-    """Another key than the one it is asked for."""
+    """A key that signs in place of the requested key."""
     knows_apply_hash: bool = False
-    """Releases after 26.4.2 can be told not to hash."""
+    """Whether `applyHash` can turn hashing off, as in releases after 26.4.2."""
     altered: dict[str, Any] = field(default_factory=dict)
-    """Fields of transactions that it changes."""
+    """The transaction fields that the server changes before signing."""
     answer: Answer | None = None
     asked: list[str] = field(default_factory=list)
 
@@ -86,7 +86,7 @@ class Web3Signer:
 
 @asynccontextmanager
 async def serving(server: Web3Signer, tls: ssl.SSLContext | None = None) -> AsyncIterator[Web3Signer]:
-    """The server on a port of its own."""
+    """Run the server on a free loopback port."""
     app = web.Application()
     app.router.add_route("*", "/{rest:.*}", server.take)
     runner = web.AppRunner(app, shutdown_timeout=0.1)

@@ -8,7 +8,7 @@ from aiohttp import web
 
 @asynccontextmanager
 async def listening(*routes: web.RouteDef) -> AsyncIterator[str]:
-    """Its URL, without a path, while the context lasts."""
+    """Serve these routes until the context ends, and yield the base URL."""
     application = web.Application()
     application.add_routes(routes)
     runner = web.AppRunner(application, access_log=None)

@@ -1,4 +1,4 @@
-"""A real HTTP server that takes alerts, as a pager's or a chat's does."""
+"""An HTTP server that receives alerts, like the webhook of a pager or a chat."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
@@ -16,18 +16,18 @@ PATH = "/hook/a-path-that-nobody-may-see"
 
 @dataclass(slots=True)
 class Pager:
-    """Takes what shows its token."""
+    """Accepts the notifications that carry `TOKEN`."""
 
     url: str = ""
     status: int = 200
-    """What it answers to those."""
+    """The HTTP status for requests with the token."""
     heard: list[dict[str, Any]] = field(default_factory=list)
-    """Every notice that it has taken."""
+    """Every accepted notification."""
     refused: int = 0
     _news: asyncio.Condition = field(default_factory=asyncio.Condition)
 
     async def take(self, request: web.Request) -> web.Response:
-        """One notice."""
+        """Handle one notification."""
         known = request.headers.get("Authorization") == f"Bearer {TOKEN}"
         status = self.status if known else 401
         async with self._news:
@@ -39,12 +39,12 @@ class Pager:
         return web.Response(status=status)
 
     async def until(self, holds: Callable[["Pager"], bool], patience_s: float = TIMEOUT_S) -> None:
-        """Wait for it. Raises TimeoutError."""
+        """Wait until the condition holds. Raises TimeoutError."""
         async with asyncio.timeout(patience_s), self._news:
             await self._news.wait_for(lambda: holds(self))
 
     def told(self, alert: str) -> list[tuple[str, dict[str, Any]]]:
-        """Each time that it heard of this alert: firing or resolved, and the alert."""
+        """Return the status ("firing" or "resolved") and the body of each received alert with this name."""
         return [
             (one["status"], one)
             for notice in self.heard
