@@ -80,9 +80,9 @@ def table(ended: Sequence[Ended]) -> Table:
     made = Table(title="make soak")
     for column in ("step", "minutes", "result"):
         made.add_column(column)
-    for one in ended:
+    for step in ended:
         made.add_row(
-            one.name, f"{one.seconds / 60:.1f}", "green" if one.code == 0 else f"failed ({one.code})"
+            step.name, f"{step.seconds / 60:.1f}", "green" if step.code == 0 else f"failed ({step.code})"
         )
     return made
 
@@ -95,7 +95,7 @@ def main() -> int:
         return 2
     ended = [run(name) for name in wanted]
     Console().print(table(ended))
-    return int(any(one.code for one in ended))
+    return int(any(step.code for step in ended))
 
 
 if __name__ == "__main__":

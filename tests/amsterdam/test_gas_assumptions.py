@@ -86,7 +86,7 @@ async def outcomes(anvil: Anvil, world: ChainUnderTest, call: Call) -> tuple[set
         async with undone(anvil):
             receipt = await mined(world, call, gas)
             if receipt.succeeded:
-                found.add(tuple(type(one.event).__name__ for one in receipt.events))
+                found.add(tuple(type(logged.event).__name__ for logged in receipt.events))
                 least = least or gas
     return found, least
 

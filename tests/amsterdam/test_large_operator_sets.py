@@ -34,8 +34,8 @@ MEMBERS = 60
 WIDE = WorkflowDefinition(
     "wide",
     tuple(
-        build_phase_definition(f"phase {at}", *((0,) if at else ()), operator_set=one)
-        for at, one in enumerate(SETS)
+        build_phase_definition(f"phase {at}", *((0,) if at else ()), operator_set=operator_set)
+        for at, operator_set in enumerate(SETS)
     ),
 )
 
@@ -71,8 +71,8 @@ async def test_result_starts_63_phases_after_third_parties_join_the_operator_set
             sender = TransactionSender(chain, anvil.accounts[0], timeout_s=TIMEOUT_S)
 
             async def publish(members: int) -> None:
-                for one in SETS:
-                    row = encode(["uint32", "uint256", "uint256"], [one, members, 1])
+                for operator_set in SETS:
+                    row = encode(["uint32", "uint256", "uint256"], [operator_set, members, 1])
                     assert (await sender.send(CallContract(verifier, PUBLISH + row))).succeeded
 
             await publish(members=1)
@@ -98,5 +98,5 @@ async def test_result_starts_63_phases_after_third_parties_join_the_operator_set
             )
             receipt = await sender.send(CallContract(machine, submission))
     assert receipt.succeeded
-    assert sum(isinstance(one.event, PhaseStarted) for one in receipt.events) == len(SETS) - 1
+    assert sum(isinstance(logged.event, PhaseStarted) for logged in receipt.events) == len(SETS) - 1
     assert receipt.gas_used <= GAS_CAP, "also with what is charged for storage"

@@ -105,7 +105,7 @@ async def test_a_long_payload_and_a_large_workflow_are_mined(
         paid = await opened.send(ExecuteWorkflow(await opened.registered(), b"\x05" * 8_192))
         assert paid.gas_used > GAS_CAP
         answers = await PlannedRegistration(opened.chain, WIDE, (), opened.sender.account.address).review()
-        assert not [one for one in answers.findings if one.severity is Severity.ERROR]
+        assert not [finding for finding in answers.findings if finding.severity is Severity.ERROR]
         assert (await opened.send(RegisterWorkflow(WIDE))).succeeded
 
 

@@ -54,7 +54,10 @@ ECDSA_TABLE = EcdsaOperatorTable(
     samples.SET,
     samples.TIMESTAMP,
     0,
-    tuple(EcdsaOperator(one.address, one.address, one.weights) for one in samples.TABLE.operators),
+    tuple(
+        EcdsaOperator(operator.address, operator.address, operator.weights)
+        for operator in samples.TABLE.operators
+    ),
     ECDSA_DOMAIN,
 )
 TABLES: dict[str, AnyTable] = {"bn254": samples.TABLE, "ecdsa": ECDSA_TABLE}
@@ -83,9 +86,15 @@ def certified(proof: StreamProof, table: AnyTable, signers: range) -> StreamProo
     about = proof.message_hash(SOURCE)
     digest = table.digest(about)
     if isinstance(table, EcdsaOperatorTable):
-        by_account = {samples.OPERATORS[one]: sign_digest(samples.SECRETS[one], digest) for one in signers}
+        by_account = {
+            samples.OPERATORS[signer_index]: sign_digest(samples.SECRETS[signer_index], digest)
+            for signer_index in signers
+        }
         return replace(proof, certificate=certify_ecdsa(table, about, by_account).encode())
-    by = {samples.OPERATORS[one]: sign(samples.KEYS[one], digest, samples.BACKEND) for one in signers}
+    by = {
+        samples.OPERATORS[signer_index]: sign(samples.KEYS[signer_index], digest, samples.BACKEND)
+        for signer_index in signers
+    }
     return replace(proof, certificate=certify(table, about, by, samples.BACKEND).encode())
 
 
@@ -97,7 +106,7 @@ def proof_case(curve: str, format: StreamFormat, signers: range) -> dict[str, An
     signed = StreamValue(ChainTime(samples.STARTED_AT + 299), 298, value, definition, format)
     unsigned = StreamProof(2, 7, Address(b"\x11" * 20), Attempt(1), Tick(300), Round(0), signed, b"")
     proof = replace(certified(unsigned, TABLES[curve], signers), tree=tree).with_keys(map(key_id, keys))
-    stake = sum(samples.WEIGHTS[one] for one in signers)
+    stake = sum(samples.WEIGHTS[signer_index] for signer_index in signers)
     return {
         "name": f"{curve}, format {format}, {len(signers)} of 5 signers",
         "curve": curve,
@@ -141,11 +150,11 @@ def build() -> dict[str, Any]:
                 "total_weights": [*table.total_weights],
                 "operators": [
                     {
-                        "address": str(one.address),
-                        "g1": [str(one.pubkey_g1.x), str(one.pubkey_g1.y)],
-                        "weights": [*one.weights],
+                        "address": str(operator.address),
+                        "g1": [str(operator.pubkey_g1.x), str(operator.pubkey_g1.y)],
+                        "weights": [*operator.weights],
                     }
-                    for one in table.operators
+                    for operator in table.operators
                 ],
             },
             "ecdsa": {
@@ -154,7 +163,8 @@ def build() -> dict[str, Any]:
                 "domain_separator": hexed(ECDSA_DOMAIN),
                 "total_weights": [*table.total_weights],
                 "operators": [
-                    {"key": str(one.key), "weights": [*one.weights]} for one in ECDSA_TABLE.operators
+                    {"key": str(operator.key), "weights": [*operator.weights]}
+                    for operator in ECDSA_TABLE.operators
                 ],
             },
         },

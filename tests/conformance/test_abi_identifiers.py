@@ -61,8 +61,8 @@ def test_what_has_a_name_of_theirs_has_its_signature_too(ours: str) -> None:
     for kind in LENGTHS:
         theirs = {signature for listed in CONTRACTS.values() for signature in listed[kind]}
         names = {_name(signature) for signature in theirs}
-        named_alike = {one for one in _declared(ours, kind) if _name(one) in names}
-        assert {_name(one) for one in named_alike - theirs} <= OUR_OWN[kind]
+        named_alike = {entry for entry in _declared(ours, kind) if _name(entry) in names}
+        assert {_name(declaration) for declaration in named_alike - theirs} <= OUR_OWN[kind]
 
 
 @pytest.mark.parametrize("name", CONTRACTS)

@@ -34,7 +34,9 @@ ERRORS = {
     "0x6568bdb8": "ReferenceTimestampDoesNotExist",
 }
 TIMESTAMP = ReferenceTimestamp(1_759_996_400)
-SETS: dict[int, dict[str, Any]] = {one["id"]: one for one in VECTORS["operator_sets"]}
+SETS: dict[int, dict[str, Any]] = {
+    operator_set["id"]: operator_set for operator_set in VECTORS["operator_sets"]
+}
 FLOW = VECTORS["mailbox_flow"]
 each_backend = pytest.mark.parametrize("backend", BACKENDS, ids=lambda backend: backend.name)
 
@@ -46,8 +48,11 @@ def operator(index: int) -> Address:
 @cache
 def table(set_id: int, backend: Backend) -> OperatorTable:
     rows = [
-        (SecretKey(int(one["sk"])).public_key(backend), tuple(StakeWeight(int(w)) for w in one["weights"]))
-        for one in SETS[set_id]["operators"]
+        (
+            SecretKey(int(operator["sk"])).public_key(backend),
+            tuple(StakeWeight(int(w)) for w in operator["weights"]),
+        )
+        for operator in SETS[set_id]["operators"]
     ]
     operators = tuple(
         Operator(operator(index), key.g1, key.g2, weights) for index, (key, weights) in enumerate(rows)
@@ -57,7 +62,7 @@ def table(set_id: int, backend: Backend) -> OperatorTable:
 
 
 def signatures(set_id: int, signers: list[int], digest: bytes, backend: Backend) -> dict[Address, G1Point]:
-    secrets = [int(one["sk"]) for one in SETS[set_id]["operators"]]
+    secrets = [int(operator["sk"]) for operator in SETS[set_id]["operators"]]
     return {operator(index): sign(SecretKey(secrets[index]), digest, backend) for index in signers}
 
 
@@ -65,10 +70,10 @@ def signatures(set_id: int, signers: list[int], digest: bytes, backend: Backend)
 @pytest.mark.parametrize("set_id", SETS)
 def test_a_table_has_the_verifier_s_leaves_root_key_and_totals(set_id: int, backend: Backend) -> None:
     expected, made = SETS[set_id], table(set_id, backend)
-    for index, (row, one) in enumerate(zip(made.operators, expected["operators"], strict=True)):
-        assert one["index"] == index
-        assert [str(row.pubkey_g1.x), str(row.pubkey_g1.y)] == one["pubkey"]
-        assert row.info.leaf() == raw(one["leaf"])
+    for index, (row, vector) in enumerate(zip(made.operators, expected["operators"], strict=True)):
+        assert vector["index"] == index
+        assert [str(row.pubkey_g1.x), str(row.pubkey_g1.y)] == vector["pubkey"]
+        assert row.info.leaf() == raw(vector["leaf"])
     assert made.root == raw(expected["root"])
     assert [str(made.aggregate_g1.x), str(made.aggregate_g1.y)] == expected["aggregate_pubkey"]
     assert [str(total) for total in made.total_weights] == expected["total_weights"]

@@ -37,7 +37,9 @@ def _load(name: str) -> Any:
 CERTIFICATES = _load("certificates_end_to_end.json")
 CASES: list[dict[str, Any]] = CERTIFICATES["cases"]
 CLOCK: int = CERTIFICATES["clock"]
-SETS: dict[int, dict[str, Any]] = {one["id"]: one for one in CERTIFICATES["operator_sets"]}
+SETS: dict[int, dict[str, Any]] = {
+    operator_set["id"]: operator_set for operator_set in CERTIFICATES["operator_sets"]
+}
 AVS = Address.parse(CASES[0]["operator_set"]["avs"])
 CASE_NAMES = [case["name"] for case in CASES]
 OUTCOMES: list[dict[str, Any]] = _load("bn254_keys_and_signatures.json")["verifier_outcomes"]
@@ -91,9 +93,10 @@ def _members(set_id: int) -> list[tuple[int, list[int]]]:
     """Secrets and weights. The stale set is not among the vectors' sets: its certificate names set 1's first two."""
     if set_id != STALE_SET:
         return [
-            (int(one["sk"]), [int(weight) for weight in one["weights"]]) for one in SETS[set_id]["operators"]
+            (int(operator["sk"]), [int(weight) for weight in operator["weights"]])
+            for operator in SETS[set_id]["operators"]
         ]
-    return [(int(one["sk"]), [1]) for one in SETS[1]["operators"][:2]]
+    return [(int(operator["sk"]), [1]) for operator in SETS[1]["operators"][:2]]
 
 
 async def _fill(network: Network, set_id: int) -> None:
@@ -228,31 +231,31 @@ async def test_rows_of_a_table_are_complete_and_in_index_order(network: Network)
     timestamp = CASES[0]["reference_timestamp"]
     for set_id, expected in SETS.items():
         (rows,) = await network.ask(set_id, "getOperatorTable", (str(AVS), set_id), timestamp)
-        for (_, g1, g2, weights), one in zip(rows, expected["operators"], strict=True):
-            assert [str(part) for part in g1] == one["pubkey"]
-            assert [str(weight) for weight in weights] == one["weights"]
-            public = SecretKey(int(one["sk"])).public_key(default_backend())
+        for (_, g1, g2, weights), vector in zip(rows, expected["operators"], strict=True):
+            assert [str(part) for part in g1] == vector["pubkey"]
+            assert [str(weight) for weight in weights] == vector["weights"]
+            public = SecretKey(int(vector["sk"])).public_key(default_backend())
             assert b"".join(part.to_bytes(32, "big") for pair in g2 for part in pair) == public.g2.to_bytes()
             (leaf,) = await network.ask(set_id, "calculateOperatorInfoLeaf", (g1, weights))
-            assert "0x" + leaf.hex() == one["leaf"]
+            assert "0x" + leaf.hex() == vector["leaf"]
 
 
 async def test_leaves_and_digests_are_the_vectors(network: Network) -> None:
-    for one in TREES["leaves"]:
-        pubkey = tuple(int(part, 16) for part in one["pubkey"])
+    for vector in TREES["leaves"]:
+        pubkey = tuple(int(part, 16) for part in vector["pubkey"])
         (leaf,) = await network.ask(
-            1, "calculateOperatorInfoLeaf", (pubkey, [int(w) for w in one["weights"]])
+            1, "calculateOperatorInfoLeaf", (pubkey, [int(w) for w in vector["weights"]])
         )
-        assert "0x" + leaf.hex() == one["leaf"]
-    for one in _load("digests_and_typehashes.json")["cases"]:
-        message_hash = bytes.fromhex(one["message_hash"][2:])
+        assert "0x" + leaf.hex() == vector["leaf"]
+    for vector in _load("digests_and_typehashes.json")["cases"]:
+        message_hash = bytes.fromhex(vector["message_hash"][2:])
         (digest,) = await network.ask(
-            1, "calculateCertificateDigest", one["reference_timestamp"], message_hash
+            1, "calculateCertificateDigest", vector["reference_timestamp"], message_hash
         )
-        assert "0x" + digest.hex() == one["bn254_digest"]
+        assert "0x" + digest.hex() == vector["bn254_digest"]
 
 
-@pytest.mark.parametrize("outcome", OUTCOMES, ids=[one["name"] for one in OUTCOMES])
+@pytest.mark.parametrize("outcome", OUTCOMES, ids=[case["name"] for case in OUTCOMES])
 async def test_single_signatures_come_out_as_on_eigenlayers_verifier(
     network: Network, outcome: dict[str, Any]
 ) -> None:
@@ -289,7 +292,7 @@ async def test_gas_stays_within_a_twentieth_of_eigenlayers(network: Network) -> 
 async def test_selectors_topics_and_errors_are_eigenlayers() -> None:
     abi = json.loads((_package_data() / "OperatorTable.json").read_text("utf-8"))["abi"]
     ours = {
-        kind: {_signature(one) for one in abi if one["type"] == kind}
+        kind: {_signature(entry) for entry in abi if entry["type"] == kind}
         for kind in ("function", "event", "error")
     }
     kinds = (("functions", "function", 4), ("events", "event", 32), ("errors", "error", 4))
@@ -305,7 +308,7 @@ def _package_data() -> Path:
 
 
 def _signature(entry: dict[str, Any]) -> str:
-    return f"{entry['name']}({','.join(_type(one) for one in entry['inputs'])})"
+    return f"{entry['name']}({','.join(_type(parameter) for parameter in entry['inputs'])})"
 
 
 def _type(entry: dict[str, Any]) -> str:

@@ -28,14 +28,16 @@ VECTORS = load("ecdsa_certificates")
 IDENTIFIERS = load("abi_identifiers")["contracts"]["ECDSACertificateVerifier"]
 NAMES = {identifier: signature.partition("(")[0] for signature, identifier in IDENTIFIERS["errors"].items()}
 MESSAGE = MessageHash(raw(VECTORS["message_hash"]))
-SECRETS = {Address.parse(one["address"]): raw(one["private_key"]) for one in VECTORS["operators"]}
+SECRETS = {
+    Address.parse(operator["address"]): raw(operator["private_key"]) for operator in VECTORS["operators"]
+}
 TABLE = EcdsaOperatorTable(
     OperatorSetId(Address.parse(VECTORS["operator_set"]["avs"]), VECTORS["operator_set"]["id"]),
     ReferenceTimestamp(VECTORS["reference_timestamp"]),
     0,
     tuple(
-        EcdsaOperator(key, key, tuple(StakeWeight(int(weight)) for weight in one["weights"]))
-        for key, one in zip(SECRETS, VECTORS["operators"], strict=True)
+        EcdsaOperator(key, key, tuple(StakeWeight(int(weight)) for weight in vector["weights"]))
+        for key, vector in zip(SECRETS, VECTORS["operators"], strict=True)
     ),
     ecdsa_domain_separator(Address.parse(VECTORS["verifier"]), VECTORS["version"].encode()[:1]),
 )

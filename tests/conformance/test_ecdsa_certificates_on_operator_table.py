@@ -83,8 +83,8 @@ async def verifier() -> AsyncIterator[Verifier]:
             VERIFIER, TABLE.encode_call("configureOperatorSet", OPERATOR_SET, MAX_STALENESS_S)
         )
         rows = [
-            (one["address"], one["address"], [int(weight) for weight in one["weights"]])
-            for one in VECTORS["operators"]
+            (operator["address"], operator["address"], [int(weight) for weight in operator["weights"]])
+            for operator in VECTORS["operators"]
         ]
         await anvil.request("evm_setNextBlockTimestamp", TIMESTAMP)
         await verifier.transact(VERIFIER, TABLE.encode_call("publishTable", OPERATOR_SET, rows))
@@ -151,14 +151,14 @@ async def test_a_certificate_is_good_until_the_tables_last_second(verifier: Veri
 async def test_digests_and_domain_are_the_vectors(verifier: Verifier) -> None:
     (digest,) = await verifier.ask("calculateCertificateDigest", TIMESTAMP, raw(VECTORS["message_hash"]))
     assert digest == raw(VECTORS["digest"])
-    for one in DIGESTS["cases"]:
-        assert one["ecdsa_verifier"] == VERIFIER
-        assert await verifier.ask("domainSeparator") == (raw(one["ecdsa_domain_separator"]),)
-        arguments = one["reference_timestamp"], raw(one["message_hash"])
-        assert await verifier.ask("calculateCertificateDigest", *arguments) == (raw(one["ecdsa_digest"]),)
+    for vector in DIGESTS["cases"]:
+        assert vector["ecdsa_verifier"] == VERIFIER
+        assert await verifier.ask("domainSeparator") == (raw(vector["ecdsa_domain_separator"]),)
+        arguments = vector["reference_timestamp"], raw(vector["message_hash"])
+        assert await verifier.ask("calculateCertificateDigest", *arguments) == (raw(vector["ecdsa_digest"]),)
         (preimage,) = await verifier.ask("calculateCertificateDigestBytes", *arguments)
-        assert preimage[:34] == b"\x19\x01" + raw(one["ecdsa_domain_separator"])
-        assert keccak(preimage) == raw(one["ecdsa_digest"])
+        assert preimage[:34] == b"\x19\x01" + raw(vector["ecdsa_domain_separator"])
+        assert keccak(preimage) == raw(vector["ecdsa_digest"])
     (typehash,) = await verifier.ask("ECDSA_CERTIFICATE_TYPEHASH")
     assert typehash == raw(
         DIGESTS["typehashes"]["ECDSACertificate(uint32 referenceTimestamp,bytes32 messageHash)"]
@@ -167,8 +167,8 @@ async def test_digests_and_domain_are_the_vectors(verifier: Verifier) -> None:
 
 async def test_the_table_is_the_vectors_in_its_order(verifier: Verifier) -> None:
     rows = [
-        (Address.parse(one["address"]), tuple(int(weight) for weight in one["weights"]))
-        for one in VECTORS["operators"]
+        (Address.parse(operator["address"]), tuple(int(weight) for weight in operator["weights"]))
+        for operator in VECTORS["operators"]
     ]
     (infos,) = await verifier.ask("getOperatorInfos", OPERATOR_SET, TIMESTAMP)
     assert list(infos) == rows

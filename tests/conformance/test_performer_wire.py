@@ -12,7 +12,8 @@ from hourglass.workflow.phase_payload import format_task_id
 
 WIRE = load("performer_wire")
 KINDS: dict[str, type[Message]] = {
-    one.DESCRIPTOR.name: one for one in (StartSyncRequest, StartSyncResponse, TaskRequest, TaskResponse)
+    message_type.DESCRIPTOR.name: message_type
+    for message_type in (StartSyncRequest, StartSyncResponse, TaskRequest, TaskResponse)
 }
 OF_EXECUTORS = {"TaskSubmission", "TaskResult"}
 """Between Hourglass' aggregator and its executors: `test_ponos_wire.py` has them."""

@@ -30,7 +30,7 @@ def phase(case: dict[str, Any]) -> PhaseDefinition:
         case["name"],
         PhaseType(case["phase_type"]),
         case["timeout"],
-        tuple(PhaseIndex(one) for one in case["dependencies"]),
+        tuple(PhaseIndex(index) for index in case["dependencies"]),
         raw(case["trigger_condition"]),
         case["operator_set_id"],
         raw(case["metadata"]),
@@ -40,8 +40,8 @@ def phase(case: dict[str, Any]) -> PhaseDefinition:
 
 
 def test_types_keep_their_numbers_and_new_ones_come_after() -> None:
-    assert {one.name: int(one) for one in PhaseType} == VECTORS["phase_type_enum"]
-    known = {one.name: int(one) for one in TriggerConditionType}
+    assert {phase_type.name: int(phase_type) for phase_type in PhaseType} == VECTORS["phase_type_enum"]
+    known = {condition_type.name: int(condition_type) for condition_type in TriggerConditionType}
     assert known | VECTORS["trigger_enum"] == known
     added = [number for name, number in known.items() if name not in VECTORS["trigger_enum"]]
     assert min(added) > max(VECTORS["trigger_enum"].values())

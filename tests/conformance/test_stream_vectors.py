@@ -31,12 +31,12 @@ def test_the_code_still_produces_the_vectors() -> None:
 @pytest.mark.parametrize("tree", VECTORS["trees"], ids=lambda tree: len(tree["values"]))
 def test_trees_match_a_separate_implementation(tree: dict[str, Any]) -> None:
     leaves = {}
-    for one in tree["values"]:
-        id = raw(one["key"]) if one["key"].startswith("0x") else keccak(one["key"].encode())
-        fields = 0, id, int(one["value"]), int(one["confidence"])
+    for leaf in tree["values"]:
+        id = raw(leaf["key"]) if leaf["key"].startswith("0x") else keccak(leaf["key"].encode())
+        fields = 0, id, int(leaf["value"]), int(leaf["confidence"])
         node = leaves[id] = keccak(encode_packed(["uint8", "bytes32", "int64", "uint64"], fields))
-        assert (id, node) == (raw(one["id"]), raw(one["leaf"]))
-        for sibling in one["path"]:
+        assert (id, node) == (raw(leaf["id"]), raw(leaf["leaf"]))
+        for sibling in leaf["path"]:
             node = keccak(b"\1" + b"".join(sorted([node, raw(sibling)])))
         assert node == raw(tree["root"])
     level = [leaves[id] for id in sorted(leaves)]
@@ -50,7 +50,7 @@ def test_trees_match_a_separate_implementation(tree: dict[str, Any]) -> None:
 def test_a_proof_verifies_only_with_a_quorum(case: dict[str, Any]) -> None:
     proof = StreamProof.decode(raw(case["proof"]))
     assert proof.encode() == raw(case["proof"])
-    assert [one.value for one in proof.keyed] == [int(one["value"]) for one in case["values"]]
+    assert [leaf.value for leaf in proof.keyed] == [int(leaf["value"]) for leaf in case["values"]]
     if case["has_quorum"]:
         check(proof, case["curve"])
     else:

@@ -43,11 +43,13 @@ pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 
 def operators() -> tuple[Operator, ...]:
-    found = next(one for one in VECTORS["operator_sets"] if one["id"] == SET.number)
+    found = next(
+        operator_set for operator_set in VECTORS["operator_sets"] if operator_set["id"] == SET.number
+    )
     rows = []
-    for index, one in enumerate(found["operators"]):
-        key = SecretKey(int(one["sk"])).public_key(default_backend())
-        weights = tuple(StakeWeight(int(weight)) for weight in one["weights"])
+    for index, operator in enumerate(found["operators"]):
+        key = SecretKey(int(operator["sk"])).public_key(default_backend())
+        weights = tuple(StakeWeight(int(weight)) for weight in operator["weights"])
         rows.append(Operator(Address(bytes([index + 1]) * 20), key.g1, key.g2, weights))
     return tuple(rows)
 
@@ -131,7 +133,9 @@ async def test_a_task_has_the_vectors_hash_and_takes_their_certificate_and_no_le
 
 def signed_by(signers: list[int]) -> bytes:
     """abi.encode of these operators' certificate of the result."""
-    found = next(one for one in VECTORS["operator_sets"] if one["id"] == SET.number)["operators"]
+    found = next(
+        operator_set for operator_set in VECTORS["operator_sets"] if operator_set["id"] == SET.number
+    )["operators"]
     message_hash = MessageHash(raw(FLOW["message_hash"]))
     backend = default_backend()
     made = {

@@ -46,7 +46,10 @@ async def visit(browser: Browser) -> AsyncIterator[Open]:
         page.on("pageerror", lambda error: complaints.append(str(error)))
         page.on("dialog", lambda dialog: complaints.append(f"a dialog says {dialog.message}"))
         host = "/".join(url.split("/")[:3])
-        page.on("request", lambda one: None if one.url.startswith(host) else complaints.append(one.url))
+        page.on(
+            "request",
+            lambda request: None if request.url.startswith(host) else complaints.append(request.url),
+        )
         await page.goto(url)
         return page
 

@@ -301,7 +301,7 @@ async def test_every_page_is_accessible_and_fits_its_screen(
         await page.add_script_tag(path=AXE)
         found = await page.evaluate("axe.run()")
         assert found["passes"]
-        assert [one["id"] for one in found["violations"] if one["impact"] in SERIOUS] == []
+        assert [violation["id"] for violation in found["violations"] if violation["impact"] in SERIOUS] == []
         width = await page.evaluate("document.documentElement.scrollWidth")
         assert width <= viewport["width"], f"{place} is wider than the screen"
 

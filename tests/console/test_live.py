@@ -94,4 +94,4 @@ async def test_a_workflow_s_results_are_a_line_that_leads_to_its_executions(show
         async with session.get(f"{shown.url}workflows/0x{'7' * 64}") as unknown:
             assert (unknown.status, "Unknown workflow" in await unknown.text()) == (404, True)
     assert "polyline" in page
-    assert all(f"/console/executions/0x{one.hex()}" in page for one in executions)
+    assert all(f"/console/executions/0x{execution.hex()}" in page for execution in executions)

@@ -130,4 +130,4 @@ def test_prometheus_has_the_name_of_every_operator(compose: Compose, prometheus:
 def _states(prometheus: int) -> list[str]:
     """Return the health of each Prometheus target."""
     with urlopen(f"http://127.0.0.1:{prometheus}/api/v1/targets", timeout=TIMEOUT_S) as answer:
-        return [one["health"] for one in json.load(answer)["data"]["activeTargets"]]
+        return [target["health"] for target in json.load(answer)["data"]["activeTargets"]]

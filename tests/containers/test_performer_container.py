@@ -57,7 +57,7 @@ async def running(image: str, operator: Address = OPERATOR, **settings: Any) -> 
 async def containers_of(operator: Address) -> list[dict[str, Any]]:
     async with aiodocker.Docker() as docker:
         found = await docker.containers.list(all=1, filters=f'{{"label": ["{OWNER_LABEL}={operator}"]}}')
-        return [await one.show() for one in found]
+        return [await container.show() for container in found]
 
 
 async def test_container_serves_tasks_and_phases_and_is_removed_on_exit(image: str) -> None:
@@ -74,7 +74,7 @@ async def test_container_serves_tasks_and_phases_and_is_removed_on_exit(image: s
         assert host["Memory"] == 2_048 * 1024 * 1024
         assert host["PidsLimit"] == 512
         ports = shown["NetworkSettings"]["Ports"]["8080/tcp"]
-        assert {one["HostIp"] for one in ports} == {"127.0.0.1"}
+        assert {binding["HostIp"] for binding in ports} == {"127.0.0.1"}
     assert await containers_of(OPERATOR) == []
 
 

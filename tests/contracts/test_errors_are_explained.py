@@ -44,7 +44,7 @@ def test_every_error_has_its_notice(source: str, name: str, compiled: ModuleType
     artifact = _artifact(compiled.CONTRACTS / "out" / f"{source}.sol", name)
     errors = {abi_to_signature(entry) for entry in artifact["abi"] if entry["type"] == "error"}
     explained = {
-        signature: " ".join(one["notice"] for one in notices)
+        signature: " ".join(notice["notice"] for notice in notices)
         for signature, notices in artifact["userdoc"]["errors"].items()
     }
     own = {signature for signature in errors if not signature.startswith(OTHERS)}

@@ -92,7 +92,7 @@ async def test_a_validation_rehearses_with_the_approval_and_sends_nothing(
     chain, token = vault.chain, await token_of(vault)
     nonce = await chain.next_nonce(world.admin.address)
     answers = await PlannedRegistration(chain, TWO_PHASES, (), world.admin.address).review()
-    assert not [one for one in answers.findings if one.severity.value == "error"]
+    assert not [finding for finding in answers.findings if finding.severity.value == "error"]
     assert answers.costs.execute_gas is not None
     assert answers.costs.prices is not None
     assert answers.costs.prices.currency.token == token

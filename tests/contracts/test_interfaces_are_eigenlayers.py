@@ -43,7 +43,12 @@ def _interfaces(contracts: Path) -> Iterator[tuple[str, list[Any]]]:
     """Every interface whose name begins as one of EigenLayer's does, by that name, and its newest ABI."""
     for source in sorted((contracts / "src").rglob("I*.sol")):
         name = next(
-            (_bare(one) for one in THEIRS if source.stem.removeprefix("I").startswith(_bare(one))), None
+            (
+                _bare(declaration)
+                for declaration in THEIRS
+                if source.stem.removeprefix("I").startswith(_bare(declaration))
+            ),
+            None,
         )
         if name is None:
             continue

@@ -60,8 +60,8 @@ def _retype(layout: ModuleType, new: dict[str, Any]) -> None:
 
 def _widen(layout: ModuleType, new: dict[str, Any]) -> None:
     members = tuple(
-        replace(one, bytes=4, type="uint32") if one.label == "resultLength" else one
-        for one in new["Phase"].members
+        replace(member, bytes=4, type="uint32") if member.label == "resultLength" else member
+        for member in new["Phase"].members
     )
     new["Phase"] = replace(new["Phase"], members=members)
 
@@ -117,8 +117,8 @@ def _fill_free_bits(layout: ModuleType, new: dict[str, Any]) -> None:
 
 def _rename_as_documented(layout: ModuleType, new: dict[str, Any]) -> None:
     members = tuple(
-        replace(one, label="resolvedMask") if one.label == "completedMask" else one
-        for one in new["Execution"].members
+        replace(member, label="resolvedMask") if member.label == "completedMask" else member
+        for member in new["Execution"].members
     )
     assert members != new["Execution"].members
     new["Execution"] = replace(new["Execution"], members=members)

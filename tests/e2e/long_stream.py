@@ -95,7 +95,7 @@ class Run:
             await self.command("deploy", "stream-feed", "ticker", "--description", name, *where)
             for name in ("judge", "feed")
         ]
-        self.places.append(Place(chain, *(Address.parse(one["feed"]) for one in made)))
+        self.places.append(Place(chain, *(Address.parse(feed["feed"]) for feed in made)))
 
     async def execute(self) -> None:
         started = await self.command("workflow", "execute", "ticker", "--no-wait")
@@ -108,10 +108,10 @@ class Run:
         ) as client:
             values = client.stream(ticker, ticker.phases[0], creator=str(self.play.admin.address))
             async with aclosing(values) as streamed:
-                async for one in streamed:
-                    self.proofs.append(StreamProof.decode(one.proof))
-                    if abs(one.value - 1_000 * time.time()) > TRUE_WITHIN_MS:
-                        self.amiss.append(f"the value of {one.time} is {one.value}")
+                async for update in streamed:
+                    self.proofs.append(StreamProof.decode(update.proof))
+                    if abs(update.value - 1_000 * time.time()) > TRUE_WITHIN_MS:
+                        self.amiss.append(f"the value of {update.time} is {update.value}")
                     for place in self.places:
                         group.create_task(self.verify(place, self.proofs[-1]))
 
@@ -155,8 +155,8 @@ class Run:
 
     def in_words(self) -> str:
         places = "; ".join(
-            f"chain {one.chain.chain_id}: {one.verified} verified, feed {one.oldest_s:.0f} s old at most"
-            for one in self.places
+            f"chain {place.chain.chain_id}: {place.verified} verified, feed {place.oldest_s:.0f} s old at most"
+            for place in self.places
         )
         return f"{len(self.proofs)} values, {sum(self.missed)} missed, {max(self.missed, default=0)} in a row; {places}"
 
@@ -165,7 +165,7 @@ class Run:
             self.amiss.append("the stream has begun late, or stopped")
         if max(self.missed) > MOST_MISSED:
             self.amiss.append(f"{max(self.missed)} ticks in a row have no value")
-        if len({Certificate.decode(one.certificate).reference_timestamp for one in self.proofs}) < 2:
+        if len({Certificate.decode(proof.certificate).reference_timestamp for proof in self.proofs}) < 2:
             self.amiss.append("no value was signed on the new stake table")
         for place in self.places:
             if not 0 < place.oldest_s <= OLDEST_FEED_S:
@@ -200,8 +200,8 @@ async def running(
             made.add_place(home), made.add_place(other.chain, "--chain", str(other.chain_id))
         )
         feeds = ", ".join(
-            f'Consumer("{one.feed}", chain_id={None if one.chain is home else other.chain_id})'
-            for one in made.places
+            f'Consumer("{place.feed}", chain_id={None if place.chain is home else other.chain_id})'
+            for place in made.places
         )
         file.write_text(WORKFLOW.format(feeds=f"[{feeds}]", **terms), "utf-8")
         await made.command("workflow", "register", spec)
@@ -210,7 +210,7 @@ async def running(
 
 async def streamed(seconds: int, say: Callable[[str], None]) -> Run:
     async with running(seconds // EXECUTIONS + OVERLAP_S) as made, witnessing(made.play.network) as witness:
-        first, second = (one.process for one in made.play.network.aggregators)
+        first, second = (aggregator.process for aggregator in made.play.network.aggregators)
         agent = made.play.agent(2)
 
         async def restart() -> None:
@@ -230,14 +230,16 @@ async def streamed(seconds: int, say: Callable[[str], None]) -> Run:
         await made.execute()
         async with asyncio.TaskGroup() as group:
             following, begun = group.create_task(made.follow(group)), time.monotonic()
-            for share, what, step in sorted(steps, key=lambda one: one[0]):
+            for share, what, step in sorted(steps, key=lambda item: item[0]):
                 await asyncio.sleep(begun + share * seconds - time.monotonic())
                 say(f"{time.monotonic() - begun:5.0f} s  {what or made.in_words()}")
                 if step is not None:
                     await step()
             following.cancel()
         await made.judge(seconds)
-        made.amiss += [f"{one.operator} has signed twice" for one in witness.slots_signed_twice()]
+        made.amiss += [
+            f"{attestation.operator} has signed twice" for attestation in witness.slots_signed_twice()
+        ]
     return made
 
 

@@ -78,8 +78,8 @@ async def blocks_taken(play: LocalNetworkDriver, execution: ExecutionId) -> int:
     """From the start's block to that of the last phase."""
     head = await play.chain.head()
     events = await play.chain.execution_events(execution, BlockNumber(0), head.number)
-    (start,) = (one.block for one in events if isinstance(one.event, WorkflowExecutionStarted))
-    return max(one.block for one in events if isinstance(one.event, PhaseCompleted)) - start
+    (start,) = (logged.block for logged in events if isinstance(logged.event, WorkflowExecutionStarted))
+    return max(logged.block for logged in events if isinstance(logged.event, PhaseCompleted)) - start
 
 
 @pytest.mark.parametrize("workflow", SPECS)

@@ -86,7 +86,7 @@ async def until_told(
     """The latest that the webhook has heard of this alert, once it is that."""
 
     def latest() -> tuple[str, dict[str, Any]]:
-        about = [one for one in pager.told(alert) if labels.items() <= one[1]["labels"].items()]
+        about = [fired for fired in pager.told(alert) if labels.items() <= fired[1]["labels"].items()]
         return about[-1] if about else ("", {})
 
     async def is_so() -> bool:

@@ -18,5 +18,5 @@ async def test_chaos_run_with_every_fault_kind_violates_no_invariant() -> None:
     outcome = await run(plan, diary.append)
     told = "\n".join((*diary, *outcome.broken, str(outcome.logs)))
     assert not outcome.broken, told
-    assert {one.fault.kind for one in outcome.struck} == ALL
+    assert {strike.fault.kind for strike in outcome.struck} == ALL
     assert outcome.counts.completed == outcome.counts.executions, told

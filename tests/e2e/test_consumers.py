@@ -175,7 +175,7 @@ def test_a_result_starts_a_workflow_of_another_avs_which_completes(scene: Scene,
     scene.delivered("relay", "certified")
 
     def ended() -> list[Any]:
-        return [one for one in neighbour.ask("status") if one["status"] == "COMPLETED"]
+        return [row for row in neighbour.ask("status") if row["status"] == "COMPLETED"]
 
     completed = eventually_blocking(ended, "the other workflow's end")
     last = neighbour.ask("status", completed[0]["execution"])[-1]

@@ -77,7 +77,7 @@ def test_whoever_starts_an_execution_that_fails_is_paid(shell: Shell) -> None:
     with ThreadPoolExecutor() as pool:
         executing = pool.submit(shell.run, *failing)
         eventually_blocking(
-            lambda: "4.5 ETH" in {one["free"] for one in shell.ask("cover", "list", "covered")}, "the sale"
+            lambda: "4.5 ETH" in {row["free"] for row in shell.ask("cover", "list", "covered")}, "the sale"
         )
         asyncio.run(let_phases_time_out(shell.network_file))
         failed = executing.result()
@@ -90,7 +90,7 @@ def test_whoever_starts_an_execution_that_fails_is_paid(shell: Shell) -> None:
     assert "timeout" not in refusal
     # The account has underwritten it itself, and gets the premium, too.
     assert shell.ask("cover", "claim", execution)["paid out"] == "0.51 ETH"
-    paid = {one["offer"]: one for one in shell.ask("cover", "list", "covered")}[offer["offer"]]
+    paid = {row["offer"]: row for row in shell.ask("cover", "list", "covered")}[offer["offer"]]
     assert (paid["free"], paid["for one execution"], paid["to be renewed"]) == ("4.5 ETH", "0 ETH", True)
     assert "No offer" in shell.refused("workflow", "execute", "covered", "-i", "fail", "--cover", "0.5")
     assert shell.ask("cover", "renew", str(offer["offer"]))["for one execution"] == "1 ETH"

@@ -52,7 +52,7 @@ async def test_aggregator_killed_after_half_the_signatures_and_two_agents_mid_ph
         assert await play.until_ended(execution) is ExecutionStatus.COMPLETED
         assert (await play.phase(execution, 0)).result == b"CARRY ON"
         assert seen.slots_signed_twice() == []
-        assert {str(one.operator) for one in seen.attestations} >= {
+        assert {str(attestation.operator) for attestation in seen.attestations} >= {
             str(play.network.agents[1].account.address),
             str(play.network.agents[4].account.address),
         }
@@ -70,7 +70,7 @@ async def test_aggregator_killed_between_proposal_and_quorum(
 
         async def observed() -> bool:
             known = await play.known(execution, 0)
-            return sum(bool(one["observed"]) for one in known.get("operators", ())) == 2
+            return sum(bool(operator["observed"]) for operator in known.get("operators", ())) == 2
 
         await play.until("two observations", observed)
         aggregator = play.network.aggregators[0].process
@@ -96,7 +96,7 @@ async def test_execution_completes_after_bus_is_wiped_mid_phase(
 
     async def observed() -> bool:
         known = await play.known(execution, 0)
-        return any(one["observed"] for one in known.get("operators", ()))
+        return any(operator["observed"] for operator in known.get("operators", ()))
 
     await play.until("the first observation", observed)
     await play.network.nats.kill()

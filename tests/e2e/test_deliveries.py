@@ -78,7 +78,9 @@ class Scene:
         newest = await chain.latest_workflow(admin.address, name)
         assert newest is not None
         receipt = await TransactionSender(chain, admin).send(ExecuteWorkflow(newest.workflow_id, b"go"))
-        (started,) = (one.event for one in receipt.events if isinstance(one.event, WorkflowExecutionStarted))
+        (started,) = (
+            logged.event for logged in receipt.events if isinstance(logged.event, WorkflowExecutionStarted)
+        )
         return started.execution_id
 
     async def executed(self) -> ExecutionId:
@@ -92,9 +94,9 @@ class Scene:
         head = await self.play.chain.head()
         logged = await self.deliveries.events(BlockNumber(0), head.number)
         return [
-            one.block
-            for one in logged
-            if isinstance(one.event, Delivered) and one.event.execution_id == execution
+            entry.block
+            for entry in logged
+            if isinstance(entry.event, Delivered) and entry.event.execution_id == execution
         ]
 
     async def until_delivered(self, *executions: ExecutionId) -> None:

@@ -60,14 +60,18 @@ async def test_a_project_is_deployed_run_and_called_by_its_scripts(anvil: Anvil,
     patient = (TEMPLATE / "workflow.py").read_text("utf-8").replace("timeout=60", "timeout=600")
     (project.folder / "workflow.py").write_text(patient, "utf-8")
     # The third executor would only cost time.
-    project.change(executor={"operators": [{"address": one, "weight": 100} for one in OPERATORS[:2]]})
+    project.change(
+        executor={"operators": [{"address": operator, "weight": 100} for operator in OPERATORS[:2]]}
+    )
     deployed = await asyncio.to_thread(project.merge, "deployL2Contracts")
-    names = [one["name"] for one in deployed["deployed_l2_contracts"]]
+    names = [contract["name"] for contract in deployed["deployed_l2_contracts"]]
     assert names[:4] == ["operatorTable", "ecdsaOperatorTable", "taskMailbox", "workflowStateMachine"]
     assert "deliveries" in names
-    for one in deployed["deployed_l2_contracts"]:
-        assert json.loads((project.folder / one["abi"]).read_text("utf-8"))["abi"], "as DevKit reads it"
-        assert len(await anvil.request("eth_getCode", one["address"], "latest")) > 100
+    for l2_contract in deployed["deployed_l2_contracts"]:
+        assert json.loads((project.folder / l2_contract["abi"]).read_text("utf-8"))["abi"], (
+            "as DevKit reads it"
+        )
+        assert len(await anvil.request("eth_getCode", l2_contract["address"], "latest")) > 100
     with running(project) as nodes:
         registered = await asked(project, workflow="register", module="workflow.py", name="oracle")
         assert (registered["workflow"], registered["phases"]) == ("oracle", 2)
@@ -145,7 +149,9 @@ async def test_operators_and_stake_are_eigenlayers_where_the_context_names_its_c
     finished = await asyncio.to_thread(project.with_context, "deployL2Contracts")
     assert "already has a task configuration" in finished.stderr, "an AVS that moves over keeps them"
     project.context |= printed(finished)
-    deployed = {one["name"]: one["address"] for one in project.context["deployed_l2_contracts"]}
+    deployed = {
+        contract["name"]: contract["address"] for contract in project.context["deployed_l2_contracts"]
+    }
     assert deployed["taskMailbox"] == str(mailbox)
     machine = "WorkflowStateMachine", deployed["workflowStateMachine"]
     assert await view(anvil, *machine, "verifier") == world.verifier

@@ -201,9 +201,9 @@ def test_release_says_per_operator_set_what_runs_there(project: Project, docker:
     )
     released = printed(finished)
     assert released.keys() == {"0", "1"}
-    for one in released.values():
-        assert (one["digest"], one["registry"]) == (DIGEST, "ghcr.io/me/avs")
-        spec = yaml.safe_load(one["runtimeSpec"])
+    for component in released.values():
+        assert (component["digest"], component["registry"]) == (DIGEST, "ghcr.io/me/avs")
+        spec = yaml.safe_load(component["runtimeSpec"])
         assert (spec["apiVersion"], spec["kind"], spec["version"]) == (
             "eigenruntime.io/v1alpha1",
             "Hourglass",

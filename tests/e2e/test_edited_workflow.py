@@ -49,7 +49,7 @@ def test_a_changed_schedule_replaces_the_one_before(tmp_path: Path) -> None:
     with local_network(tmp_path, f"{file}:greeting", operators=2) as shell:
 
         def scheduled() -> list[str]:
-            return [one["every"] for one in shell.ask("schedule", "list")]
+            return [row["every"] for row in shell.ask("schedule", "list")]
 
         eventually_blocking(lambda: scheduled() == ["604800s"], "its schedule")
         by_hand = ("schedule", "create", "greeting", "--every", "3d", "--deposit", "1")

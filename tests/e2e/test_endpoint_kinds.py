@@ -40,7 +40,9 @@ async def test_a_network_goes_on_when_its_chain_s_node_is_restarted(
             assert await play.until_ended(await play.execute(SPEC, b"2")) is ExecutionStatus.COMPLETED
             await play.until("a new subscription", subscribed_again)
             said = [json.loads(line) for line in log.read_text().splitlines()]
-    assert not [one for one in said if one["level"] == "error"], "and nothing but this project's own lines"
-    assert {one.get("reason") for one in said} <= {None, "chain_unreachable"}, (
+    assert not [entry for entry in said if entry["level"] == "error"], (
+        "and nothing but this project's own lines"
+    )
+    assert {entry.get("reason") for entry in said} <= {None, "chain_unreachable"}, (
         "it understands all that it is asked"
     )

@@ -179,7 +179,7 @@ def test_a_creator_provides_for_deliveries_and_the_aggregator_is_paid(shell: She
 def test_whoever_has_less_than_the_fees_is_told_before(shell: Shell) -> None:
     poor = "0x" + "4b" * 20
     report = shell.ask("workflow", "validate", f"{SINGLE}:single", "--creator", poor, code=1)
-    (text,) = [one["text"] for one in report["findings"] if one["rule"] == "fees"]
+    (text,) = [finding["text"] for finding in report["findings"] if finding["rule"] == "fees"]
     assert text.endswith("has 0 ETH, but the fees are 0.013 ETH.")
 
 

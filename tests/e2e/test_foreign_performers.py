@@ -80,7 +80,7 @@ async def until_over(play: LocalNetworkDriver, mailbox: EvmTaskMailbox, task: Ta
 def said(play: LocalNetworkDriver, name: str) -> set[str]:
     """Reasons and events in a node's log."""
     notes = [json.loads(line) for line in play.network.logs()[name].splitlines() if line.startswith("{")]
-    return {str(one.get(key)) for one in notes for key in ("reason", "event")}
+    return {str(entry.get(key)) for entry in notes for key in ("reason", "event")}
 
 
 async def test_three_kinds_of_performers_sign_the_same_bytes_for_tasks_and_phases(
@@ -117,7 +117,7 @@ async def test_killed_in_the_middle_of_a_task_it_is_done_after_all_and_a_false_a
         assert (done.status, done.result) == (TaskStatus.VERIFIED, deadly[::-1])
 
         async def is_logged() -> bool:
-            everything = set[str]().union(*(said(play, one.name) for one in play.network.agents))
+            everything = set[str]().union(*(said(play, agent.name) for agent in play.network.agents))
             return {
                 "performer_crashed",
                 "performer_wrong_answer",
@@ -133,5 +133,7 @@ async def test_killed_in_the_middle_of_a_task_it_is_done_after_all_and_a_false_a
         await play.network.anvil.increase_time(SLA_S + 1)
         assert (await until_over(play, mailbox, stolen)).status is TaskStatus.EXPIRED
         assert not heard.slots_signed_twice()
-        assert not [one for one in heard.attestations if one.slot.execution_id == stolen]
-        assert [one for one in heard.attestations if one.slot.execution_id == dying]
+        assert not [
+            attestation for attestation in heard.attestations if attestation.slot.execution_id == stolen
+        ]
+        assert [attestation for attestation in heard.attestations if attestation.slot.execution_id == dying]

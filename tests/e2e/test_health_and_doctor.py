@@ -113,7 +113,7 @@ async def failures(node: LocalNode) -> dict[str, str]:
     """What `hourglass health` says, by the reason's code."""
     url = f"http://127.0.0.1:{settings_of(node)['api']['port']}"
     checks = await eventually(lambda: asyncio.to_thread(fetch_readiness, url), f"the API of {node.name}")
-    return {one["reason"]: one["says"] for one in checks.values() if not one["passes"]}
+    return {check["reason"]: check["says"] for check in checks.values() if not check["passes"]}
 
 
 async def until_failures_are(node: LocalNode, codes: set[str]) -> dict[str, str]:
@@ -136,9 +136,9 @@ async def until_both_say(node: LocalNode, reason: Reason, remedy: str) -> None:
     kind = NodeType.aggregator if node.name.startswith("aggregator") else NodeType.agent
     model: Any = load_settings_model(kind)
     found = await run_checks(kind, model.model_validate(settings_of(node)))
-    unfit = [one for one in found if one.verdict in UNFIT]
-    assert {one.reason for one in unfit} == {reason}, found
-    assert all(remedy in one.remedy for one in unfit), unfit
+    unfit = [result for result in found if result.verdict in UNFIT]
+    assert {result.reason for result in unfit} == {reason}, found
+    assert all(remedy in result.remedy for result in unfit), unfit
 
 
 async def until_both_are_content(node: LocalNode) -> None:
@@ -169,11 +169,11 @@ async def test_a_server_that_stores_nothing_is_named_everywhere_until_it_is_rest
     resource.prlimit(network.nats.process.pid, resource.RLIMIT_FSIZE, (UNLIMITED, UNLIMITED))
     who = str(aggregator.account.address)
     await watched.pager.until(
-        lambda pager: any(one["labels"]["instance"] == who for _, one in pager.told("HourglassBusFull"))
+        lambda pager: any(alert["labels"]["instance"] == who for _, alert in pager.told("HourglassBusFull"))
     )
     await until_both_say(watched.nodes[0], Reason.BUS_FULL, "restart the server")
     lines = [json.loads(line) for line in aggregator.process.log.read_text("utf-8").splitlines()]
-    assert {one["level"] for one in lines if one.get("reason") == "bus_full"} == {"warning", "error"}
+    assert {entry["level"] for entry in lines if entry.get("reason") == "bus_full"} == {"warning", "error"}
 
     await network.nats.stop()
     await network.nats.start_process()
@@ -246,17 +246,17 @@ async def test_a_clock_that_is_ahead_is_named_and_no_endpoint_is_blamed(watched:
     try:
         await watched.pager.until(
             lambda pager: any(
-                one["labels"]["instance"] == who for _, one in pager.told("HourglassClockWrong")
+                alert["labels"]["instance"] == who for _, alert in pager.told("HourglassClockWrong")
             )
         )
         assert not any(
-            one["labels"]["instance"] == who for _, one in watched.pager.told("HourglassChainLags")
+            alert["labels"]["instance"] == who for _, alert in watched.pager.told("HourglassChainLags")
         )
         await until_failures_are(node, set())
         asked = (*AN_HOUR_AHEAD, "doctor", "agent", "--config", str(config), "--json")
         doctor = await asyncio.create_subprocess_exec(*asked, stdout=asyncio.subprocess.PIPE)
         told = json.loads((await doctor.communicate())[0])
-        unwell = [one["reason"] for one in told["checks"] if one["verdict"] != "passes"]
+        unwell = [check["reason"] for check in told["checks"] if check["verdict"] != "passes"]
         assert (told["grade"], unwell) == ("B", ["clock_wrong", "handlers_read_keys"]), told
     finally:
         running.terminate()

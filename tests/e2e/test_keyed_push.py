@@ -118,8 +118,8 @@ async def test_chosen_keys_reach_two_chains_through_an_upgrade_and_a_stop(tmp_pa
             await until_answers(drill, index, dict.fromkeys(CHOSEN, "100") | {"K12": None})
             assert await paid_wei(drill, chain) > 0
             codes = [
-                await chain.code(Address.parse(one))
-                for one in (drill.feeds[index], adapters[index]["adapter"])
+                await chain.code(Address.parse(address))
+                for address in (drill.feeds[index], adapters[index]["adapter"])
             ]
             assert [identify_code(code) for code in codes] == [
                 builds_of(name)[-1] for name in ("KeyedFeed", "KeyedFeedAdapter")

@@ -69,4 +69,4 @@ def test_a_released_keyed_stream_reaches_the_command_and_the_client(tmp_path: Pa
 
         update = asyncio.run(read())
     assert (update.value, update.confidence) == ({"ETH/USD": 351_020}, {"ETH/USD": 0})
-    assert [one.id for one in StreamProof.decode(update.proof).keyed] == [key_id("ETH/USD")]
+    assert [leaf.id for leaf in StreamProof.decode(update.proof).keyed] == [key_id("ETH/USD")]

@@ -63,7 +63,7 @@ async def test_launch_guide_yields_a_feed_on_both_chains_that_pays_every_operato
         assert Decimal("4.99") < ether(deposit, "balance") < Decimal(5)
         assert "2 ETH of 2 ETH left" in deposit
     operators, aggregators = (
-        [one.name for one in reader.terminals[role]] for role in ("operator", "aggregator")
+        [terminal.name for terminal in reader.terminals[role]] for role in ("operator", "aggregator")
     )
     assert (len(operators), len(aggregators)) == (5, 2)
     earned = re.findall(r"([\d.]+)\s+ETH", reader.output_of("hourglass fees ticks"))

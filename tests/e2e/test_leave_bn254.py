@@ -67,7 +67,7 @@ class Walk:
 
     async def run(self, beginning: str, told: Mapping[str, str] | None = None, *more: str) -> Any:
         """Run the page's command that begins so, with these words in place of its own; its answer."""
-        (line,) = {one for one in SHELL if one.startswith(beginning)}
+        (line,) = {line for line in SHELL if line.startswith(beginning)}
         words = [(told or {}).get(word, word) for word in shlex.split(line)[1:]]
         finished = await asyncio.to_thread(commands.run, *words, *more, "-o", "json", cwd=self.folder)
         assert finished.returncode == 0, finished.stdout + finished.stderr
@@ -134,7 +134,9 @@ async def test_an_avs_leaves_bn254_by_the_page(walk: Walk) -> None:
     assert (old.operator_set.number, new.operator_set.number) == (OLD_SET, NEW_SET)
 
     running = await walk.run("hourglass status --state running")
-    assert {row["execution"] for row in running} == {"0x" + one.hex() for one in (early, late, dropped)}
+    assert {row["execution"] for row in running} == {
+        "0x" + execution.hex() for execution in (early, late, dropped)
+    }
     example = re.findall(r"workflow cancel (0x\w+)", PAGE)[0]
     await walk.run("hourglass workflow cancel", {example: "0x" + dropped.hex()})
     await walk.ends(dropped, ExecutionStatus.CANCELLED)
@@ -204,7 +206,7 @@ async def serve_both(walk: Walk, node: LocalNode) -> None:
     path = walk.play.network.folder / node.name / "config.yaml"
     settings = yaml.safe_load(path.read_text("utf-8"))
     settings["operator_sets"].append(added)
-    settings["workflows"] += [f"{walk.folder}/{one}" for one in shown["workflows"]]
+    settings["workflows"] += [f"{walk.folder}/{name}" for name in shown["workflows"]]
     path.write_text(yaml.safe_dump(settings), "utf-8")
     if node is walk.play.network.agents[0]:
         checks = json.dumps(await walk.run("hourglass doctor agent", {"agent.yaml": str(path)}))

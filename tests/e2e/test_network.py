@@ -170,6 +170,10 @@ async def test_restarting_every_node_causes_no_double_signing(
     assert await play.until_ended(execution) is ExecutionStatus.COMPLETED
     assert (await play.phase(execution, 0)).result == b"EVERYBODY"
     said = await overheard(play)
-    signers = {one.operator for one in said.attestations if one.slot.execution_id == execution}
+    signers = {
+        attestation.operator
+        for attestation in said.attestations
+        if attestation.slot.execution_id == execution
+    }
     assert signers >= {node.account.address for node in play.network.agents[:2]}
     assert said.slots_signed_twice() == []

@@ -82,8 +82,8 @@ def told(rows: list[dict[str, Any]]) -> dict[str, str]:
     standings = ("in_time", "late", "wrong", "refused", "silent", "absent", "undecided", "unknown")
     found = {}
     for row in rows:
-        assert row["asked"] == 1 == sum(row[one] for one in standings)
-        found[row["name"]] = next(one for one in standings if row[one])
+        assert row["asked"] == 1 == sum(row[standing] for standing in standings)
+        found[row["name"]] = next(standing for standing in standings if row[standing])
     return found
 
 
@@ -137,7 +137,7 @@ async def test_the_silent_the_late_and_the_wrong_are_told_apart_by_the_bus_and_b
     (mine,) = (await run(play, "operator-4", "--operator-set", "1", "--workflow-id", "single"))[0]
     assert mine == next(row for row in rows if row["name"] == "operator-4")
     missed, _ = await run(play, "--each")
-    assert {one["operator"]: one["standing"] for one in missed} == culprits
+    assert {row["operator"]: row["standing"] for row in missed} == culprits
 
     await play.network.nats.kill()
     again, _ = await run(play, "--from", str(record))

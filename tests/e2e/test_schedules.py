@@ -205,8 +205,8 @@ async def test_each_event_starts_one_execution_and_a_forged_event_is_rejected() 
                 """Of all executions that it has started, in the order of their events."""
                 found = []
                 for aggregator in network.aggregators:
-                    for one in await schedules.started_executions((made,), aggregator.account.address):
-                        view = await chain.phase(one.execution_id, PhaseIndex(0))
+                    for start in await schedules.started_executions((made,), aggregator.account.address):
+                        view = await chain.phase(start.execution_id, PhaseIndex(0))
                         if view is not None and view.result:
                             found.append(int.from_bytes(view.result, "big"))
                 return sorted(found)
@@ -243,7 +243,7 @@ async def test_each_result_of_another_workflow_starts_one_execution_and_a_strang
         async with EvmChain.connect(config.chain) as chain:
             play = LocalNetworkDriver(network, chain, config)
             admin, stranger = (
-                TransactionSender(chain, one) for one in (play.admin, network.anvil.accounts[5])
+                TransactionSender(chain, account) for account in (play.admin, network.anvil.accounts[5])
             )
             let_in = chain.machine.encode_call(
                 "authorizeWorkflowCreator", str(stranger.account.address), True
@@ -262,10 +262,12 @@ async def test_each_result_of_another_workflow_starts_one_execution_and_a_strang
 
             async def results() -> list[int]:
                 events = await chain.events(BlockNumber(0), (await chain.head()).number)
-                runs = [one.event for one in events if isinstance(one.event, WorkflowExecutionStarted)]
-                ids = [one.execution_id for one in runs if one.workflow_id == started]
-                views = [await chain.phase(one, PhaseIndex(0)) for one in ids]
-                return sorted(int.from_bytes(one.result, "big") for one in views if one)
+                runs = [
+                    logged.event for logged in events if isinstance(logged.event, WorkflowExecutionStarted)
+                ]
+                ids = [run.execution_id for run in runs if run.workflow_id == started]
+                views = [await chain.phase(execution, PhaseIndex(0)) for execution in ids]
+                return sorted(int.from_bytes(view.result, "big") for view in views if view)
 
             async def are_there(count: int) -> bool:
                 return len(found := await results()) >= count and all(found)

@@ -83,11 +83,11 @@ class Scene:
 
     async def started(self) -> list[WorkflowExecutionStarted]:
         events = await self.chain.events(BlockNumber(0), (await self.chain.head()).number)
-        return [one.event for one in events if isinstance(one.event, WorkflowExecutionStarted)]
+        return [logged.event for logged in events if isinstance(logged.event, WorkflowExecutionStarted)]
 
     async def results(self) -> list[int]:
         """The results of the executions for events, in their order."""
-        views = [await self.chain.phase(one.execution_id, PhaseIndex(0)) for one in await self.started()]
+        views = [await self.chain.phase(start.execution_id, PhaseIndex(0)) for start in await self.started()]
         return [int.from_bytes(view.result, "big") for view in views if view is not None and view.result]
 
     async def start_as_stranger(self, which: EventSchedule, event: StartingEvent) -> WorkflowExecutionStarted:
@@ -109,8 +109,8 @@ async def scene(*served: str) -> AsyncIterator[Scene]:
             play = LocalNetworkDriver(network, chain, config)
             schedules = EvmSchedules(chain, Address.parse(config.chain.schedules))
             emitter = await deploy_emitter(play, "Moved(uint256)")
-            for one in served:
-                await register(TransactionSender(chain, play.admin), load_workflow(one).compile())
+            for spec in served:
+                await register(TransactionSender(chain, play.admin), load_workflow(spec).compile())
             yield Scene(play, chain, schedules, emitter)
 
 
@@ -185,8 +185,8 @@ async def test_event_started_too_early_is_restarted_and_an_old_event_is_not() ->
         early = StartingEvent(on.emitter, keccak(raw), 0, on.awaited.topics, (666).to_bytes(32, "big"))
         too_early = await on.start_as_stranger(waits, early)
         await on.play.network.anvil.increase_time(601)
-        for one in (refused, too_early):
-            assert await on.play.until_ended(one.execution_id) is ExecutionStatus.FAILED
+        for start in (refused, too_early):
+            assert await on.play.until_ended(start.execution_id) is ExecutionStatus.FAILED
         await on.chain.rpc.request("eth_sendRawTransaction", "0x" + raw.hex())
 
         async def is_acted_on() -> bool:
@@ -221,7 +221,7 @@ async def test_100_000_empty_schedules_do_not_block_funded_schedules(
         await on.play.network.anvil.increase_time(15)
 
         async def both() -> bool:
-            by_event = [one for one in await on.started() if one.initiator == waits.address]
+            by_event = [start for start in await on.started() if start.initiator == waits.address]
             return len(by_event) == 1 and len(await on.started()) >= 4
 
         await on.play.until("starts at certain times and for an event", both)
@@ -250,7 +250,7 @@ async def test_non_paying_third_party_schedule_costs_an_aggregator_few_starts(
         await on.me.send(CallContract(on.emitter, numbers(100, 10)))
 
         async def are_served() -> bool:
-            return sum(one.initiator == own.address for one in await on.started()) == 10
+            return sum(start.initiator == own.address for start in await on.started()) == 10
 
         await on.play.until("the creator's own", are_served)
         assert sum(started.initiator == unpaid.address for started in await on.started()) == MAX_UNPAID_STARTS

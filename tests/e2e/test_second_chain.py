@@ -72,7 +72,9 @@ class TwoChains:
     async def start(self, price: int) -> ExecutionId:
         sender = TransactionSender(self.play.chain, self.play.admin)
         receipt = await sender.send(ExecuteWorkflow(self.workflow, str(price).encode()))
-        (started,) = (one.event for one in receipt.events if isinstance(one.event, WorkflowExecutionStarted))
+        (started,) = (
+            logged.event for logged in receipt.events if isinstance(logged.event, WorkflowExecutionStarted)
+        )
         return started.execution_id
 
     async def execute(self, price: int) -> ExecutionId:
@@ -203,8 +205,8 @@ async def test_a_phase_waits_until_a_result_has_arrived_on_the_second_chain(
     play = two_chains.play
 
     async def says_why() -> bool:
-        told = [await play.chain.phase(execution, PhaseIndex(one)) for one in (0, 1)]
-        return [one and one.status for one in told] == [PhaseStatus.COMPLETED, PhaseStatus.ACTIVE]
+        told = [await play.chain.phase(execution, PhaseIndex(index)) for index in (0, 1)]
+        return [status and status.status for status in told] == [PhaseStatus.COMPLETED, PhaseStatus.ACTIVE]
 
     await play.until("the second phase", says_why)
 
@@ -226,7 +228,7 @@ async def test_a_contract_that_gets_more_gas_later_gets_what_it_has_missed(two_c
     async def has_failed() -> bool:
         url = two_chains.play.network.api_url
         told = await asyncio.to_thread(fetch_remote_deliveries, url, execution, "")
-        return any(one["tries"] for one in told)
+        return any(row["tries"] for row in told)
 
     await two_chains.play.until("a refusal", has_failed)
     page = f"{two_chains.play.network.api_url}/console/executions/0x{execution.hex()}"
@@ -242,8 +244,8 @@ async def test_result_missing_from_source_chain_is_not_delivered_to_destination_
     play, chain = two_chains.play, two_chains.play.chain
     # Somebody asks for a report of a phase that is still open, with a result of their choice.
     stopped = [node.process for node in play.network.aggregators]
-    for one in stopped:
-        await one.stop(at_once=True)
+    for aggregator in stopped:
+        await aggregator.stop(at_once=True)
     execution = await two_chains.start(666)
     terms, timestamp = await two_chains.remote.read_config(), await two_chains.remote.latest_table_timestamp()
     about = two_chains.remote.chain_id, execution, PhaseIndex(0)
@@ -255,11 +257,11 @@ async def test_result_missing_from_source_chain_is_not_delivered_to_destination_
         answers = ("attest.>", "refuse.>")
         async with bus.subscribe(RESPONSES.name, "asker", answers) as deliveries:
             said = [decode((await anext(deliveries)).data) for _ in play.network.agents]
-    refusals = [one for one in said if isinstance(one, Refusal)]
-    assert {one.reason_code for one in refusals} == {Reason.RESULT_NOT_FINAL.code}
-    assert all("NotCompleted" in one.detail for one in refusals)
-    for one in stopped:
-        await one.start()
+    refusals = [message for message in said if isinstance(message, Refusal)]
+    assert {refusal.reason_code for refusal in refusals} == {Reason.RESULT_NOT_FINAL.code}
+    assert all("NotCompleted" in refusal.detail for refusal in refusals)
+    for aggregator in stopped:
+        await aggregator.start()
     await two_chains.until(666)
 
     # A reorg takes an execution back before its result is final.
@@ -278,8 +280,8 @@ async def test_result_missing_from_source_chain_is_not_delivered_to_destination_
 
 async def test_any_account_can_relay_a_report_when_aggregators_have_no_funds(two_chains: TwoChains) -> None:
     network = two_chains.play.network
-    for one in network.aggregators:
-        await two_chains.second.anvil.fund(one.account.address, 0)
+    for aggregator in network.aggregators:
+        await two_chains.second.anvil.fund(aggregator.account.address, 0)
     execution = await two_chains.execute(777)
     which = "0x" + execution.hex(), "0", "--chain", str(two_chains.remote.chain_id)
     command = ["workflow", "deliver", *which, "-n", str(network.network_file), "-o", "json"]

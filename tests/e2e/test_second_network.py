@@ -27,7 +27,7 @@ def written_commands(project: Path) -> tuple[dict[str, str], list[list[str]]]:
     section = (project / "README.md").read_text("utf-8").partition("## On a real network")[2]
     lines = [shlex.split(line, comments=True) for line in section.split("```")[1].splitlines()[1:]]
     exported = (line[1].replace("$PWD", str(project)) for line in lines if line[0] == "export")
-    variables = dict(one.split("=") for one in exported)
+    variables = dict(line.split("=") for line in exported)
     return variables, [line[1:] for line in lines if line[0] == "hourglass"]
 
 

@@ -40,7 +40,7 @@ def forms_of(secret: bytes | str) -> set[bytes]:
         return {secret.encode(), base64.b64encode(secret.encode()), secret.encode().hex().encode()}
     number = int.from_bytes(secret, "big")
     digits = (secret.hex(), secret.hex().upper(), str(number), f"{number:x}", repr(secret)[2:-1])
-    return {secret, secret[::-1], base64.b64encode(secret), *(one.encode() for one in digits)}
+    return {secret, secret[::-1], base64.b64encode(secret), *(encoding.encode() for encoding in digits)}
 
 
 def secrets_in(folder: Path) -> dict[str, set[bytes]]:

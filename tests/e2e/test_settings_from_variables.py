@@ -61,8 +61,8 @@ async def test_nodes_do_as_their_environment_says_and_handlers_see_nothing_of_it
         assert await play.until_ended(execution) is ExecutionStatus.COMPLETED
         seen = await asyncio.to_thread(lambda: list(environments_of_children(without_file)))
         assert seen
-        names = {one.partition(b"=")[0].decode() for each in seen for one in each.split(b"\0")}
+        names = {variable.partition(b"=")[0].decode() for each in seen for variable in each.split(b"\0")}
         # By it handlers find their own contracts' addresses.
-        assert {one for one in names if one.startswith(PREFIX)} <= {CHAIN}
+        assert {name for name in names if name.startswith(PREFIX)} <= {CHAIN}
     finally:
         await without_file.stop()

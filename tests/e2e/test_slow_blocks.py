@@ -125,7 +125,9 @@ async def _watch_and_report(
     anvil = driver.network.anvil
     local = LocalChain.from_anvil(anvil, lambda _: None)
     addresses = {
-        name: at for one in projects for name, at in read_addresses(one.folder, anvil.chain_id).items()
+        name: at
+        for project in projects
+        for name, at in read_addresses(project.folder, anvil.chain_id).items()
     }
     await begin_now(anvil)
     for spec in specs:

@@ -59,8 +59,8 @@ async def test_values_go_on_through_crashes_and_a_contract_takes_them(
         async with client_of(play) as client:
             values = client.stream(ticker, ticker.phases[0], creator=str(play.admin.address))
             async with aclosing(values) as streamed:
-                async for one in streamed:
-                    seen.append(one)
+                async for streamed_update in streamed:
+                    seen.append(streamed_update)
                     if len(seen) == 5:
                         await play.network.aggregators[0].process.kill()
                     if len(seen) == 8:
@@ -93,9 +93,9 @@ async def test_values_go_on_through_crashes_and_a_contract_takes_them(
         last_tick_ends = (await play.phase(execution, 0)).deadline - FINAL_MARGIN_S
         await play.network.anvil.increase_time(last_tick_ends - (await play.chain.head()).timestamp)
         assert await play.until_ended(execution) is ExecutionStatus.COMPLETED
-    times = [one.time.timestamp() for one in seen]
+    times = [update.time.timestamp() for update in seen]
     assert max(later - earlier for earlier, later in pairwise(times)) <= LONGEST_GAP_S
-    assert [one.count for one in seen] == sorted(one.count for one in seen)
+    assert [update.count for update in seen] == sorted(update.count for update in seen)
     assert not witnessed.slots_signed_twice()
     latest = ticker.phases[0].result_type.decode(await play.result(execution, 0))
     assert latest.time >= seen[-1].time.timestamp()
@@ -108,24 +108,28 @@ async def test_feeds_on_both_chains_keep_updating_after_leader_is_killed() -> No
         await made.execute()
 
         async def until_both_are_newer() -> None:
-            before = [(await read_feed(one.chain, one.feed)).latest.time for one in made.places]
+            before = [(await read_feed(place.chain, place.feed)).latest.time for place in made.places]
 
             async def are_newer() -> bool:
-                now = [(await read_feed(one.chain, one.feed)).latest.time for one in made.places]
+                now = [(await read_feed(place.chain, place.feed)).latest.time for place in made.places]
                 return all(later > earlier for earlier, later in zip(before, now, strict=True))
 
             await made.play.until("a new price in both feeds", are_newer)
 
         await until_both_are_newer()
         (row,) = await made.command("status", f"0x{made.executions[0].hex()}")
-        for one in made.places:
+        for feed_place in made.places:
             assert re.search(
-                f"(kept up to date|about to be updated) in {one.feed} on chain {one.chain.chain_id}",
+                f"(kept up to date|about to be updated) in {feed_place.feed} on chain {feed_place.chain.chain_id}",
                 row["delivery"],
             )
         network = made.play.network
         workflow = (await made.play.phase(made.executions[0], 0)).workflow_id
-        first = submission_order([one.account.address for one in network.aggregators], workflow, 0)[0]
-        await next(one for one in network.aggregators if one.account.address == first).process.kill()
+        first = submission_order(
+            [aggregator.account.address for aggregator in network.aggregators], workflow, 0
+        )[0]
+        await next(
+            aggregator for aggregator in network.aggregators if aggregator.account.address == first
+        ).process.kill()
         await until_both_are_newer()
         await until_both_are_newer()

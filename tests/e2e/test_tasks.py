@@ -78,7 +78,7 @@ async def until_over(play: LocalNetworkDriver, mailbox: EvmTaskMailbox, *tasks: 
 async def answers(mailbox: EvmTaskMailbox) -> list[TaskVerified]:
     head = await mailbox.head()
     logged = await mailbox.events(BlockNumber(0), head.number)
-    return [one.event for one in logged if isinstance(one.event, TaskVerified)]
+    return [entry.event for entry in logged if isinstance(entry.event, TaskVerified)]
 
 
 def notes(play: LocalNetworkDriver, name: str) -> list[dict[str, Any]]:
@@ -98,12 +98,12 @@ async def test_a_hundred_tasks_and_five_workflows_at_once_are_all_done_and_none_
         )
         executions = [await play.execute(SPEC, b"run %d" % number) for number in range(EXECUTIONS)]
         views = await until_over(play, mailbox, *tasks)
-        assert [one.status for one in views] == [TaskStatus.VERIFIED] * TASKS
-        assert [one.result for one in views] == [b"TASK %d" % number for number in range(TASKS)]
+        assert [view.status for view in views] == [TaskStatus.VERIFIED] * TASKS
+        assert [view.result for view in views] == [b"TASK %d" % number for number in range(TASKS)]
         for number, execution in enumerate(executions):
             assert await play.until_ended(execution) is ExecutionStatus.COMPLETED
             assert (await play.phase(execution, 0)).result == b"RUN %d" % number
-        taken = [one.task_hash for one in await answers(mailbox)]
+        taken = [answer.task_hash for answer in await answers(mailbox)]
         assert sorted(taken) == sorted(tasks)
         assert not heard.slots_signed_twice()
 
@@ -129,14 +129,14 @@ async def test_a_task_that_too_few_answer_expires_and_the_silent_are_named() -> 
         assert over.status is TaskStatus.EXPIRED
 
         async def told() -> bool:
-            reasons = [one.get("reason") for one in notes(play, "aggregator-1")]
+            reasons = [entry.get("reason") for entry in notes(play, "aggregator-1")]
             return "task_expired" in reasons and reasons.count("no_answer") >= 2
 
         await play.until("the aggregator to say so", told)
         silent = {
-            play.network.operator_name(one["operator"])
-            for one in notes(play, "aggregator-1")
-            if one.get("reason") == "no_answer" and one.get("execution") == task.hex()
+            play.network.operator_name(entry["operator"])
+            for entry in notes(play, "aggregator-1")
+            if entry.get("reason") == "no_answer" and entry.get("execution") == task.hex()
         }
         assert silent == {"operator-1", "operator-2"}
 

@@ -53,7 +53,7 @@ def test_a_new_project_does_on_the_chain_what_it_is_for(
         try:
             for line in process.stdout:
                 said += line
-                missing = {one for one in missing if one not in line}
+                missing = {text for text in missing if text not in line}
                 if not missing or "The project's story failed" in line:
                     break
         finally:

@@ -29,7 +29,9 @@ async def test_one_trace_leads_from_the_contract_s_event_through_every_operator_
         async def has_heard_everybody() -> bool:
             reports = await asyncio.to_thread(fetch_phase_reports, play.config, execution)
             answers = [
-                one["signed"] or one["reason"] == "late" for report in reports for one in report["operators"]
+                operator["signed"] or operator["reason"] == "late"
+                for report in reports
+                for operator in report["operators"]
             ]
             return sum(map(bool, answers)) == len(AGGREGATORS) * len(OPERATORS)
 
@@ -39,21 +41,21 @@ async def test_one_trace_leads_from_the_contract_s_event_through_every_operator_
         await asyncio.gather(*(node.process.stop() for node in nodes))
         phases, answers = collector.named("phase 0"), collector.named("answer PhaseRequest")
 
-        assert {one.trace_id for one in collector.spans} == {execution.hex()[:32]}
+        assert {span.trace_id for span in collector.spans} == {execution.hex()[:32]}
         assert collector.orphans() == []
-        assert {one.node for one in phases} == AGGREGATORS
-        requests = {one.span_id: one for one in collector.named("publish PhaseRequest")}
-        assert {one.node for one in answers if one.parent_id in requests} == OPERATORS
+        assert {span.node for span in phases} == AGGREGATORS
+        requests = {span.span_id: span for span in collector.named("publish PhaseRequest")}
+        assert {span.node for span in answers if span.parent_id in requests} == OPERATORS
         for step in ("check", "handler", "sign", "publish Attestation"):
-            assert {_above(one, answers).node for one in collector.named(step)} == OPERATORS, step
+            assert {_above(span, answers).node for span in collector.named(step)} == OPERATORS, step
         heard = collector.named("hear Attestation")
         said = collector.named("publish Attestation")
-        assert {(_above(one, said).node, one.node) for one in heard} == {
+        assert {(_above(span, said).node, span.node) for span in heard} == {
             (o, a) for o in OPERATORS for a in AGGREGATORS
         }
         sent = collector.named("send SubmitPhaseResult")
-        receipts = [one for one in sent if "hourglass.transaction" in one.attributes]
-        assert {_above(one, phases).node for one in receipts} <= AGGREGATORS
+        receipts = [span for span in sent if "hourglass.transaction" in span.attributes]
+        assert {_above(span, phases).node for span in receipts} <= AGGREGATORS
         assert receipts, "somebody has seen its transaction mined"
 
 

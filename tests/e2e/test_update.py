@@ -73,7 +73,7 @@ ANSWER_S = 5 * TIMEOUT_S
 
 def documented(beginning: str, told: Mapping[str, str]) -> list[str]:
     """The page's command that begins so, with these paths in place of its own."""
-    (line,) = (one for one in COMMANDS if one.startswith(beginning))
+    (line,) = (name for name in COMMANDS if name.startswith(beginning))
     for path, here in told.items():
         line = line.replace(path, here)
     program, *words = shlex.split(line)
@@ -127,7 +127,7 @@ class OldNetwork:
         kind, settings = name.partition("-")[0], self.told["settings"][name]
         if name == COLD:
             remove_account_key(Path(settings))
-        paths = {f"{one}.yaml": settings for one in ("signer", "agent", "aggregator")}
+        paths = {f"{name}.yaml": settings for name in ("signer", "agent", "aggregator")}
         log = os.open(Path(self.told["folder"], f"{name}.new.log"), os.O_CREAT | os.O_WRONLY)
         started = await asyncio.create_subprocess_exec(
             *documented(NODES[kind], paths),
@@ -184,9 +184,9 @@ async def network_of(commit: str, folder: Path) -> AsyncIterator[OldNetwork]:
             network.told.update(json.loads(await process.stdout.readline()))
         yield network
     finally:
-        for one in network.new.values():
-            one.terminate()
-        await asyncio.gather(*(one.wait() for one in network.new.values()))
+        for node in network.new.values():
+            node.terminate()
+        await asyncio.gather(*(node.wait() for node in network.new.values()))
         process.stdin.write_eof()
         await process.wait()
 

@@ -56,7 +56,7 @@ async def test_an_operator_that_the_bus_shut_out_and_an_aggregator_without_money
     assert await ask(play, "status", "--workflow", "another") == []
     (phase,) = await ask(play, "status", execution)
     assert phase["signed by"] == ["operator-1", "operator-2", "operator-3", "operator-4"]
-    assert [one["what"] for one in phase["transactions"]] == ["PhaseStarted"]
+    assert [transaction["what"] for transaction in phase["transactions"]] == ["PhaseStarted"]
 
 
 async def shut_out(play: LocalNetworkDriver, number: int) -> None:
@@ -65,7 +65,10 @@ async def shut_out(play: LocalNetworkDriver, number: int) -> None:
     sets = (network.deployment.operator_set_id(1),)
     members = {node.account.address: sets for node in network.agents if node.name != f"operator-{number}"}
     authorize_nodes(
-        network.nats.folder, network.nats.port, members, [one.account.address for one in network.aggregators]
+        network.nats.folder,
+        network.nats.port,
+        members,
+        [aggregator.account.address for aggregator in network.aggregators],
     )
     await network.nats.reload()
 

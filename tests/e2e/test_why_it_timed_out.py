@@ -39,12 +39,12 @@ async def ask(play: LocalNetworkDriver, *arguments: str, code: int = 0) -> Any:
 
 
 def names(operators: list[dict[str, Any]]) -> list[str]:
-    return [one["name"] for one in operators]
+    return [operator["name"] for operator in operators]
 
 
 def reasons(why: dict[str, Any]) -> dict[str, str]:
     """Why operators are missing, by name."""
-    return {one["name"]: one["reason"] for one in why["missing"]}
+    return {operator["name"]: operator["reason"] for operator in why["missing"]}
 
 
 async def timed_out(play: LocalNetworkDriver, spec: str) -> ExecutionId:
@@ -207,7 +207,7 @@ async def test_a_followed_workflow_tells_what_happens_as_it_happens(start: Start
     (second,) = (e.event for e in receipt.events if isinstance(e.event, WorkflowExecutionStarted))
     await until_told(second.execution_id)
     from_chain = [
-        one for one in told if one[1] in {"WorkflowExecutionStarted", "PhaseStarted", "PhaseCompleted"}
+        row for row in told if row[1] in {"WorkflowExecutionStarted", "PhaseStarted", "PhaseCompleted"}
     ]
     assert len(from_chain) == len(set(from_chain)) == 6, "each once"
     follower.send_signal(signal.SIGINT)

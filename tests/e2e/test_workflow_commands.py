@@ -33,12 +33,12 @@ def shell(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shell]:
 
 def rules(report: dict[str, Any], severity: str) -> list[tuple[str | None, str]]:
     """What was found of this severity: phases and rules."""
-    overall = [(None, one["rule"]) for one in report["findings"] if one["severity"] == severity]
+    overall = [(None, finding["rule"]) for finding in report["findings"] if finding["severity"] == severity]
     return overall + [
-        (phase["name"], one["rule"])
+        (phase["name"], finding["rule"])
         for phase in report["phases"]
-        for one in phase["findings"]
-        if one["severity"] == severity
+        for finding in phase["findings"]
+        if finding["severity"] == severity
     ]
 
 
@@ -86,8 +86,8 @@ def test_a_network_says_whether_its_operator_sets_can_do_the_work(shell: Shell) 
     report = shell.ask("workflow", "validate", f"{GATES}:gates", "--trigger-source", ADMIN)
     assert report["valid"]
     assert rules(report, "warning") == [("price", "any_stake"), ("release", "one_can_stop_it")]
-    assert [one["operator set"][-2:] for one in report["phases"]] == ["/1", "/1"]
-    texts = [one["text"] for one in report["phases"][1]["findings"]]
+    assert [phase["operator set"][-2:] for phase in report["phases"]] == ["/1", "/1"]
+    texts = [finding["text"] for finding in report["phases"][1]["findings"]]
     assert "3 of 5 operators can form a quorum." in texts
     shown = shell.run("workflow", "validate", f"{GATES}:gates").stdout
     assert "can't be met without operator-1." in shown, "operators by their names"
@@ -97,7 +97,7 @@ def test_a_workflow_that_no_operator_serves_is_a_warning_before_and_after_it_is_
     shell: Shell,
 ) -> None:
     report = shell.ask("workflow", "validate", f"{GATES}:gates")
-    assert "served" in [one["rule"] for one in report["findings"]]
+    assert "served" in [finding["rule"] for finding in report["findings"]]
     new = shell.file("new.py", GATES.read_text("utf-8").replace('Workflow("gates"', 'Workflow("new-gates"'))
     report = shell.ask("workflow", "validate", f"{new}:gates")
     assert (None, "nobody_serves") in rules(report, "warning")
@@ -135,18 +135,18 @@ def test_a_program_goes_on_where_it_was_with_results_whole(shell: Shell) -> None
     execution = started(shell)
     known = shell.ask("status")[-1]["cursor"]
     told = shell.ask("logs", execution)
-    assert "PhaseCompleted" not in {one["what"] for one in told}
+    assert "PhaseCompleted" not in {row["what"] for row in told}
     shell.ask("workflow", "trigger", execution, "price", "--price", "5001")
     wait_until(shell, execution, 0, "COMPLETED")
     new = shell.ask("logs", execution, "--since", told[-1]["cursor"])
-    assert [one["what"] for one in new if one["source"] == "chain"][:2] == [
+    assert [row["what"] for row in new if row["source"] == "chain"][:2] == [
         "ConditionalTriggerActivated",
         "PhaseCompleted",
     ]
-    assert not {json.dumps(one | {"cursor": ""}) for one in told} & {
-        json.dumps(one | {"cursor": ""}) for one in new
+    assert not {json.dumps(row | {"cursor": ""}) for row in told} & {
+        json.dumps(row | {"cursor": ""}) for row in new
     }
-    (done,) = (one for one in new if one["what"] == "PhaseCompleted")
+    (done,) = (row for row in new if row["what"] == "PhaseCompleted")
     assert int(done["data"]["result"], 16) == 5_001
     (changed,) = shell.ask("status", "--since", known)
     assert (changed["execution"], int(changed["result"], 16)) == (execution, 5_001)
@@ -215,12 +215,12 @@ def test_what_the_network_did_is_exported_and_replays_in_a_folder_that_knows_no_
     replayed = run("replay", str(file), "-o", "json", cwd=tmp_path)
     assert replayed.returncode == 0, replayed.stdout + replayed.stderr
     found = json.loads(replayed.stdout)
-    first = {one["what"]: one["verdict"] for one in found if one["phase"] in (None, 0)}
+    first = {row["what"]: row["verdict"] for row in found if row["phase"] in (None, 0)}
     assert first == dict.fromkeys(("definition", "inputs", "signatures", "decision", "certificate"), "exact")
-    named = [one["what"] for one in shell.ask("replay", execution[2:10])]
+    named = [row["what"] for row in shell.ask("replay", execution[2:10])]
     assert named[0] == "definition", "as other commands take an execution: by the digits that it begins with"
     again = run("replay", str(file), "--handlers", f"{GATES}:gates", "-o", "json", cwd=tmp_path)
-    assert [one["verdict"] for one in json.loads(again.stdout)] == ["exact"]
+    assert [row["verdict"] for row in json.loads(again.stdout)] == ["exact"]
 
 
 def test_a_trigger_takes_complete_data_as_it_is(shell: Shell) -> None:

@@ -156,8 +156,8 @@ WORKFLOW = _answers(
         "getWorkflow",
         (WORD, SOMEBODY, 1, 5, definition_hash(DEFINITION), SOMEBODY, 90, "w", [SOMEBODY]),
     ),
-    _says(MACHINE, "getWorkflowPhases", [phase_definition_tuple(one) for one in DEFINITION.phases]),
-    _says(MACHINE, "getWorkflowOptions", [phase_options_tuple(one.options) for one in DEFINITION.phases]),
+    _says(MACHINE, "getWorkflowPhases", [phase_definition_tuple(phase) for phase in DEFINITION.phases]),
+    _says(MACHINE, "getWorkflowOptions", [phase_options_tuple(phase.options) for phase in DEFINITION.phases]),
 )
 EXECUTION = _answers(_says(MACHINE, "getExecution", (9, WORD, WORD, SOMEBODY, 1, 5, 0, 2, 1, b"payload")))
 PHASE = _answers(
@@ -198,7 +198,7 @@ TARGETS = (
     _target(
         "event_logs",
         lambda chain: chain.events_in_block(HERE),
-        *(_answers([one]) for one in LOGS),
+        *(_answers([log]) for log in LOGS),
         _answers(LOGS),
     ),
     _target("task_logs", lambda chain: _mailbox(chain).events_in_block(HERE), _answers(TASK_LOGS)),

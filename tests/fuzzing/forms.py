@@ -54,8 +54,11 @@ JSON = Form(json.loads, _to_json, some_tree)
 def _to_json_lines(tree: Any) -> bytes:
     """A line that is there a thousand times is written once."""
     lines = list(tree)
-    written = {id(one): _to_json(one) for one in {id(one): one for one in lines}.values()}
-    return b"\n".join(written[id(one)] for one in lines)
+    written = {
+        id(form_line): _to_json(form_line)
+        for form_line in {id(line_form): line_form for line_form in lines}.values()
+    }
+    return b"\n".join(written[id(line_form)] for line_form in lines)
 
 
 JSON_LINES = Form(lambda data: [json.loads(line) for line in data.split(b"\n")], _to_json_lines, some_tree)

@@ -58,7 +58,7 @@ def _settings(name: str, model: type[BaseModel], *samples: Any) -> Target:
         lambda data: check_settings(RawSettings(_values(data), FILE), model),
         (ConfigError,),
         JSON,
-        tuple(JSON.write(one) for one in samples),
+        tuple(JSON.write(sample) for sample in samples),
     )
 
 

@@ -157,8 +157,8 @@ JOURNAL = JournalContents(
     ME, ChainTime(5), ChainTime(9), (_entry(1), _entry(2)), (samples.observation_message(0, 7),)
 )
 EVIDENCE = tuple(
-    encode_evidence(one)
-    for one in (equivocation(), equivocation(slot=TASK_SLOT), equivocation(table=ECDSA_TABLE))
+    encode_evidence(evidence)
+    for evidence in (equivocation(), equivocation(slot=TASK_SLOT), equivocation(table=ECDSA_TABLE))
 )
 
 TARGETS = (
@@ -167,7 +167,7 @@ TARGETS = (
         _message,
         (DecodeError,),
         MSGPACK,
-        (*(bytes.fromhex(one["bytes"]) for one in GOLDEN.values()), encode(task_samples.request())),
+        (*(bytes.fromhex(vector["bytes"]) for vector in GOLDEN.values()), encode(task_samples.request())),
         encode,
     ),
     Target(
@@ -176,7 +176,7 @@ TARGETS = (
         (DecodeError,),
         TEXT,
         (
-            *(one["subject"].encode() for one in GOLDEN.values()),
+            *(vector["subject"].encode() for vector in GOLDEN.values()),
             str(subject_of(task_samples.request())).encode(),
         ),
         lambda subject: str(subject).encode(),
@@ -187,7 +187,7 @@ TARGETS = (
         decode_request,
         (DecodeError,),
         MSGPACK,
-        _frames([encode_request(one) for one in QUESTIONS]),
+        _frames([encode_request(request) for request in QUESTIONS]),
         lambda question: encode_request(question)[LENGTH_BYTES:],
     ),
     Target(
@@ -195,7 +195,7 @@ TARGETS = (
         decode_response,
         (DecodeError,),
         _with_messages(MSGPACK),
-        _frames([encode_response(one) for one in ANSWERS]),
+        _frames([encode_response(response) for response in ANSWERS]),
         lambda answer: encode_response(answer)[LENGTH_BYTES:],
     ),
     Target(

@@ -86,7 +86,7 @@ async def _worked(play: LocalNetworkDriver, mailbox: EvmTaskMailbox) -> dict[str
     await _until_over(play, mailbox, expired)
     await asyncio.sleep(LATE_S)
     started |= {"cancelled": cancelled, "task": ExecutionId(answered), "expired": ExecutionId(expired)}
-    return {name: "0x" + one.hex() for name, one in started.items()}
+    return {name: "0x" + execution.hex() for name, execution in started.items()}
 
 
 async def _task(play: LocalNetworkDriver, mailbox: EvmTaskMailbox, payload: bytes) -> TaskHash:
@@ -104,7 +104,7 @@ async def _until_over(play: LocalNetworkDriver, mailbox: EvmTaskMailbox, task: T
 
 
 async def _store(network: LocalNetwork, found: dict[str, str]) -> None:
-    paths = ["/status", "/readyz", "/evidence", *(f"/executions/{one}" for one in found.values())]
+    paths = ["/status", "/readyz", "/evidence", *(f"/executions/{error}" for error in found.values())]
     answers = {path: await asyncio.to_thread(_asked, network.api_url + path) for path in paths}
     _write("api.json", json.dumps(answers, indent=1))
     _write("executions.json", json.dumps(found, indent=1))
@@ -117,15 +117,15 @@ async def _store(network: LocalNetwork, found: dict[str, str]) -> None:
         lines = node.process.log.read_text("utf-8").splitlines(keepends=True)
         (DATA / node.name).mkdir()
         # What handlers print has paths of this machine, and no command reads it.
-        _write(f"{node.name}/log.jsonl", "".join(one for one in lines if '"event": "handler"' not in one))
+        _write(f"{node.name}/log.jsonl", "".join(line for line in lines if '"event": "handler"' not in line))
 
 
 async def _store_chain(network: LocalNetwork) -> None:
     await network.anvil.request("evm_setIntervalMining", 0)
     await network.anvil.mine()
     state = json.loads(gzip.decompress(bytes.fromhex((await network.anvil.request("anvil_dumpState"))[2:])))
-    for one in state["transactions"]:
-        one["info"]["traces"] = []  # Two thirds of the file, and only debuggers ask for them.
+    for transaction in state["transactions"]:
+        transaction["info"]["traces"] = []  # Two thirds of the file, and only debuggers ask for them.
     _compressed("chain.json.gz", state)
 
 
@@ -142,17 +142,17 @@ async def _store_bus(network: LocalNetwork) -> None:
                 "since": await bus.history_complete_since(stream.name),
                 "consumers": {
                     name: {
-                        "since": one.since,
-                        "last": one.last,
-                        "listens": one.is_listening,
-                        "notes": {**one.notes},
+                        "since": listeners.since,
+                        "last": listeners.last,
+                        "listens": listeners.is_listening,
+                        "notes": {**listeners.notes},
                     }
-                    for name, one in seen.items()
-                    if one is not None
+                    for name, listeners in seen.items()
+                    if listeners is not None
                 },
                 "messages": [
-                    [one.at, one.subject, base64.b64encode(one.data).decode()]
-                    async for one in bus.read(stream.name, stream.subjects)
+                    [message.at, message.subject, base64.b64encode(message.data).decode()]
+                    async for message in bus.read(stream.name, stream.subjects)
                 ],
             }
     _compressed("bus.json.gz", stored)

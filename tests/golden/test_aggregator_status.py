@@ -39,7 +39,7 @@ class Session:
     """A `PhaseSession`, and whoever makes certificates for it."""
 
     def __init__(self, phase: PhaseDefinition) -> None:
-        addresses = tuple(one.address for one in samples.AGGREGATORS)
+        addresses = tuple(aggregator.address for aggregator in samples.AGGREGATORS)
         terms = AttemptContext(
             me=addresses[0],
             slot=samples.OBSERVATION_SLOT,

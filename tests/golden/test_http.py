@@ -15,9 +15,9 @@ def form(value: Any) -> Any:
     """Types in place of values; of a list, its first member's."""
     match value:
         case dict():
-            return {name: form(one) for name, one in value.items()}
+            return {name: form(item) for name, item in value.items()}
         case list():
-            return [form(one) for one in value[:1]]
+            return [form(item) for item in value[:1]]
         case _:
             return type(value).__name__
 
@@ -43,7 +43,7 @@ async def test_an_execution_and_the_node_itself(same: Same) -> None:
 
         async def read_final_responses() -> tuple[Any, Any] | None:
             status, found = await got("/status"), await got(f"/executions/0x{execution.hex()}")
-            refused = [one["reason"] for each in status["open_phases"] for one in each["operators"]]
+            refused = [operator["reason"] for each in status["open_phases"] for operator in each["operators"]]
             is_final = refused and all(refused) and "mined" in found["phases"][0]["journey"]
             return (status, found) if is_final else None
 

@@ -16,7 +16,7 @@ PIECES = 10
 @pytest.mark.slow
 async def test_no_request_stops_the_node_for_long_though_64_phases_depend_on_all_earlier_ones() -> None:
     async with memory_network(steps) as network, ClientSession() as visitor:
-        await eventually(lambda: any(one.head for one in network.aggregator_nodes))
+        await eventually(lambda: any(node.head for node in network.aggregator_nodes))
         (node,) = network.aggregator_nodes
         execution = add_largest_execution(node, OPERATORS)
         home, longest, whole = f"http://127.0.0.1:{node.port}/", 0.0, 0.0

@@ -48,8 +48,8 @@ async def test_a_phase_ends_by_the_table_that_it_pinned_though_the_set_changed_m
         people, submitter, admin = anvil.accounts[1:6], anvil.accounts[6], anvil.accounts[0]
         world = await Transported.deploy(anvil, [submitter.address])
         members = [
-            Member(one.address, (weight,), KEYS[number])
-            for number, (one, weight) in enumerate(zip(people, WEIGHTS, strict=True))
+            Member(operator.address, (weight,), KEYS[number])
+            for number, (operator, weight) in enumerate(zip(people, WEIGHTS, strict=True))
         ]
         # In the middle somebody without a key: whoever stands behind it has another index than place.
         keyless = Member(anvil.accounts[7].address, (1_000,))
@@ -76,16 +76,18 @@ async def test_a_phase_ends_by_the_table_that_it_pinned_though_the_set_changed_m
         sender = TransactionSender(chain, admin)
         registered = await sender.send(RegisterWorkflow(workflow.compile()))
         (workflow_id,) = (
-            one.event.workflow_id for one in registered.events if isinstance(one.event, WorkflowRegistered)
+            logged.event.workflow_id
+            for logged in registered.events
+            if isinstance(logged.event, WorkflowRegistered)
         )
         for _ in people[1:]:
             await up.acquire()
         await anvil.increase_time(1)  # New journals vouch for what begins later than they do.
         receipt = await sender.send(ExecuteWorkflow(workflow_id, b"agreed"))
         (execution,) = (
-            one.event.execution_id
-            for one in receipt.events
-            if isinstance(one.event, WorkflowExecutionStarted)
+            logged.event.execution_id
+            for logged in receipt.events
+            if isinstance(logged.event, WorkflowExecutionStarted)
         )
         # The set is another by now: members gone, weights turned round, a key rotated.
         await world.set_members(

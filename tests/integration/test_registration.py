@@ -29,7 +29,7 @@ async def told(
     try:
         await membership.check_ready()
     except HourglassError as error:
-        assert [one["reason"] for one in logs] == [error.reason.code]
+        assert [entry["reason"] for entry in logs] == [error.reason.code]
     else:
         assert not logs
     return logs
@@ -41,7 +41,7 @@ async def test_an_agent_is_ready_if_it_and_its_key_count_and_else_says_why_once(
     assert isinstance(world.chain, EvmChain)
     table = (await operator_set_state(world.chain, MAIN_SET_ID)).table
     assert table is not None
-    mine, other = (one.address for one in table.operators[:2])
+    mine, other = (operator.address for operator in table.operators[:2])
     assert await told(world, mine, MAIN_SET_ID, registered_key(table, mine)) == []
     (wrong_key,) = await told(world, mine, MAIN_SET_ID, registered_key(table, other))
     assert wrong_key["reason"] == "key_unregistered"

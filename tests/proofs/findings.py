@@ -46,7 +46,9 @@ def compiled() -> dict[str, Any]:
         },
     }
     answer = json.loads(_solc("--standard-json", json.dumps(question)))
-    if errors := [one["formattedMessage"] for one in answer.get("errors", ()) if one["severity"] == "error"]:
+    if errors := [
+        error["formattedMessage"] for error in answer.get("errors", ()) if error["severity"] == "error"
+    ]:
         raise ValueError("\n".join(errors))
     nothing = {"object": "", "sourceMap": ""}
     for contracts in answer["contracts"].values():
@@ -84,11 +86,11 @@ def found() -> list[Finding]:
         answer = json.loads(report.read_text("utf-8"))
     if not answer["success"]:
         raise ChildProcessError(answer["error"])
-    return sorted({_finding(one) for one in answer["results"]["detectors"]}, key=str)
+    return sorted({_finding(detector) for detector in answer["results"]["detectors"]}, key=str)
 
 
 def _finding(told: Mapping[str, Any]) -> Finding:
-    statement = " ".join(one["name"] for one in told["elements"][:2])
+    statement = " ".join(entry["name"] for entry in told["elements"][:2])
     return Finding(told["check"], _place(told["elements"][0]), statement, told["description"].strip())
 
 
@@ -104,9 +106,11 @@ def _place(element: Mapping[str, Any] | None) -> str:
 def differences(findings: Iterable[Finding], explained: Mapping[str, Mapping[str, str]]) -> list[str]:
     """A paragraph for each place of which slither reports something else than what is explained."""
     descriptions: dict[tuple[str, str], dict[str, str]] = {}
-    for one in findings:
-        if one.detector not in explained.get(EVERYWHERE, {}):
-            descriptions.setdefault((one.detector, one.place), {})[one.statement] = one.description
+    for finding in findings:
+        if finding.detector not in explained.get(EVERYWHERE, {}):
+            descriptions.setdefault((finding.detector, finding.place), {})[finding.statement] = (
+                finding.description
+            )
     there = {
         (detector, place if len(statements) == 1 else f"{place} ({len(statements)})"): statements.values()
         for (detector, place), statements in descriptions.items()
@@ -129,7 +133,7 @@ def main() -> int:
     say("slither reads the contracts")
     findings = found()
     different = differences(findings, tomllib.loads(EXPLAINED.read_text("utf-8")))
-    for one in different:
-        say(one)
+    for entry in different:
+        say(entry)
     say(f"slither: {len(findings)} findings; {len(different)} differences from contracts/{EXPLAINED.name}")
     return int(bool(different))

@@ -24,10 +24,14 @@ def main() -> int:
         if not report.exists():
             raise ChildProcessError(output)
         theorems = [
-            one for some in json.loads(report.read_text("utf-8"))["test_results"].values() for one in some
+            theorem
+            for some in json.loads(report.read_text("utf-8"))["test_results"].values()
+            for theorem in some
         ]
     # Halmos says PASS also if it has left a loop before its end.
-    unproven = [one["name"] for one in theorems if one["exitcode"] != 0 or one["num_bounded_loops"]]
+    unproven = [
+        theorem["name"] for theorem in theorems if theorem["exitcode"] != 0 or theorem["num_bounded_loops"]
+    ]
     if unproven:
         say("\n".join((output, "not proven:", *unproven)))
     say(f"halmos: {len(theorems) - len(unproven)} of {len(theorems)} proven")

@@ -141,7 +141,7 @@ def test_operators_of_earlier_releases_work_along_and_a_quorum_of_new_ones_is_en
 
     monkeypatch.setattr(NodeIO, "read_snapshot", look_as_they_do)
     weights = generate_stakes(PLAN, AGREE_THEN_ACT)
-    lightest = sorted(range(PLAN.operators), key=lambda one: weights[one])
+    lightest = sorted(range(PLAN.operators), key=lambda index: weights[index])
     old.update(derive_account(f"operator {index}").address for index in lightest[:earlier])
     _, blocks = played()
     assert blocks[:2] == [1, blocks_later]

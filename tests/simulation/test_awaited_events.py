@@ -25,7 +25,9 @@ def pay(network: MemoryNetwork, amount: int) -> None:
 def signers(network: MemoryNetwork) -> set[Address]:
     """Who has signed a result by now."""
     return {
-        one.operator for one in network._published_messages(RESPONSES.name) if isinstance(one, Attestation)
+        message.operator
+        for message in network._published_messages(RESPONSES.name)
+        if isinstance(message, Attestation)
     }
 
 

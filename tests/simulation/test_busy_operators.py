@@ -38,10 +38,12 @@ WATCHED_S = 600.0
 """For so long nothing meets the condition."""
 EVERYBODY = range(len(samples.OPERATORS))
 ANSWERS: dict[PhaseType, list[Event]] = {
-    PhaseType.IMMEDIATE: [AttestationReceived(samples.attestation(one, b"result")) for one in EVERYBODY],
-    PhaseType.COORDINATION: [ObservationReceived(samples.observation_message(one, 1)) for one in EVERYBODY],
+    PhaseType.IMMEDIATE: [AttestationReceived(samples.attestation(index, b"result")) for index in EVERYBODY],
+    PhaseType.COORDINATION: [
+        ObservationReceived(samples.observation_message(index, 1)) for index in EVERYBODY
+    ],
     PhaseType.CONDITIONAL: [
-        RefusalReceived(samples.refusal(one, Reason.CONDITION_UNMET.code)) for one in EVERYBODY
+        RefusalReceived(samples.refusal(index, Reason.CONDITION_UNMET.code)) for index in EVERYBODY
     ],
 }
 

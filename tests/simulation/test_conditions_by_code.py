@@ -120,7 +120,9 @@ async def test_a_watch_a_delivery_and_a_result_serve_such_conditions_as_any_othe
     async with memory_network(desk, consumers={bank: acted.append}) as network:
         execution = await network.execute()
         await eventually(
-            lambda: all(network.status(execution, one.index) is PhaseStatus.COMPLETED for one in (over, told))
+            lambda: all(
+                network.status(execution, phase.index) is PhaseStatus.COMPLETED for phase in (over, told)
+            )
         )
         await refused(network, execution)
         network.ledger.advance(6)

@@ -34,7 +34,7 @@ async def test_a_function_acts_on_each_result_once_and_then_the_phase_that_waits
             execution = await network.execute(payload)
             assert await network.result(execution, validate)
             assert (given[-1].value, given[-1].certified.execution_id) == (len(payload), execution)
-    assert [one.certified.payload for one in given] == [b"one", b"three"]
+    assert [result.certified.payload for result in given] == [b"one", b"three"]
 
 
 @on_virtual_time
@@ -58,7 +58,7 @@ async def test_a_function_that_raises_is_called_again_and_says_why_a_test_waits(
         assert "'validate': condition_unmet. The phase waits until the result of phase 0" in str(waited.value)
         is_closed = False
         assert await network.result(execution, validate)
-    assert [one.value for one in given] == [5]
+    assert [result.value for result in given] == [5]
 
 
 @on_virtual_time

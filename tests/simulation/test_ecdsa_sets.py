@@ -123,7 +123,7 @@ async def test_too_little_stake_is_no_quorum_on_this_curve_either() -> None:
 
 async def _have_signed(network: MemoryNetwork, execution: ExecutionId, stake: int) -> bool:
     known = await network.known(execution, 0)
-    return any(one["signed_weights"] == [str(stake)] for one in known.get("digests", ()))
+    return any(digest["signed_weights"] == [str(stake)] for digest in known.get("digests", ()))
 
 
 @on_virtual_time

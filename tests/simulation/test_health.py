@@ -139,7 +139,7 @@ async def test_a_node_cut_off_from_the_bus_says_so_and_need_not_be_started_again
     for port in ports(network):
         status, told = await ask(port, "/readyz")
         assert status == 503
-        assert [name for name, one in told["checks"].items() if not one["passes"]] == ["bus"]
+        assert [name for name, check in told["checks"].items() if not check["passes"]] == ["bus"]
         code, said = await probe(port)
         assert code == 1
         assert said.startswith("bus: The bus does not respond.")
@@ -187,7 +187,7 @@ async def test_who_signs_is_told_once_there_are_enough_phases_to_judge_by(networ
     _, aggregator = ports(network)
     for _ in range(MIN_PHASE_SAMPLES):
         assert PARTICIPATION not in {
-            sample.name for one in await families(aggregator) for sample in one.samples
+            sample.name for family in await families(aggregator) for sample in family.samples
         }
         await network.result(await network.execute(), answer)
     await eventually(lambda: has_enough_phases(aggregator, "decided"))

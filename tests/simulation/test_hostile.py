@@ -101,7 +101,9 @@ async def test_nonsense_from_a_bus_that_anybody_may_speak_on_stops_nobody() -> N
 async def really_certified(network: MemoryNetwork, execution: ExecutionId, tick: int) -> None:
     async def is_certified() -> bool:
         known = (await network.known(execution, 0)).get("ticks", {}).get("known", [])
-        return any(one["tick"] == tick and not one["missed"] for one in known)
+        return any(
+            certified_tick["tick"] == tick and not certified_tick["missed"] for certified_tick in known
+        )
 
     await eventually(is_certified)
 
@@ -146,7 +148,7 @@ async def nonsense(network: MemoryNetwork, execution: ExecutionId) -> list[Messa
             Proposal(late, members, InputsHash(bytes(32)), (), somebody, signature),
             SeriesProposal(first, members, inputs, 168, whole, somebody, signature),
             SeriesProposal(late, members, inputs, 0, (), somebody, signature),
-            *(TickCertificate(where, members, inputs, one) for one in whole),
+            *(TickCertificate(where, members, inputs, message) for message in whole),
         ]
         for who in (network.operators[4], Address(bytes(20))):
             made += [

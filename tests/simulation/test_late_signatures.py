@@ -33,8 +33,10 @@ def workflow_with_one_late(late: list[Address], may_answer: asyncio.Event) -> Wo
 def missing_in_certificate(made: MemoryNetwork) -> int:
     """How many operators the contract was shown as non-signers."""
     blocks = (made.ledger.get_block(number) for number in range(made.ledger.head.number + 1))
-    sent = [one.call for block in blocks if block is not None for one in block.transactions]
-    (certificate,) = (one.certificate for one in sent if isinstance(one, SubmitPhaseResult))
+    sent = [transaction.call for block in blocks if block is not None for transaction in block.transactions]
+    (certificate,) = (
+        transaction.certificate for transaction in sent if isinstance(transaction, SubmitPhaseResult)
+    )
     assert isinstance(certificate, Certificate)
     return len(certificate.non_signer_witnesses)
 

@@ -92,7 +92,7 @@ async def completes_without_the_start_of(phase: Phase[int], monkeypatch: pytest.
 
     async def some_events(chain: MemoryChain, block: Block) -> tuple[LoggedEvent, ...]:
         events = await events_of(chain, block)
-        started = [one.event.phase_index for one in events if isinstance(one.event, PhaseStarted)]
+        started = [logged.event.phase_index for logged in events if isinstance(logged.event, PhaseStarted)]
         if phase.index not in started or left_out:
             return events
         left_out.append(block)
@@ -271,14 +271,16 @@ async def test_a_phase_that_a_reorg_starts_at_another_time_is_worked_by_that_tim
         async def begins() -> tuple[ChainTime, ChainTime]:
             """When the second phase does by the chain, and by its session."""
             found = await eventually(
-                lambda: [one for one in begun() if one.terms.slot.phase_index == 1], timeout_s=5.0
+                lambda: [driver for driver in begun() if driver.terms.slot.phase_index == 1], timeout_s=5.0
             )
             view = await network.chain.phase(execution, PhaseIndex(1))
             assert view is not None
             return view.started_at, found[0].terms.started_at
 
         def begun() -> Iterator[PhaseSession]:
-            return (one.session for node in network.aggregator_nodes for one in node.phases.drivers.values())
+            return (
+                driver.session for node in network.aggregator_nodes for driver in node.phases.drivers.values()
+            )
 
         before, _ = await begins()
         network.ledger.reorg(2, keep_transactions=True)

@@ -25,7 +25,7 @@ def plan(*kinds: FaultKind) -> Plan:
 def test_economic_attacks_violate_no_invariant(seed: int) -> None:
     outcome = simulate(Plan(4, 2, 4, OPPONENTS), seed)
     assert outcome.ok, outcome.violations
-    assert {one.kind for one in outcome.faults} & ECONOMIC_ATTACKS
+    assert {fault.kind for fault in outcome.faults} & ECONOMIC_ATTACKS
 
 
 @pytest.mark.slow
@@ -38,13 +38,16 @@ def test_an_event_that_was_started_too_early_and_never_again_is_noticed(
     early = plan(FaultKind.EARLY_START)
     # Once the execution has failed.
     seed = next(
-        one
-        for one in count()
-        if max(it.force for it in schedule_faults(early, one, MIN_FAULT_PERIOD_S)) > 0.7
+        seed
+        for seed in count()
+        if max(it.force for it in schedule_faults(early, seed, MIN_FAULT_PERIOD_S)) > 0.7
     )
     assert simulate(early, seed).ok
     monkeypatch.setattr(EventRestarts, "prepare_restart", never)
-    assert any("never started an execution for the event" in one for one in simulate(early, seed).violations)
+    assert any(
+        "never started an execution for the event" in violation
+        for violation in simulate(early, seed).violations
+    )
 
 
 @pytest.mark.slow
@@ -58,4 +61,4 @@ def test_money_that_the_cover_contract_does_not_hold_is_noticed(monkeypatch: pyt
     owe = CoverCall._credit
     monkeypatch.setattr(CoverCall, "_credit", lambda self, who, wei: owe(self, who, 2 * wei))
     violations = simulate(plan(FaultKind.INSURED_CHEATS), 1).violations
-    assert any(one.startswith("The insurance contract holds ") for one in violations)
+    assert any(violation.startswith("The insurance contract holds ") for violation in violations)

@@ -51,7 +51,7 @@ async def holdings(ctx: Context) -> list[int]:
         ctx.chain.block,
         await ctx.chain.call(TOKEN, "balanceOf(address)(uint256)", ALICE),
         await ctx.chain.balance(ALICE),
-        *(one.args()[2] for one in transfers),
+        *(transfer.args()[2] for transfer in transfers),
     ]
 
 

@@ -65,12 +65,12 @@ async def test_all_five_phase_types_replay_exactly() -> None:
         await pass_hour(network, execution)
         await network.ended(execution)
         attempts = await replayed(network, execution)
-    assert {one.attempt.terms.phase.phase_type for one in attempts} == set(PhaseType)
-    for one in attempts:
-        observes = one.attempt.terms.plan.observes
+    assert {attempt.attempt.terms.phase.phase_type for attempt in attempts} == set(PhaseType)
+    for ended_attempt in attempts:
+        observes = ended_attempt.attempt.terms.plan.observes
         checked = {"inputs", "signatures", "decision", "certificate"} | ({"value"} if observes else set())
-        assert verdicts(one).keys() - {"ticks"} == checked
-        assert set(verdicts(one).values()) == {ReplayVerdict.EXACT}, one.findings
+        assert verdicts(ended_attempt).keys() - {"ticks"} == checked
+        assert set(verdicts(ended_attempt).values()) == {ReplayVerdict.EXACT}, ended_attempt.findings
     assert found(attempts[0], "ticks").detail.startswith("12 ")
 
 
@@ -116,14 +116,14 @@ async def test_where_the_bus_was_wiped_the_chain_s_part_replays_and_the_gap_is_n
         await network.ended(execution)
         network.hub.wipe()
         attempts = await replayed(network, execution)
-    for one in attempts:
-        assert verdicts(one) == {
+    for attempt in attempts:
+        assert verdicts(attempt) == {
             "inputs": ReplayVerdict.EXACT,
             "bus": ReplayVerdict.GAP,
             "certificate": ReplayVerdict.GAP,
         }
-        assert "loses them if it is wiped" in found(one, "bus").detail
-        assert found(one, "certificate").detail.startswith("the certificate is valid, but ")
+        assert "loses them if it is wiped" in found(attempt, "bus").detail
+        assert found(attempt, "certificate").detail.startswith("the certificate is valid, but ")
 
 
 @on_virtual_time
@@ -134,7 +134,7 @@ async def test_an_author_s_own_reducer_replays_with_its_code_and_a_trigger_s_dat
 
     @reducer("furthest")
     def furthest(observations: Sequence[Weighed[int]]) -> int:
-        return max(one.value for one in observations)
+        return max(observation.value for observation in observations)
 
     @workflow.conditional(
         operator_set=1, threshold="66.67%", timeout=300, when=always(), triggered_by="source"
@@ -153,12 +153,14 @@ async def test_an_author_s_own_reducer_replays_with_its_code_and_a_trigger_s_dat
         await network.ended(execution)
         gated, agreed = await replayed(network, execution)
         recording = await record(network.chain, MemoryBus(network.hub), execution)
-    assert [verdicts(one) for one in before] == [{"inputs": ReplayVerdict.EXACT, "gate": ReplayVerdict.EXACT}]
+    assert [verdicts(attempt) for attempt in before] == [
+        {"inputs": ReplayVerdict.EXACT, "gate": ReplayVerdict.EXACT}
+    ]
     assert set(verdicts(gated).values()) == {ReplayVerdict.EXACT}
     assert found(agreed, "value").verdict is ReplayVerdict.GAP
     assert "--handlers" in found(agreed, "value").detail
     again = await rerun(recording, workflow, running(workflow, recording))
-    assert [(one.phase, one.verdict) for one in again] == [
+    assert [(finding.phase, finding.verdict) for finding in again] == [
         ("opened", ReplayVerdict.EXACT),
         ("agree", ReplayVerdict.EXACT),
     ]
@@ -226,9 +228,9 @@ async def test_what_a_handler_read_from_the_chain_is_read_again_as_of_the_same_b
         past = HistoricalChain(network.chain)
         network.ledger.advance(100)
         again = await rerun(recording, workflow, running(workflow, recording, past))
-        assert [one.verdict for one in again] == [ReplayVerdict.EXACT, ReplayVerdict.EXACT], again
+        assert [finding.verdict for finding in again] == [ReplayVerdict.EXACT, ReplayVerdict.EXACT], again
         offline = await rerun(recording, workflow, running(workflow, recording))
-    assert [one.verdict for one in offline] == [ReplayVerdict.GAP, ReplayVerdict.GAP]
+    assert [finding.verdict for finding in offline] == [ReplayVerdict.GAP, ReplayVerdict.GAP]
     assert "could not be repeated" in offline[0].now
     assert "--network" in offline[0].now
 
@@ -307,9 +309,12 @@ async def test_stream_is_compared_tick_by_tick_while_it_runs_and_after_it_ends(s
         await network.ended(execution)
         ended = await record(network.chain, MemoryBus(network.hub), execution)
     signed = {
-        (one.message.certified.value[0], StreamValue.decode(one.message.certified.value).definition_hash)
-        for one in ended.messages
-        if isinstance(one.message, TickCertificate)
+        (
+            message.message.certified.value[0],
+            StreamValue.decode(message.message.certified.value).definition_hash,
+        )
+        for message in ended.messages
+        if isinstance(message.message, TickCertificate)
     }
     assert signed == {(3, ended.workflow.definition_hash) if signs else (2, b"")}
     for recording, ticks in ((midway, [1, 2]), (ended, [1, 2, 3])):

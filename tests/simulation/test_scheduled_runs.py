@@ -42,6 +42,6 @@ async def test_an_occurrence_is_skipped_while_the_execution_before_runs() -> Non
     workflow = service(release)
     often = workflow.every("1m")
     async with memory_network(workflow) as network:
-        (begun,) = [one async for one in network.run_schedule(often, timedelta(minutes=5))]
+        (begun,) = [run async for run in network.run_schedule(often, timedelta(minutes=5))]
         release.set()
         assert (await network.ended(begun)).status is ExecutionStatus.COMPLETED

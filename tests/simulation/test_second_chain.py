@@ -37,4 +37,4 @@ def test_operators_who_believed_the_aggregator_would_be_noticed(monkeypatch: pyt
     # They would look at an earlier block, which does not know the execution yet.
     monkeypatch.setattr(second_chain, "CONFIRMATIONS", 0)
     found = simulate(PLAN, LIED_TO[0])
-    assert any("the chain has no such final result" in one for one in found.violations)
+    assert any("the chain has no such final result" in violation for violation in found.violations)

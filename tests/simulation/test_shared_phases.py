@@ -57,7 +57,7 @@ async def run_all(world: SimulatedNetwork) -> None:
         await world.execute()
     await wait_until_ended(world)
     states = world.ledger.latest_block.state.executions.values()
-    assert {one.status for one in states} == {ExecutionStatus.COMPLETED}
+    assert {state.status for state in states} == {ExecutionStatus.COMPLETED}
 
 
 def test_each_phase_is_worked_by_one_of_two_aggregators() -> None:

@@ -88,7 +88,7 @@ async def test_what_is_certified_or_worked_ahead_of_its_start_is_shown_as_such(
 
         await eventually(is_shown)
         rows = await rows_of(network, execution)
-        assert [one["status"] for one in rows] == ["ACTIVE", "PENDING", "PENDING"]
+        assert [row["status"] for row in rows] == ["ACTIVE", "PENDING", "PENDING"]
         assert (await stage.why(execution, 1)).sentence == f"Phase 1 (second) is {CERTIFIED}."
         assert (await stage.why(execution, 2)).sentence == f"Phase 2 (third) is {WORKED}."
         url = f"http://127.0.0.1:{network.aggregator_nodes[0].port}/console/executions/0x{execution.hex()}"
@@ -102,7 +102,7 @@ async def test_what_is_certified_or_worked_ahead_of_its_start_is_shown_as_such(
             while (await network.chain.execution(execution)).status is ExecutionStatus.RUNNING:
                 network.ledger.mine(BLOCK_S)
                 await asyncio.sleep(0.5)
-        assert [one["progress"] for one in await rows_of(network, execution)] == [""] * 3
+        assert [row["progress"] for row in await rows_of(network, execution)] == [""] * 3
         assert "operator-5 (8.0 %) does not sign speculatively" in (await stage.why(execution, 1)).sentence
 
 

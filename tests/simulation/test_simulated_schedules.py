@@ -36,8 +36,8 @@ def test_schedules_delay_no_phase(seed: int) -> None:
             for number in range(world.ledger.head.number + 1):
                 mined = world.ledger.get_block(number)
                 assert mined is not None
-                done = [one.event for one in mined.events if isinstance(one.event, PhaseCompleted)]
-                ours = [one for one in done if one.execution_id == which]
+                done = [logged.event for logged in mined.events if isinstance(logged.event, PhaseCompleted)]
+                ours = [execution for execution in done if execution.execution_id == which]
                 found.extend(mined.header.timestamp - state.execution_periods[which].started_at for _ in ours)
 
         outcome = run_scenario(Plan(operators=4, aggregators=2, phases=1, faults=faults), seed, one_execution)
@@ -68,7 +68,7 @@ def test_work_for_an_event_that_never_happened_is_noticed(monkeypatch: pytest.Mo
     plan = Plan(4, 2, 1, CALM | {FaultKind.FALSE_START})
     assert simulate(plan, 1).ok
     monkeypatch.setattr(NodeIO, "check_cause", believe)
-    assert any("never happened" in one for one in simulate(plan, 1).violations)
+    assert any("never happened" in violation for violation in simulate(plan, 1).violations)
 
 
 @pytest.mark.slow

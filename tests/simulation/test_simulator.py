@@ -151,7 +151,7 @@ def test_reverting_or_missing_consumer_delays_no_phase(seed: int) -> None:
             for number in range(world.ledger.head.number + 1):
                 mined = world.ledger.get_block(number)
                 assert mined is not None
-                done = [one for one in mined.events if isinstance(one.event, PhaseCompleted)]
+                done = [logged for logged in mined.events if isinstance(logged.event, PhaseCompleted)]
                 found.extend(mined.header.timestamp - began for _ in done)
 
         assert run_scenario(Plan(operators=4, aggregators=2, phases=1, faults=NONE), seed, one_execution).ok

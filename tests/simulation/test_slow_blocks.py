@@ -63,19 +63,21 @@ def test_an_operator_of_an_earlier_release_is_not_blamed_for_what_others_sign_ah
     async def one_execution(world: SimulatedNetwork) -> None:
         log, bus = EventLog(MemoryChain(world.ledger)), MemoryBus(world.hub)
         (table,), *_ = world.ledger.latest_block.state.tables.values()
-        unable.add((max if is_needed else min)(table.operators, key=lambda one: one.weights).address)
+        unable.add((max if is_needed else min)(table.operators, key=lambda member: member.weights).address)
         for node in world.nodes:
             node.start()
         await asyncio.sleep(4 * BLOCK_S)
         execution = await world.execute()
         await wait_until_ended(world)
         await log.read()
-        attempts = [await read_attempt(log, one) for one in log.for_executions({execution}).attempts()]
+        attempts = [
+            await read_attempt(log, attempt) for attempt in log.for_executions({execution}).attempts()
+        ]
         said = await read_participation(bus, attempts, log.now)
         # The bus counts from the simulation's beginning.
         heard = {message: at + world.started_at * 1_000 for message, at in said.items()}
         judged.extend(zip(attempts, classify_attempts(attempts, heard, bytes), strict=True))
-        explained.extend([await explain_attempt(Sources(bus=bus), one) for one in attempts])
+        explained.extend([await explain_attempt(Sources(bus=bus), attempt) for attempt in attempts])
 
     judged: list[tuple[PhaseAttempt, ClassifiedAttempt]] = []
     explained: list[Explanation] = []
@@ -83,14 +85,17 @@ def test_an_operator_of_an_earlier_release_is_not_blamed_for_what_others_sign_ah
     assert run_scenario(Plan(operators=4, aggregators=1, faults=frozenset()), 1, one_execution).ok
     assert [attempt.is_certified_speculatively for attempt, _ in judged] == [False, not is_needed]
     standings = [
-        [one.standing for one in found.participations if one.operator in unable] for _, found in judged
+        [participation.standing for participation in found.participations if participation.operator in unable]
+        for _, found in judged
     ]
     assert standings == [
         [ParticipationOutcome.IN_TIME],
         [ParticipationOutcome.IN_TIME if is_needed else ParticipationOutcome.AHEAD],
     ]
-    scores = compute_scores(one for _, found in judged for one in found.participations)
-    assert {one.share_bps for one in scores} == {10_000}
-    assert all((one.latency_ms(99) or 0) < 1_000 for one in scores), "nobody is slow who was asked in vain"
-    misses = [{one.problem.code for one in told.verdict.misses} for told in explained if told.verdict]
+    scores = compute_scores(participation for _, found in judged for participation in found.participations)
+    assert {score.share_bps for score in scores} == {10_000}
+    assert all((score.latency_ms(99) or 0) < 1_000 for score in scores), (
+        "nobody is slow who was asked in vain"
+    )
+    misses = [{miss.problem.code for miss in told.verdict.misses} for told in explained if told.verdict]
     assert misses == [set(), set() if is_needed else {Reason.NOT_AHEAD.code}]

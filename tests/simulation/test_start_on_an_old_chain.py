@@ -55,8 +55,8 @@ class OldChain:
         """What reading everything gives."""
         history = History()
         for block in self.ledger.stored_blocks(0, self.ledger.head.number):
-            for one in block.events:
-                history.add(one.block, one.event)
+            for logged in block.events:
+                history.add(logged.block, logged.event)
         return history
 
 
@@ -140,8 +140,8 @@ def test_a_phase_that_opens_in_an_execution_from_before_the_start_is_worked_at_o
                     old.ledger.reorg(1, keep_transactions=True, grow=number)
                     await asyncio.sleep(START_S)
                     assert [
-                        one.session.terms.started.phase_index
-                        for one in aggregator.node.phases.drivers.values()
+                        driver.session.terms.started.phase_index
+                        for driver in aggregator.node.phases.drivers.values()
                     ]
 
     run_simulated(main, 0)

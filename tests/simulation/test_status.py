@@ -47,11 +47,11 @@ def published(node: str) -> Draft202012Validator:
 def closed(schema: Any) -> Any:
     match schema:
         case {"properties": _}:
-            return {name: closed(one) for name, one in schema.items()} | {"additionalProperties": False}
+            return {name: closed(item) for name, item in schema.items()} | {"additionalProperties": False}
         case dict():
-            return {name: closed(one) for name, one in schema.items()}
+            return {name: closed(item) for name, item in schema.items()}
         case list():
-            return [closed(one) for one in schema]
+            return [closed(item) for item in schema]
         case plain:
             return plain
 
@@ -62,7 +62,7 @@ async def status(port: int | None) -> Any:
 
 
 def wrongs(validator: Draft202012Validator, told: Any) -> list[str]:
-    return [f"{one.json_path}: {one.message}" for one in validator.iter_errors(told)]
+    return [f"{error.json_path}: {error.message}" for error in validator.iter_errors(told)]
 
 
 @on_virtual_time_with_http
@@ -92,8 +92,8 @@ def is_in_the_middle(told: Any) -> bool:
     phases = {phase["name"]: phase for phase in told["open_phases"]}
     if phases.keys() != {"watch", "answer"}:
         return False
-    ticks = {one["missed"] for one in phases["watch"]["ticks"]["known"]}
+    ticks = {tick["missed"] for tick in phases["watch"]["ticks"]["known"]}
     operators = [*phases["watch"]["operators"], *phases["answer"]["operators"]]
     return ticks == {True, False} and all(
-        any(one[what] for one in operators) for what in ("observed", "signed", "reason")
+        any(operator[what] for operator in operators) for what in ("observed", "signed", "reason")
     )

@@ -50,10 +50,10 @@ async def test_unsponsored_execution_flood_stops_at_budget_and_creators_are_stil
             assert await network.result(execution, echo) == b"own %d" % number
         await asyncio.sleep(10 * FAST_TIMING_CONFIG["resubmit_s"])
         executions = network.ledger.latest_block.state.executions.values()
-        free = [one for one in executions if one.initiator == stranger.address]
-        served = sum(one.status is ExecutionStatus.COMPLETED for one in free)
+        free = [execution for execution in executions if execution.initiator == stranger.address]
+        served = sum(execution.status is ExecutionStatus.COMPLETED for execution in free)
         assert 0 < served < len(free) == 60
-        refused = next(one for one in free if one.status is ExecutionStatus.RUNNING)
+        refused = next(execution for execution in free if execution.status is ExecutionStatus.RUNNING)
         phases = network.aggregator_nodes[0].report.execution_status(refused.execution_id)["phases"]
-        (phase,) = [one async for one in phases]
-        assert {one["reason"] for one in phase["troubles"]} == {Reason.STRANGERS_CAPPED.code}
+        (phase,) = [phase async for phase in phases]
+        assert {trouble["reason"] for trouble in phase["troubles"]} == {Reason.STRANGERS_CAPPED.code}

@@ -91,7 +91,9 @@ class Scene:
             for group in self.groups:
                 group.evaluate(metrics, self.node.report.alert_cause)
         return {
-            group.rule.name for group in self.groups if any(one.is_firing for one in group.alerts.values())
+            group.rule.name
+            for group in self.groups
+            if any(alert.is_firing for alert in group.alerts.values())
         }
 
     async def agents_alerting_after(self, seconds: int) -> list[AgentNode]:
@@ -103,7 +105,9 @@ class Scene:
             for agent, group, metrics in watched:
                 metrics.update(list(agent.io.metrics.metric_families(agent)), self.network.now)
                 group.evaluate(metrics, agent.alert_cause)
-        return [agent for agent, group, _ in watched if any(one.is_firing for one in group.alerts.values())]
+        return [
+            agent for agent, group, _ in watched if any(alert.is_firing for alert in group.alerts.values())
+        ]
 
     async def page(self) -> str:
         data = ConsoleData(self.node.report, self.node.source, self.node.edges.changes, None)
@@ -253,7 +257,9 @@ def test_a_stale_key_is_explained_and_its_name_stays_text(run: Run) -> None:
         assert "&lt;img src=x&gt;" in page
         assert "<img" not in page
         public = [
-            dict(one.annotations | one.labels) for group in scene.groups for one in group.alerts.values()
+            dict(alert.annotations | alert.labels)
+            for group in scene.groups
+            for alert in group.alerts.values()
         ]
         assert "img" not in json.dumps(public) + str(scene.node.report.warnings())
 

@@ -58,9 +58,9 @@ def streamed(faults: Callable[[SimulatedNetwork], Awaitable[None]]) -> Latest[by
             mined = network.ledger.get_block(number)
             assert mined is not None
             found.extend(
-                decode_stream_result(one.event.result)
-                for one in mined.events
-                if isinstance(one.event, PhaseCompleted)
+                decode_stream_result(logged.event.result)
+                for logged in mined.events
+                if isinstance(logged.event, PhaseCompleted)
             )
 
     outcome = run_scenario(Plan(operators=4, aggregators=2, phases=1, faults=NONE), 0, script)

@@ -33,7 +33,7 @@ async def answers(network: MemoryNetwork) -> list[LoggedTaskEvent]:
     mailbox = MemoryMailbox(network.chain)
     head = await mailbox.head()
     logged = await mailbox.events(BlockNumber(0), head.number)
-    return [one for one in logged if isinstance(one.event, TaskVerified)]
+    return [entry for entry in logged if isinstance(entry.event, TaskVerified)]
 
 
 @pytest.mark.parametrize("ecdsa", [False, True])
@@ -52,7 +52,7 @@ async def test_tasks_and_workflows_are_done_on_a_bus_that_drops_and_repeats(seed
             done = await network.task_ended(task)
             assert (done.status, done.result) == (TaskStatus.VERIFIED, b"TASK %d" % number)
         assert await network.result(execution, workflow.phases[0]) == b"RUN"
-        assert sorted(one.event.task_hash for one in await answers(network)) == sorted(tasks)
+        assert sorted(answer.event.task_hash for answer in await answers(network)) == sorted(tasks)
 
 
 @on_virtual_time

@@ -52,19 +52,19 @@ async def test_an_execution_is_one_trace_from_its_events_to_its_receipts() -> No
             execution = await ran(network)
             for phase in range(2):
                 await collector.until(f"phase {phase}")
-            operators = {str(one) for one in network.operators}
-        assert {one.trace_id for one in collector.spans} == {execution[:32]}
+            operators = {str(operator) for operator in network.operators}
+        assert {span.trace_id for span in collector.spans} == {execution[:32]}
         assert collector.orphans() == []
-        assert {one.name for one in collector.spans if not one.parent_id} == {"phase 0", "phase 1"}
+        assert {span.name for span in collector.spans if not span.parent_id} == {"phase 0", "phase 1"}
         for step, phases in {"handler": {0, 1}, "reduce": {0}, "sign": {0, 1}}.items():
             told = {
-                (one.attributes["hourglass.operator"], one.attributes["hourglass.phase"])
-                for one in collector.named(step)
+                (span.attributes["hourglass.operator"], span.attributes["hourglass.phase"])
+                for span in collector.named(step)
             }
             assert told == {(who, phase) for who in operators for phase in phases}, step
         sent = collector.named("send SubmitPhaseResult")
         assert {
-            one.attributes["hourglass.phase"] for one in sent if "hourglass.transaction" in one.attributes
+            span.attributes["hourglass.phase"] for span in sent if "hourglass.transaction" in span.attributes
         } == {0, 1}
 
 
@@ -84,8 +84,8 @@ async def test_a_response_that_arrives_after_the_phase_has_closed_is_in_the_trac
             await collector.until("phase 0")
             closed.set()
             await eventually(lambda: len(collector.named("hear Attestation")) >= 2)
-        heard = [one.attributes["hourglass.operator"] for one in collector.named("hear Attestation")]
-        assert heard == [str(one) for one in network.operators]
+        heard = [span.attributes["hourglass.operator"] for span in collector.named("hear Attestation")]
+        assert heard == [str(operator) for operator in network.operators]
         assert collector.orphans() == []
 
 
@@ -125,14 +125,16 @@ async def test_collector_outage_blocks_no_execution_and_each_node_warns_once() -
     with capture_logs() as logs:
 
         def warnings() -> list[str]:
-            return [one["detail"] for one in logs if one.get("reason") == Reason.COLLECTOR_UNREACHABLE.code]
+            return [
+                entry["detail"] for entry in logs if entry.get("reason") == Reason.COLLECTOR_UNREACHABLE.code
+            ]
 
         async with memory_network(PRICE, weights=(1, 1, 1), collector=CLOSED_URL) as network:
             await ran(network)
             await eventually(lambda: len(warnings()) >= 4)
             await ran(network)
         assert len(warnings()) == 4
-        assert all(f"{CLOSED_URL}/v1/traces" in one and "refused" in one for one in warnings())
+        assert all(f"{CLOSED_URL}/v1/traces" in line and "refused" in line for line in warnings())
 
 
 @pytest.mark.processes

@@ -31,14 +31,14 @@ NOT_YET = {
 def reasons(answer: Explanation) -> dict[Address, str]:
     """Why each operator is missing."""
     assert answer.verdict is not None
-    return {one.operator: one.problem.code for one in answer.verdict.misses}
+    return {miss.operator: miss.problem.code for miss in answer.verdict.misses}
 
 
 async def test_each_operator_s_own_reason_is_named_while_the_phase_is_open_and_after_its_end() -> None:
     async with hurt_network() as (stage, execution):
         who = stage.network.operators
         expected = {who[index]: reason.code for index, reason in FAULTS.values()}
-        answer = await stage.until(execution, lambda one: reasons(one) == expected)
+        answer = await stage.until(execution, lambda explanation: reasons(explanation) == expected)
         assert reasons(answer) == expected
         stage.network.ledger.advance(601)
         await stage.network.ended(execution)
@@ -56,7 +56,7 @@ async def test_diagnosis_names_the_cause_of_a_stuck_phase_and_never_a_wrong_caus
             stage.answers.clear()
             answer = await story.tell(stage)
             named[story.what] = answer.cause
-            assert {one.cause for one in stage.answers} <= NOT_YET | {story.cause}, story.what
+            assert {explanation.cause for explanation in stage.answers} <= NOT_YET | {story.cause}, story.what
     assert named == {story.what: story.cause for story in STORIES}
 
 
@@ -72,12 +72,12 @@ async def test_diagnosis_lists_missed_ticks_and_exactly_their_absent_operators()
             assert by_tick(answer, stage) == story.missing, story.what
             assert answer.verdict is not None
             missed = {
-                one.attempt.slot.tick
-                for one in answer.verdict.ticks
-                if one.attempt.status is PhaseStatus.TIMED_OUT
+                tick.attempt.slot.tick
+                for tick in answer.verdict.ticks
+                if tick.attempt.status is PhaseStatus.TIMED_OUT
             }
             assert missed == story.missed, story.what
-            assert {one.cause for one in stage.answers} <= NOT_YET | {story.cause}, story.what
+            assert {explanation.cause for explanation in stage.answers} <= NOT_YET | {story.cause}, story.what
 
 
 @on_virtual_time_with_http
@@ -95,9 +95,9 @@ async def test_every_attempt_has_its_own_cause_and_the_latest_tells_that_another
         stage = Stage(network)
         await stage.until_up()
         execution = await stage.execute(workflow)
-        await stage.until(execution, lambda one: one.cause is Reason.HANDLER_FAILED)
+        await stage.until(execution, lambda explanation: explanation.cause is Reason.HANDLER_FAILED)
         network.ledger.advance(61)
-        again = await stage.until(execution, lambda one: one.cause is Reason.STILL_WORKING)
+        again = await stage.until(execution, lambda explanation: explanation.cause is Reason.STILL_WORKING)
         assert (
             "failed before for another reason (attempt 1: the handler raised an exception)" in again.sentence
         )

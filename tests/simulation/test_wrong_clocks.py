@@ -46,8 +46,8 @@ def series_with(clocks: Mapping[str, float], aggregators: int = 2) -> Series[byt
         for number in range(network.ledger.head.number + 1):
             mined = network.ledger.get_block(number)
             assert mined is not None
-            for one in mined.events:
-                event = one.event
+            for logged in mined.events:
+                event = logged.event
                 if isinstance(event, PhaseCompleted) and (event.execution_id, event.phase_index) == (
                     execution,
                     FOLLOW,

@@ -44,7 +44,9 @@ async def unequal_network(
     admin, honest = new_account(), new_account()
     backend = AcceptAllBackend(default_backend())
     settings = StateMachineSettings(ChainId(31_337), Address(b"\xaa" * 20), AVS, admin.address, backend)
-    ledger = LongLedger(settings, tuple(one.address for one in (honest, second) if one), auto_mine=False)
+    ledger = LongLedger(
+        settings, tuple(aggregator.address for aggregator in (honest, second) if aggregator), auto_mine=False
+    )
     keys = keys or [operator_keys(new_account(), [SET], ()) for _ in stakes]
     ledger.publish_table(SET, operator_table_rows(SET, stakes, keys))
     ledger.send(RegisterWorkflow(served[-1].compile()), admin)
@@ -68,7 +70,7 @@ async def unequal_network(
 
 def certified_ticks(network: DistantNetwork) -> dict[int, TickCertificate]:
     messages = (decode(stored.data) for stored in network.hub.streams[PHASES.name].messages)
-    return {one.certified.tick: one for one in messages if isinstance(one, TickCertificate)}
+    return {message.certified.tick: message for message in messages if isinstance(message, TickCertificate)}
 
 
 def first_round_of(network: DistantNetwork, aggregator: Account, tick: int) -> Round:

@@ -164,7 +164,7 @@ def view(phase_type: PhaseType = PhaseType.IMMEDIATE, **changes: Any) -> PhaseVi
         inputs_hash=INPUTS,
         result=b"",
         result_hash=bytes(32),
-        aggregators=tuple(one.address for one in AGGREGATORS),
+        aggregators=tuple(aggregator.address for aggregator in AGGREGATORS),
     )
     return replace(made, **changes)
 
@@ -222,7 +222,7 @@ def proposal_of(by: Account, observations: tuple[SignedObservation, ...], round:
 def proposal(by: Account, values: dict[int, int], round: int = 0, **changes: Any) -> Proposal:
     """An aggregator's signed proposal of these operators' values. `changes` apply after signing."""
     observations = (observation(number, value) for number, value in values.items())
-    made = proposal_of(by, tuple(sorted(observations, key=lambda one: one.operator)), round)
+    made = proposal_of(by, tuple(sorted(observations, key=lambda observation: observation.operator)), round)
     return replace(made, **changes)
 
 
@@ -294,7 +294,7 @@ def series_proposal(
     """An aggregator's signed proposal of a series of these ticks. `changes` apply after signing."""
     slot = OBSERVATION_SLOT.in_round(Round(round))
     digest = series_proposal_digest(
-        slot, SET, INPUTS, ticks, [(one.tick, one.round, one.value) for one in certified]
+        slot, SET, INPUTS, ticks, [(tick.tick, tick.round, tick.value) for tick in certified]
     )
     made = SeriesProposal(
         slot, SET, INPUTS, ticks, tuple(certified), by.address, sign_digest(by.secret, digest)

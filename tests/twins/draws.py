@@ -200,7 +200,7 @@ any_definition = st.one_of(
     definitions(),
     definitions(),
     spoiled(),
-    st.sampled_from([one for broken in IMPOSSIBLE.values() for one in broken]),
+    st.sampled_from([violation for broken in IMPOSSIBLE.values() for violation in broken]),
 )
 results = st.sampled_from(
     [0, 1, *[32] * 3, 33, 100, *(limit + more for limit in LONG_RESULTS for more in (0, 1))]

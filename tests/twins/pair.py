@@ -110,7 +110,7 @@ class Pair:
         succeeded, bytes_ = output
         if succeeded:
             events = decoding.decode_events(self.real.machine, logs)
-            actual = Answer(None, tuple(one.event for one in events))
+            actual = Answer(None, tuple(logged.event for logged in events))
         else:
             actual = Answer(_told(self.real.machine, bytes_))
         assert _comparable(actual, call) == _comparable(expected, call), type(call).__name__
@@ -122,9 +122,11 @@ class Pair:
         """The block's events, byte for byte; without those that nobody folds."""
         machine = self.real.machine
         folded = [
-            decoding.decode_chain_log(one) for one in logs if decoding.decode_event(machine, one) is not None
+            decoding.decode_chain_log(log) for log in logs if decoding.decode_event(machine, log) is not None
         ]
-        assert folded == [raw_log(self.real.state_machine, one) for one in self.ledger.latest_block.events]
+        assert folded == [
+            raw_log(self.real.state_machine, event) for event in self.ledger.latest_block.events
+        ]
 
     async def _on_twin(self, call: Call, account: Account, gap_s: int) -> Answer:
         newest = self.ledger.latest_block
@@ -142,7 +144,7 @@ class Pair:
         receipt = await self.twin.receipt(tx_hash)
         assert receipt is not None
         assert receipt.succeeded == (refusal is None)
-        return Answer(refusal, tuple(one.event for one in receipt.events))
+        return Answer(refusal, tuple(logged.event for logged in receipt.events))
 
     async def rest(self) -> None:
         """Let a second pass, by one block."""
@@ -194,7 +196,7 @@ class Pair:
         assert len(block["transactions"]) == len(calls)
         if not hashes:
             return (True, b""), []
-        (last,) = [one for one in block["transactions"] if one["hash"] == hashes[-1]]
+        (last,) = [transaction for transaction in block["transactions"] if transaction["hash"] == hashes[-1]]
         receipt = await self.anvil.request("eth_getTransactionReceipt", hashes[-1])
         output = bytes.fromhex(last.get("output", "0x")[2:])
         return (receipt["status"] == "0x1", output), receipt["logs"]
@@ -240,7 +242,7 @@ class Pair:
             for number, (function, arguments) in enumerate(asked)
         ]
         async with self.session.post(self.anvil.rpc_url, json=requests) as response:
-            answers = sorted(json.loads(await response.read()), key=lambda one: one["id"])
+            answers = sorted(json.loads(await response.read()), key=lambda response: response["id"])
         return [
             machine.decode_result(function, bytes.fromhex(answer["result"][2:]))[0]
             for (function, _), answer in zip(asked, answers, strict=True)
@@ -249,7 +251,7 @@ class Pair:
 
 def _told(machine: Contract, data: bytes) -> tuple[str, str]:
     name, fields = machine.decode_error(data)
-    shown = ", ".join("0x" + one.hex() if isinstance(one, bytes) else str(one) for one in fields)
+    shown = ", ".join("0x" + field.hex() if isinstance(field, bytes) else str(field) for field in fields)
     return name, f"{name}({shown})"
 
 

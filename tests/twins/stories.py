@@ -149,7 +149,9 @@ class Story:
                 await self._work(action)
 
     async def _work(self, action: Work) -> None:
-        if not any(one.open_phases for one in self.pair.ledger.latest_block.state.executions.values()):
+        if not any(
+            execution.open_phases for execution in self.pair.ledger.latest_block.state.executions.values()
+        ):
             # Nothing could come of it: the story goes on with another execution.
             await self.do(NEXT_RUN)
         action, (execution, index, view) = await self._suited(action)
@@ -179,9 +181,9 @@ class Story:
                 return action, (last, PhaseIndex(count), None)
             case number if number >= OFTEN:
                 return action, _nth(everyone, number)
-        for one in (action, *_instead(action)):
-            if suited := [target for target in everyone if self._suits(one, target)]:
-                return one, _nth(suited, action.phase)
+        for candidate in (action, *_instead(action)):
+            if suited := [target for target in everyone if self._suits(candidate, target)]:
+                return candidate, _nth(suited, action.phase)
         return action, _nth(everyone, action.phase)
 
     def _suits(self, action: Work, target: Target) -> bool:

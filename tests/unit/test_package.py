@@ -65,8 +65,8 @@ def test_changelog_starts_with_the_package_version() -> None:
 def test_users_get_the_same_anvil_as_a_clone() -> None:
     packages = json.loads((ROOT / "package-lock.json").read_text("utf-8"))["packages"]
     locked = {
-        name.removeprefix("node_modules/"): (one["version"], one["integrity"])
-        for name, one in packages.items()
+        name.removeprefix("node_modules/"): (package["version"], package["integrity"])
+        for name, package in packages.items()
         if "anvil" in name
     }
     assert locked == {name: (VERSION, integrity) for name, integrity in INTEGRITY.items()}

@@ -26,7 +26,7 @@ def main() -> int:
     parser.add_argument("--only", nargs="+", choices=sorted(names), help="kinds of faults; without it, all")
     parser.add_argument("--report", type=Path, help="write a page in Markdown into this file")
     wish = parser.parse_args()
-    kinds = frozenset(names[one] for one in wish.only) if wish.only else ALL
+    kinds = frozenset(names[name] for name in wish.only) if wish.only else ALL
     plan = Plan(wish.seed, wish.seconds, kinds, wish.fault_every, wish.longest, wish.execution_every)
     # This process's own troubles with bus and chain are of its own making.
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.ERROR))
@@ -41,7 +41,7 @@ def main() -> int:
     (outcome,) = outcomes
     if wish.report is not None:
         wish.report.write_text(page(outcome), "utf-8")
-    in_vain = (f"in vain: {one}" for one in outcome.in_vain)
+    in_vain = (f"in vain: {fault}" for fault in outcome.in_vain)
     for line in (*summary(outcome), *in_vain, *outcome.broken):
         _say(line)
     if outcome.logs is not None:

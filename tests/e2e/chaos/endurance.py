@@ -122,7 +122,9 @@ class Endurance:
         # A tick that was due in the last two seconds may still be on its way.
         end = max(newest, int(now) - 2)
         together = set().union(*(reader.times for reader in everyone))
-        return largest_gap(together, first, end), max(largest_gap(one.times, first, end) for one in everyone)
+        return largest_gap(together, first, end), max(
+            largest_gap(member.times, first, end) for member in everyone
+        )
 
     def progress(self) -> str:
         stream, reader = self.largest_gaps()
@@ -244,7 +246,10 @@ async def endure(seconds: int, keys: int, readers: int, say: Callable[[str], Non
         say(f"\n{'MiB at second':14}" + "".join(f"{at:6.0f}" for at in sampled_at))
         bus = {"bus": run.bus_memory_mb, "bus on disk": run.bus_disk_mb}
         for name, samples in (run.memory_mb | bus).items():
-            say(f"{name:14}" + "".join(f"{'down':>6}" if one is None else f"{one:6.0f}" for one in samples))
+            say(
+                f"{name:14}"
+                + "".join(f"{'down':>6}" if sample is None else f"{sample:6.0f}" for sample in samples)
+            )
         tactics = ", ".join(f"{name.lower()} {count}" for name, count in run.byzantine.tactics.most_common())
         say(f"The Byzantine operator's responses: {tactics}")
         if seconds < MEMORY_JUDGED_FROM_S:

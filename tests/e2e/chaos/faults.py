@@ -45,7 +45,7 @@ async def strike(stage: Stage, fault: Fault, admin: NatsBus, tell: Tell) -> None
             stream, durable = _consumer(stage, _one_of(stage.nodes, fault))
             await _delete(stage, fault, tell, durable, lambda: _delete_consumer(admin, stream, durable))
         case FaultKind.LINK_CUT | FaultKind.LINK_SLOW | FaultKind.CANNOT_SEND | FaultKind.CANNOT_HEAR:
-            await _strike_link(_free(stage.nodes, fault, lambda one: one.link_turn), fault, tell)
+            await _strike_link(_free(stage.nodes, fault, lambda node: node.link_turn), fault, tell)
         case FaultKind.REORG | FaultKind.FEES_SPIKE | FaultKind.CHAIN_PAUSED | FaultKind.CHAIN_RESTARTED:
             await _strike_chain(stage, fault, tell)
         case FaultKind.TRANSACTIONS_DROPPED:
@@ -64,7 +64,7 @@ def _free(things: Sequence[T], fault: Fault, turn: Callable[[T], asyncio.Lock]) 
     """The drawn one, or the next to which nothing like it is being done."""
     first = fault.target % len(things)
     order = [*things[first:], *things[:first]]
-    return next((one for one in order if not turn(one).locked()), order[0])
+    return next((node for node in order if not turn(node).locked()), order[0])
 
 
 def _process(one: Kept) -> asyncio.Lock:

@@ -66,7 +66,7 @@ async def ledger_of(chain: EvmChain) -> Ledger:
         history.add(logged.block, logged.event)
         if isinstance(logged.event, PhaseCompleted):
             completions.append(logged.event)
-    submissions = [one async for one in _submissions(chain, head.number)]
+    submissions = [submission async for submission in _submissions(chain, head.number)]
     return Ledger(history.executions, completions, submissions)
 
 
@@ -100,7 +100,9 @@ async def _submissions(chain: EvmChain, newest: int) -> AsyncIterator[Submission
 def complaints(processes: Sequence[Kept]) -> tuple[str, ...]:
     """What no node may ever log, whatever happens around it."""
     return tuple(
-        f"{one.name} says: {line}" for one in processes for line in dict.fromkeys(_bad_lines(one.process.log))
+        f"{node.name} says: {line}"
+        for node in processes
+        for line in dict.fromkeys(_bad_lines(node.process.log))
     )
 
 

@@ -31,15 +31,15 @@ def judge(facts: Facts) -> tuple[str, ...]:
 def count(facts: Facts) -> Counts:
     """The run in numbers."""
     ledger = facts.ledger
-    ends = Counter(one.status for one in ledger.executions.values())
+    ends = Counter(execution.status for execution in ledger.executions.values())
     return Counts(
         executions=len(ledger.executions),
         completed=ends[ExecutionStatus.COMPLETED],
         failed=ends[ExecutionStatus.FAILED],
         phases=len(ledger.completions),
-        retried=sum(one.attempt > 1 for one in ledger.completions),
+        retried=sum(completion.attempt > 1 for completion in ledger.completions),
         submissions=len(ledger.submissions),
-        duplicates=sum(bool(one.refused) for one in ledger.submissions),
+        duplicates=sum(bool(submission.refused) for submission in ledger.submissions),
         attestations=len(facts.attested),
         largest_mb=max((max(samples) for samples in facts.memory_mb.values()), default=0.0),
     )
@@ -49,24 +49,24 @@ def _signed_once(facts: Facts) -> Iterator[str]:
     """By what was said on the bus, whatever became of the bus."""
     first: dict[tuple[Address, Slot | ObservationSlot], Attestation | Observation] = {}
     said: tuple[Attestation | Observation, ...] = (*facts.attested, *facts.observed)
-    for one in said:
-        if first.setdefault((one.operator, one.slot), one) != one:
-            verb = "signed" if isinstance(one, Attestation) else "observed"
-            yield f"{one.operator} {verb} twice in {_named(one.slot)}."
+    for attestation in said:
+        if first.setdefault((attestation.operator, attestation.slot), attestation) != attestation:
+            verb = "signed" if isinstance(attestation, Attestation) else "observed"
+            yield f"{attestation.operator} {verb} twice in {_named(attestation.slot)}."
 
 
 def _journaled(facts: Facts) -> Iterator[str]:
     """A signature that its operator's disk does not know could be given a second time."""
     for operator, journal in facts.journals.items():
-        kept = {one.slot: one for one in journal.attested}
-        for one in facts.attested:
-            if one.operator == operator and kept.get(one.slot) != one:
-                yield f"{operator} released a signature in {_named(one.slot)} that its journal does not hold."
+        kept = {attestation.slot: attestation for attestation in journal.attested}
+        for signed in facts.attested:
+            if signed.operator == operator and kept.get(signed.slot) != signed:
+                yield f"{operator} released a signature in {_named(signed.slot)} that its journal does not hold."
 
 
 def _certified_once(facts: Facts) -> Iterator[str]:
-    for one in _repeated((done.execution_id, done.phase_index) for done in facts.ledger.completions):
-        yield f"phase {one[1]} of 0x{one[0].hex()[:8]} was completed twice."
+    for key in _repeated((done.execution_id, done.phase_index) for done in facts.ledger.completions):
+        yield f"phase {key[1]} of 0x{key[0].hex()[:8]} was completed twice."
     signers: dict[Slot, dict[Hashable, set[Address]]] = defaultdict(lambda: defaultdict(set))
     for said in facts.attested:
         about = (said.inputs_hash, said.reference_timestamp, said.result)
@@ -117,7 +117,7 @@ def _duplicates(facts: Facts) -> Iterator[str]:
 
 
 def _repeated(keys: Iterable[tuple[bytes, int]]) -> list[tuple[bytes, int]]:
-    return [one for one, times in Counter(keys).items() if times > 1]
+    return [key for key, times in Counter(keys).items() if times > 1]
 
 
 def _named(slot: Slot | ObservationSlot) -> str:

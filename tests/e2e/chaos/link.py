@@ -42,8 +42,8 @@ class Link:
         self._end_all()
 
     def _end_all(self) -> None:
-        for one in self._connections:
-            one.cancel()
+        for task in self._connections:
+            task.cancel()
 
     def silence_node(self) -> None:
         """Hold back what the node says."""
@@ -56,8 +56,8 @@ class Link:
     def mend(self) -> None:
         """All is well again."""
         self.delay_s = 0.0
-        for one in (self._open, self._outward, self._inward):
-            one.set()
+        for gate in (self._open, self._outward, self._inward):
+            gate.set()
 
     async def connected(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """One connection, until either side ends it or the link is cut."""

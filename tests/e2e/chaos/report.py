@@ -66,15 +66,15 @@ def _lines(outcome: Outcome) -> Iterator[str]:
     if outcome.in_vain:
         yield "## Submissions in vain"
         yield ""
-        yield from (f"- {one}" for one in outcome.in_vain)
+        yield from (f"- {fault}" for fault in outcome.in_vain)
         yield ""
     yield "## Every fault"
     yield ""
     yield "| at, s | for, s | whom | what |"
     yield "|---:|---:|---|---|"
-    for one in outcome.struck:
-        lasts = f"{one.fault.lasts_s:.1f}" if one.fault.lasts_s else "–"
-        yield f"| {one.at_s:.1f} | {lasts} | {one.whom} | {one.fault.kind.value} |"
+    for strike in outcome.struck:
+        lasts = f"{strike.fault.lasts_s:.1f}" if strike.fault.lasts_s else "–"
+        yield f"| {strike.at_s:.1f} | {lasts} | {strike.whom} | {strike.fault.kind.value} |"
     yield ""
     yield "## Every execution's end"
     yield ""

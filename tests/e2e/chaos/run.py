@@ -113,7 +113,7 @@ async def run(plan: Plan, say: Callable[[str], None]) -> Outcome:
             diary.note(f"{len(life.history.executions)} executions, {len(life.history.running)} still run")
         facts = await _gather(stage, life, ear, calm, plan.duplicates_allowed)
         broken = judge(facts)
-        in_vain = [one for one in facts.ledger.submissions if one.refused]
+        in_vain = [submission for submission in facts.ledger.submissions if submission.refused]
         logs = await asyncio.to_thread(_keep_logs, stage.network.folder) if broken else None
         return Outcome(plan, diary.struck, tuple(diary.ends.values()), count(facts), in_vain, broken, logs)
 
@@ -123,10 +123,10 @@ async def _gather(
 ) -> Facts:
     """It ends every node of ours, so that journals and logs are complete."""
     ledger = await ledger_of(life.chain)
-    for one in stage.kept:
-        await one.process.stop()
+    for node in stage.kept:
+        await node.process.stop()
     return Facts(
-        weights=dict(zip((one.node.account.address for one in stage.agents), WEIGHTS, strict=True)),
+        weights=dict(zip((agent.node.account.address for agent in stage.agents), WEIGHTS, strict=True)),
         attested=tuple(ear.attested),
         observed=tuple(ear.observed),
         journals=await asyncio.to_thread(journals, stage),
@@ -135,7 +135,7 @@ async def _gather(
         unasked_ends=stage.unasked_ends,
         complaints=await asyncio.to_thread(complaints, stage.kept),
         duplicates_allowed=duplicates_allowed,
-        memory_mb={f"{one.name} ({pid})": mb for one in stage.kept for pid, mb in one.memory_mb.items()},
+        memory_mb={f"{node.name} ({pid})": mb for node in stage.kept for pid, mb in node.memory_mb.items()},
     )
 
 
@@ -154,7 +154,7 @@ async def _storm(stage: Stage, plan: Plan, admin: NatsBus, diary: Diary) -> None
 async def _meanwhile(*works: Coroutine[None, None, None]) -> AsyncIterator[None]:
     """Endless works that go on for as long as the context lasts; one that fails ends it."""
     async with asyncio.TaskGroup() as group:
-        tasks = [group.create_task(one) for one in works]
+        tasks = [group.create_task(work) for work in works]
         yield
         for task in tasks:
             task.cancel()

@@ -130,13 +130,13 @@ class Stage:
     async def keep_up(self) -> None:
         """For ever: note whoever ended by itself, and start it again."""
         while True:
-            for one in self.kept:
-                one.look()
-                if not one.held and not one.process.is_running:
-                    code = one.process.process.returncode if one.process.process else None
-                    self.unasked_ends.append(f"{one.name} ended by itself, with exit code {code}.")
-                    one.held = True
-                    await one.start()
+            for node in self.kept:
+                node.look()
+                if not node.held and not node.process.is_running:
+                    code = node.process.process.returncode if node.process.process else None
+                    self.unasked_ends.append(f"{node.name} ended by itself, with exit code {code}.")
+                    node.held = True
+                    await node.start()
             await asyncio.sleep(LOOK_S)
 
 
@@ -174,8 +174,8 @@ async def set_stage(tell: Callable[[str], None]) -> AsyncIterator[Stage]:
                 [wired[node.name] for node in network.aggregators],
                 signers[0],
             )
-            for one in stage.nodes:
-                one.held = False
+            for staged_node in stage.nodes:
+                staged_node.held = False
             yield stage
 
 

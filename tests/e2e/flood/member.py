@@ -53,7 +53,9 @@ class Member:
         names = os.urandom(32 * BATCH).hex().encode()
         others = (names[at : at + 64] for at in range(0, len(names), 64))
         await write(
-            client, self.repeated + b"".join(b"PUB %b%b%b" % (self.before, one, self.after) for one in others)
+            client,
+            self.repeated
+            + b"".join(b"PUB %b%b%b" % (self.before, subject_part, self.after) for subject_part in others),
         )
         return 2 * BATCH
 

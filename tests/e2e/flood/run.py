@@ -171,7 +171,7 @@ def _large(network: LocalNetwork, seen: Seen) -> Iterator[str]:
 
 
 def _unnamed(network: LocalNetwork, pager: Pager) -> Iterator[str]:
-    named = {one["labels"].get("operator") for _, one in pager.told(FLOODS)}
+    named = {alert["labels"].get("operator") for _, alert in pager.told(FLOODS)}
     if named != {str(network.agents[-1].account.address)}:
         yield f"{FLOODS} named {named or 'nobody'}"
 
@@ -179,11 +179,11 @@ def _unnamed(network: LocalNetwork, pager: Pager) -> Iterator[str]:
 def _held_up(network: LocalNetwork, say: Callable[[str], None]) -> Iterator[str]:
     with urlopen(f"{network.api_url}/metrics", timeout=TIMEOUT_S) as answer:
         families = text_string_to_metric_families(answer.read().decode())
-    samples = [one for family in families for one in family.samples]
-    ignored = {one.labels["operator"] for one in samples if one.name == IGNORED and one.value}
+    samples = [sample for family in families for sample in family.samples]
+    ignored = {sample.labels["operator"] for sample in samples if sample.name == IGNORED and sample.value}
     if ignored != {str(network.agents[-1].account.address)}:
         yield f"{ignored or 'nobody'} was ignored"
-    (lag,) = [one.value for one in samples if one.name == LAG]
+    (lag,) = [sample.value for sample in samples if sample.name == LAG]
     say(f"longest stop of the aggregator's event loop: {lag:.2f} s")
     if lag > STOPPED_S:
         yield f"the aggregator's event loop stopped for {lag:.1f} s"

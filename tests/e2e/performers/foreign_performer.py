@@ -90,7 +90,7 @@ def work_phase(body: bytes) -> bytes:
     if phase_type == CONTINUOUS:  # go on or stop, then the tick's value
         return bytes([tick >= 3]) + tick.to_bytes(WORD, "big")
     if phase_type == AGGREGATION:
-        return sum(int.from_bytes(one, "big") for one in inputs(body)).to_bytes(WORD, "big")
+        return sum(int.from_bytes(data, "big") for data in inputs(body)).to_bytes(WORD, "big")
     return payload + b" by phase"
 
 
@@ -173,7 +173,8 @@ def main(address: str) -> None:
         services["grpc.health.v1.Health"] = {"Check": check}
     for name, methods in services.items():
         handlers: dict[str, Any] = {
-            one: grpc.unary_unary_rpc_method_handler(method) for one, method in methods.items()
+            method_name: grpc.unary_unary_rpc_method_handler(method)
+            for method_name, method in methods.items()
         }
         server.add_generic_rpc_handlers((grpc.method_handlers_generic_handler(name, handlers),))
     if "TLS_KEY" in os.environ:

@@ -35,7 +35,8 @@ def move_keys_out(process: Any, operator: str) -> Any:
     settings = {"listen": {"socket": socket}, **TRUSTED, **chain, **moved}
     (folder / "config.yaml").write_text(yaml.safe_dump(settings))
     found["operator_sets"] = [
-        {"avs": one["avs"], "number": one["number"]} for one in settings["operator_sets"]
+        {"avs": operator_set["avs"], "number": operator_set["number"]}
+        for operator_set in settings["operator_sets"]
     ]
     found["signer"] = {"operator": operator, "socket": socket}
     path.write_text(yaml.safe_dump(found))
@@ -62,13 +63,13 @@ async def main(workflow: str) -> None:
     )
     plan = NetworkPlan(operators, aggregators=2, secured=True)
     async with start_local(plan, prepare=prepare) as network:
-        nodes = {one.name: one.process for one in (*network.agents, *network.aggregators)} | signers
+        nodes = {node.name: node.process for node in (*network.agents, *network.aggregators)} | signers
         told = {
             "folder": str(network.folder),
             "bus": str(network.nats.folder),
             "port": network.nats.port,
             "user": network.anvil.accounts[-1].secret.hex(),
-            "settings": {name: str(Path(one.arguments[-1])) for name, one in nodes.items()},
+            "settings": {name: str(Path(node.arguments[-1])) for name, node in nodes.items()},
         }
         sys.stdout.write(json.dumps(told) + "\n")
         sys.stdout.flush()

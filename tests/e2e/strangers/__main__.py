@@ -35,7 +35,7 @@ async def attacked(seconds: float, say: Console) -> list[str]:
         begun = time.monotonic()
         async with asyncio.TaskGroup() as group:
             works = [group.create_task(service.watch()), group.create_task(service.happen())]
-            works += [group.create_task(one.attack_for(seconds)) for one in attackers]
+            works += [group.create_task(attacker.attack_for(seconds)) for attacker in attackers]
             while (passed := time.monotonic() - begun) < seconds + CALM_S:
                 await asyncio.sleep(min(TELL_EVERY_S, seconds + CALM_S - passed))
                 say.print(f"{time.monotonic() - begun:6.0f} s  {await service.in_words()}")
@@ -43,24 +43,32 @@ async def attacked(seconds: float, say: Console) -> list[str]:
                     works[1].cancel()  # events; their results have time to come
             works[0].cancel()
         say.print(await _costs(service, attackers, before))
-        gained = [one.name for one in attackers if await one.lost() < 0]
-        return [*await service.broken(), *(f"somebody gained who {one}" for one in gained)]
+        gained = [attacker.name for attacker in attackers if await attacker.lost() < 0]
+        return [
+            *await service.broken(),
+            *(f"somebody gained who {attacker_name}" for attacker_name in gained),
+        ]
 
 
 async def _held_by_the_honest(service: Service) -> dict[str, int]:
     accounts = {
-        "aggregators": [one.account.address for one in service.network.aggregators],
+        "aggregators": [aggregator.account.address for aggregator in service.network.aggregators],
         "owner's deposits": [service.timed, service.for_events],
     }
-    return {name: sum([await service.chain.balance(one) for one in some]) for name, some in accounts.items()}
+    return {
+        name: sum([await service.chain.balance(account) for account in some])
+        for name, some in accounts.items()
+    }
 
 
 async def _costs(service: Service, attackers: list[Attacker], before: dict[str, int]) -> Table:
     table = Table(title="What it has cost, in ether")
     for column in ("who", "tries", "refused", "ether"):
         table.add_column(column, justify="left" if column == "who" else "right")
-    for one in attackers:
-        table.add_row(one.name, str(one.tries), str(one.refused), f"{await one.lost() / ETHER:.6f}")
+    for attacker in attackers:
+        table.add_row(
+            attacker.name, str(attacker.tries), str(attacker.refused), f"{await attacker.lost() / ETHER:.6f}"
+        )
     for name, now in (await _held_by_the_honest(service)).items():
         table.add_row(name, "", "", f"{(before[name] - now) / ETHER:.6f}")
     table.add_row("of these, aggregators for strangers", "", "", f"{await _spent_on_strangers(service):.6f}")
@@ -70,8 +78,8 @@ async def _costs(service: Service, attackers: list[Attacker], before: dict[str, 
 async def _spent_on_strangers(service: Service) -> float:
     """The ether that the aggregators count towards their daily limit."""
     found = 0.0
-    for one in service.network.aggregators:
-        url = f"http://127.0.0.1:{one.process.ready_text}/metrics"
+    for aggregator in service.network.aggregators:
+        url = f"http://127.0.0.1:{aggregator.process.ready_text}/metrics"
         with await asyncio.to_thread(urlopen, url, timeout=TIMEOUT_S) as answer:
             text = answer.read().decode()
         found += sum(float(line.split()[-1]) for line in text.splitlines() if line.startswith(STRANGERS))

@@ -130,7 +130,7 @@ class Service:
             *await self._false_reports(),
             *await self._events_not_acted_on_once(),
             *await self._lost_by_underwriting(),
-            *(f"readers saw the price {one}" for one, times in self.wrong_prices.items() if times),
+            *(f"readers saw the price {price}" for price, times in self.wrong_prices.items() if times),
         ]
 
     async def starts(self) -> list[int]:
@@ -156,8 +156,8 @@ class Service:
 
     async def _late_starts(self) -> list[str]:
         runs = await self.schedules.occurrence_outcomes(self.timed)
-        found = [f"the schedule has {one.outcome} {one.at}" for one in runs if one.outcome != "started"]
-        if late := [one for one in await self.starts() if one > LATEST_S]:
+        found = [f"the schedule has {run.outcome} {run.at}" for run in runs if run.outcome != "started"]
+        if late := [start_s for start_s in await self.starts() if start_s > LATEST_S]:
             found.append(f"{len(late)} starts were late, by up to {max(late)} s")
         return found
 
@@ -166,7 +166,7 @@ class Service:
         assert isinstance(reported, ChainEvent)
         head = (await self.chain.head()).number
         logs = await self.schedules.logs(self.receiver, reported.topics, BlockNumber(0), head)
-        told = [(int.from_bytes(one.data[:32], "big"), int.from_bytes(one.data[32:], "big")) for one in logs]
+        told = [(int.from_bytes(log.data[:32], "big"), int.from_bytes(log.data[32:], "big")) for log in logs]
         wrong = Counter(price for price, _ in told if price != PRICE)
         found = [f"the receiver was told {price}, {times} times" for price, times in wrong.items()]
         times = [time for _, time in told]
@@ -178,18 +178,22 @@ class Service:
         """How many executions have certified each event's number."""
         head = (await self.chain.head()).number
         logged = await self.chain.events(BlockNumber(0), head)
-        started = [one.event for one in logged if isinstance(one.event, WorkflowExecutionStarted)]
+        started = [entry.event for entry in logged if isinstance(entry.event, WorkflowExecutionStarted)]
         found: Counter[int] = Counter()
-        for one in started:
-            if one.initiator == self.for_events:
-                view = await self.chain.phase(one.execution_id, PhaseIndex(0))
+        for start in started:
+            if start.initiator == self.for_events:
+                view = await self.chain.phase(start.execution_id, PhaseIndex(0))
                 if view is not None and view.result:
                     found[int.from_bytes(view.result, "big")] += 1
         return found
 
     async def _events_not_acted_on_once(self) -> list[str]:
         found = await self.results_for_events()
-        wrong = {one: found[one] for one in {*self.happened, *found} if found[one] != (one in self.happened)}
+        wrong = {
+            event_id: found[event_id]
+            for event_id in {*self.happened, *found}
+            if found[event_id] != (event_id in self.happened)
+        }
         return [f"event {number} was acted on {times} times" for number, times in sorted(wrong.items())]
 
     async def in_words(self) -> str:
@@ -204,8 +208,8 @@ class Service:
 
 async def _with_usual_limits(network: LocalNetwork) -> None:
     """A local network's aggregators spend on strangers without end, others as much as their settings' default."""
-    for one in network.aggregators:
-        file = one.process.log.parent / "config.yaml"
+    for aggregator in network.aggregators:
+        file = aggregator.process.log.parent / "config.yaml"
         settings = yaml.safe_load(file.read_text("utf-8"))
         del settings["strangers_ether_per_day"]
         file.write_text(yaml.safe_dump(settings), "utf-8")

@@ -62,7 +62,7 @@ async def answer_of(performer: PythonPerformer, waits_for: Path | str = "") -> b
 
 def said(logged: list[Any]) -> list[Any]:
     """Without what the handlers' process prints."""
-    return [one for one in logged if one["event"] != "handler"]
+    return [entry for entry in logged if entry["event"] != "handler"]
 
 
 @pytest.fixture
@@ -79,12 +79,12 @@ async def test_an_edited_module_is_at_work_at_once_and_what_had_begun_ends_with_
                 begun = group.create_task(answer_of(performer, gate := author.folder / "gate"))
                 await eventually(gate.with_suffix(".begun").exists)
                 author.answers(b"new")
-                await eventually(lambda: [one for one in logged if one["event"] == RELOADED])
+                await eventually(lambda: [entry for entry in logged if entry["event"] == RELOADED])
                 assert await answer_of(performer) == b"new"
                 assert not begun.done()
                 gate.touch()
         assert begun.result() == b"old"
-        (said,) = (one for one in logged if one["event"] == RELOADED)
+        (said,) = (entry for entry in logged if entry["event"] == RELOADED)
         assert (said["files"], said["redefined"]) == ((f"{author.folder}/helper.py",), [])
 
 
@@ -138,4 +138,4 @@ async def test_who_does_not_reload_says_that_its_code_is_old(
                 await until_more(record_calls(monkeypatch, code_files, "hash_files"), 3)
                 author.answers(b"old")
                 await eventually(lambda: not files.changed)
-    assert [one["event"] for one in logged] == [OUTDATED]
+    assert [entry["event"] for entry in logged] == [OUTDATED]

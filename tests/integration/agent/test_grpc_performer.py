@@ -108,8 +108,8 @@ async def test_a_hundred_tasks_are_under_way_at_once(address: str, connect: Open
     performer = await connect(address)
     works = [task(b"%d" % n, execution_id=ExecutionId(bytes([n]) * 32)) for n in range(100)]
     async with asyncio.timeout(TIMEOUT_S):
-        results = await asyncio.gather(*(performer.perform(one, TIMEOUT_S) for one in works))
-    assert results == [one.payload[::-1] for one in works]
+        results = await asyncio.gather(*(performer.perform(work, TIMEOUT_S) for work in works))
+    assert results == [work.payload[::-1] for work in works]
 
 
 async def test_it_is_told_to_start_once_for_each_connection() -> None:

@@ -530,7 +530,7 @@ async def test_what_a_handler_prints_is_told_at_once(start: Start) -> None:
     performer = await start(HEADER + handler("observe", "print('seen 4999')", "return 'done'"))
     with capture_logs() as logs:
         await performer.perform(work(performer, "observe"), TIMEOUT_S)
-        await eventually(lambda: any(one.get("line") == "seen 4999" for one in logs))
+        await eventually(lambda: any(entry.get("line") == "seen 4999" for entry in logs))
 
 
 async def test_a_handler_that_prints_without_end_does_not_hold_up_the_agent(start: Start) -> None:
@@ -552,7 +552,7 @@ async def test_code_that_blocks_is_named_with_its_line_before_its_process_is_kil
         assert await spinning is Reason.HANDLER_TIMED_OUT
         line = WORKFLOW.splitlines().index("    time.sleep(3600)") + 1
         await eventually(
-            lambda: any(f'tried.py", line {line} in spins' in one.get("line", "") for one in logs)
+            lambda: any(f'tried.py", line {line} in spins' in entry.get("line", "") for entry in logs)
         )
 
 
@@ -567,7 +567,7 @@ async def test_a_process_that_is_busy_is_not_taken_for_one_that_hangs(start: Sta
             group.create_task(performer.perform(work(performer, "observe"), TIMEOUT_S)) for _ in range(30)
         ]
     assert given_up.result() is Reason.HANDLER_TIMED_OUT
-    assert {one.result() for one in busy} == {b"well"}
+    assert {result.result() for result in busy} == {b"well"}
 
 
 async def test_fifty_calls_that_block_do_not_hold_up_another_handler_s(start: Start, tmp_path: Path) -> None:

@@ -92,7 +92,7 @@ async def test_handlers_read_concurrently_and_a_failed_read_yields_no_result(tmp
         {
             TOKEN: {
                 "balance": 2**200,
-                "double(uint256)(uint256)": lambda one: 2 * one,
+                "double(uint256)(uint256)": lambda number: 2 * number,
                 "Moved(uint256)": [(3,)],
             }
         }

@@ -60,9 +60,13 @@ ECHOES: tuple[Callable[[str], bytes], ...] = (
     lambda text: json.dumps(base64.encodebytes(b"x" + text.encode()).decode()).replace("/", "\\/").encode(),
     lambda text: json.dumps(text).encode(),
     lambda text: quote(text, safe="").encode(),
-    lambda text: "".join(NAMED.get(one, one) for one in text).encode(),
-    lambda text: "".join(NAMED.get(one, one) for one in text).replace("fj", "&fjlig;").encode(),
-    lambda text: "".join(one if one.isalnum() else f"&#x{ord(one):04X};" for one in text).encode(),
+    lambda text: "".join(NAMED.get(character, character) for character in text).encode(),
+    lambda text: (
+        "".join(NAMED.get(character, character) for character in text).replace("fj", "&fjlig;").encode()
+    ),
+    lambda text: "".join(
+        character if character.isalnum() else f"&#x{ord(character):04X};" for character in text
+    ).encode(),
 )
 
 
@@ -103,7 +107,7 @@ class EchoingHost:
 
 def random_secret(length: int, alphabet: str) -> str:
     characters = random.Random(length).choices(alphabet, k=length - 4)
-    symbols = [index for index, one in enumerate(characters) if not one.isalnum()]
+    symbols = [index for index, character in enumerate(characters) if not character.isalnum()]
     for index in symbols[MAX_SYMBOLS - 16 :] + [index for index in symbols if characters[index] == "\\"][2:]:
         characters[index] = "7"
     return "12" + "".join(characters) + "34"
@@ -115,7 +119,11 @@ def host(tmp_path: Path) -> EchoingHost:
 
 
 async def test_every_wire_form_is_scrubbed_in_every_listed_encoding(host: EchoingHost) -> None:
-    for value in (VALUE, "a\\b" + string.punctuation, *(random_secret(40, one) for one in ALPHABETS)):
+    for value in (
+        VALUE,
+        "a\\b" + string.punctuation,
+        *(random_secret(40, alphabet) for alphabet in ALPHABETS),
+    ):
         await host.assert_scrubs(value, ECHOES)
 
 
@@ -138,7 +146,9 @@ async def test_secrets_of_any_length_and_alphabet_are_scrubbed(tmp_path: Path, a
 def test_wrapped_secret_is_found_across_blocks() -> None:
     known = KnownSecrets()
     known.register("key", [Secret(value := "abc???>>>defghi???", may_wrap=True)])
-    echo = "\\r\\n ".join(quote(one, safe="") for one in base64.b64encode(value.encode()).decode())
+    echo = "\\r\\n ".join(
+        quote(character, safe="") for character in base64.b64encode(value.encode()).decode()
+    )
     for start in range(BLOCK - len(echo), BLOCK + 2):
         text = (" .%2B" * BLOCK)[: start - 1] + f"<{echo}> "
         assert (start, start + len(echo)) in [span for spans in known.search(text) for span in spans]

@@ -169,8 +169,8 @@ async def test_two_agents_that_ask_one_signer_get_one_digest(tmp_path: Path) -> 
             answers = await asyncio.gather(
                 attest(first, b"a", slot), attest(second, b"b", slot), return_exceptions=True
             )
-            signed = [one for one in answers if isinstance(one, Attestation)]
-            refused = [one.reason for one in answers if isinstance(one, SignerError)]
+            signed = [outcome for outcome in answers if isinstance(outcome, Attestation)]
+            refused = [outcome.reason for outcome in answers if isinstance(outcome, SignerError)]
             assert len(signed) == 1
             assert refused == [Reason.WOULD_EQUIVOCATE]
 
@@ -198,12 +198,12 @@ async def test_a_key_that_hangs_holds_up_nobody_who_asks_for_something_else(tmp_
         ):
             await asking(agent, remote.check_freshness, NOW, 0)
             signing = [
-                asking(agent, remote.attest, samples.unsigned(b"a", slot=one, began=BEGAN))
-                for one in (samples.SLOT._replace(round=Round(round)) for round in range(20))
+                asking(agent, remote.attest, samples.unsigned(b"a", slot=slot, began=BEGAN))
+                for slot in (samples.SLOT._replace(round=Round(round)) for round in range(20))
             ]
             await eventually(lambda: key.asked >= 5)
             await asking(agent, remote.read_signed_history, samples.OBSERVATION_SLOT)
-            assert not any(one.done() for one in signing)
+            assert not any(task.done() for task in signing)
             key.let.set()
             await asyncio.gather(*signing)
 
@@ -323,7 +323,7 @@ async def test_connections_have_a_bound_and_silent_ones_an_end(tmp_path: Path) -
         ]
         ends = [asyncio.create_task(reader.read()) for reader, _ in opened]
         await asyncio.wait_for(ends[-1], TIMEOUT_S)
-        assert not any(one.done() for one in ends[:-1]), "the one too many only"
+        assert not any(task.done() for task in ends[:-1]), "the one too many only"
         skip_time(agent.signer.server.IDLE_TIMEOUT_S)
         assert await asyncio.wait_for(asyncio.gather(*ends), TIMEOUT_S) == [b""] * len(ends)
         for _, writer in opened:

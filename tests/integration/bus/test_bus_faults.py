@@ -154,7 +154,7 @@ async def test_a_full_stream_lets_go_of_its_oldest_messages_and_takes_new_ones(t
         await publish(bus, *range(10))
         async with hearing(bus) as heard:
             await until(heard, {6, 7, 8, 9})
-        kept = [one.at async for one in bus.read("WORK", ("work.>",))]
+        kept = [message.at async for message in bus.read("WORK", ("work.>",))]
         assert await bus.history_complete_since("WORK") == pytest.approx(kept[0], abs=1e-3)
 
 
@@ -330,7 +330,7 @@ async def test_a_node_that_leaves_has_not_lost_its_connection_and_one_whose_serv
             assert logs == []
             async with NatsBus.connect(BusConfig(url=server.url)):
                 await server.stop()
-                await eventually(lambda: any(one["event"] == "bus connection lost" for one in logs))
+                await eventually(lambda: any(entry["event"] == "bus connection lost" for entry in logs))
 
 
 async def test_slow_consumer_dropped_by_server_receives_remaining_messages_later(
@@ -489,7 +489,7 @@ async def test_servers_without_a_leader_are_not_taken_to_know_no_agent(
 
 async def test_a_server_with_little_room_keeps_less_and_says_so(tmp_path: Path) -> None:
     """Two streams of 1 GiB are more than a small disk has, and far more than a local network says."""
-    specs = [replace(one, max_bytes=1024 * MEBIBYTE) for one in (WORK, SECOND)]
+    specs = [replace(stream, max_bytes=1024 * MEBIBYTE) for stream in (WORK, SECOND)]
     async with NatsServer.start(tmp_path, limits="max_file_store: 128MB") as server:
         told = []
         for _ in range(2):
@@ -498,7 +498,7 @@ async def test_a_server_with_little_room_keeps_less_and_says_so(tmp_path: Path) 
                     await bus.ensure_streams(tuple(specs))
                     await bus.publish("work.1", b"x")
                     await bus.publish("second.1", b"x")
-            told.append([one["stream"] for one in said if one["log_level"] == "warning"])
+            told.append([entry["stream"] for entry in said if entry["log_level"] == "warning"])
         assert told == [["WORK", "SECOND"], []], "the second time nothing is new"
 
 

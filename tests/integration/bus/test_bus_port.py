@@ -241,9 +241,9 @@ async def test_a_node_s_notes_are_seen_by_others_also_when_they_change_and_wheth
 
     async with bus.subscribe(STREAM.name, "one", ("work.mine",), lambda: notes) as deliveries:
         taken = asyncio.create_task(anext(deliveries))
-        await seen(lambda one: one.is_listening and one.notes["serves"] == "one")
+        await seen(lambda listeners: listeners.is_listening and listeners.notes["serves"] == "one")
         notes = {"serves": "two"}
-        await seen(lambda one: one.notes["serves"] == "two")
+        await seen(lambda listeners: listeners.notes["serves"] == "two")
         await bus.publish("work.mine", b"after the change")
         assert (await taken).data == b"after the change"
 

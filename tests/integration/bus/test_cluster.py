@@ -61,7 +61,7 @@ class Pair:
 async def pair(tmp_path: Path) -> AsyncIterator[Pair]:
     async with secured_bus(tmp_path, place=await cluster()) as bus:
         asking, alice = [
-            await bus.connect(one, publish_timeout_s=ELECTION_S) for one in (aggregator(), agent(ALICE))
+            await bus.connect(member, publish_timeout_s=ELECTION_S) for member in (aggregator(), agent(ALICE))
         ]
         await asking.ensure_streams(STREAMS)
         await alice.ensure_streams(STREAMS)
@@ -176,7 +176,7 @@ async def test_a_cluster_without_a_majority_is_waited_for(pair: Pair) -> None:
         await pair.asking.publish(request(), b"before")
         await next_of(requests)
         leader = await pair.leader()
-        first, second = [one for one in pair.bus.servers.values() if one is not leader]
+        first, second = [server for server in pair.bus.servers.values() if server is not leader]
         await first.kill()
         await second.kill()
         hurried = await pair.bus.connect(aggregator(), publish_timeout_s=3.0)

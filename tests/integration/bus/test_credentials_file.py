@@ -52,8 +52,8 @@ async def test_a_node_goes_on_with_its_last_credentials_while_the_file_is_incomp
     system, _ = new_key(nkeys.PREFIX_BYTE_ACCOUNT)
     user, seed = new_key(nkeys.PREFIX_BYTE_USER)
     accounts = {
-        one.public_key.decode(): jwt(operator, one, name, type="account", limits=UNLIMITED | stores)
-        for one, name, stores in ((account, "hourglass", STORES), (system, "system", {}))
+        keys.public_key.decode(): jwt(operator, keys, name, type="account", limits=UNLIMITED | stores)
+        for keys, name, stores in ((account, "hourglass", STORES), (system, "system", {}))
     }
     known = "\n".join(f"  {key}: {token}" for key, token in accounts.items())
     more = (

@@ -89,7 +89,7 @@ async def test_a_node_behind_a_site_s_server_learns_what_it_may_do(sites: Sites)
     """The link does not say that nobody listens on a subject, so some questions are never answered."""
     await sites.alice.check(STREAMS, agent(ALICE).access)
     assert await find_denied_subjects(sites.alice, agent(ALICE).access) == ()
-    assert any(BOB.hex() in one for one in await find_denied_subjects(sites.alice, agent(BOB).access))
+    assert any(BOB.hex() in subject for subject in await find_denied_subjects(sites.alice, agent(BOB).access))
 
 
 async def test_a_site_that_was_away_hears_what_was_said_meanwhile(sites: Sites) -> None:

@@ -61,8 +61,8 @@ async def test_what_is_forbidden_is_named(bus: SecuredBus) -> None:
     alice, anne = await bus.connect(agent(ALICE)), await bus.connect(aggregator())
     await anne.ensure_streams(STREAMS)
     refused = await find_denied_subjects(alice, agent_access(ALICE, (SET, OTHER_SET)))
-    assert [one.split(".")[0] for one in refused] == ["observe", "attest", "refuse"]
-    assert all("-2." in one for one in refused)
+    assert [subject.split(".")[0] for subject in refused] == ["observe", "attest", "refuse"]
+    assert all("-2." in subject for subject in refused)
     as_anne = await find_denied_subjects(alice, aggregator().access)
     assert f"$JS.API.CONSUMER.MSG.NEXT.RESPONSES.{aggregator_consumer_name(AGGREGATOR)}" in as_anne
 

@@ -102,7 +102,9 @@ async def test_acknowledgements_arrive_as_nats_2_16_wants_them(tmp_path: Path, i
     leaves = (await site(agent(ALICE)),) if is_site else ()
     place = Topology((Server(HOSTS, await free_port(), leaf_port=await free_port()),), leaves)
     async with secured_bus(tmp_path, place=place, more="\nfeature_flags { js_ack_fc_v2: true }\n") as bus:
-        asking, alice, console = [await bus.connect(one) for one in (aggregator(), agent(ALICE), observer())]
+        asking, alice, console = [
+            await bus.connect(member) for member in (aggregator(), agent(ALICE), observer())
+        ]
         await asking.ensure_streams(STREAMS)
         async with hearing(alice, "PHASES", ALICE_S) as requests:
             await asking.publish(request(), b"work")
@@ -266,7 +268,7 @@ async def test_operator_cannot_drain_other_nodes_consumers(
     bus: SecuredBus, way: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Whatever comes to where a consumer's messages are asked for takes one, as a question of its node's would."""
-    asking, bob, alice = [await bus.connect(one) for one in (aggregator(), agent(BOB), agent(ALICE))]
+    asking, bob, alice = [await bus.connect(member) for member in (aggregator(), agent(BOB), agent(ALICE))]
     # A drained message must not be redelivered while the test waits.
     monkeypatch.setattr("hourglass.bus.nats_consumer.ACK_WAIT_S", 2 * TIMEOUT_S)
     await asking.ensure_streams(STREAMS)
@@ -463,7 +465,7 @@ async def test_operators_wait_for_a_wiped_bus_until_an_aggregator_has_made_it_ag
 
 
 async def test_who_has_left_is_cut_off_and_who_stays_notices_nothing(bus: SecuredBus) -> None:
-    asking, alice, bob = [await bus.connect(one) for one in (aggregator(), agent(ALICE), agent(BOB))]
+    asking, alice, bob = [await bus.connect(member) for member in (aggregator(), agent(ALICE), agent(BOB))]
     await asking.ensure_streams(STREAMS)
     async with hearing(alice, "PHASES", ALICE_S) as hers, hearing(bob, "PHASES", BOB_S) as his:
         await asking.publish(request(), b"both")

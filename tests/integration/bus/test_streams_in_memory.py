@@ -110,14 +110,16 @@ async def test_users_that_an_earlier_release_has_written_keep_the_stream_on_the_
         async with hearing(asking, RESPONSES.name, aggregator_consumer_name(AGGREGATOR)) as heard:
             assert await next_of(heard) == (answer(BOB), b"kept")
         examined: Any = SimpleNamespace(bus=SimpleNamespace(get_or_raise_cause=lambda: bob))
-        (found,) = [one async for one in check_bus_server(examined)]
+        (found,) = [result async for result in check_bus_server(examined)]
         assert found.verdict is CheckStatus.WARNS
         assert "hourglass bus init" in found.advice
 
 
 async def test_what_an_operator_repeats_takes_little_room(tmp_path: Path) -> None:
     async with secured_bus(tmp_path) as bus:
-        asking, alice, bob = [await bus.connect(one) for one in (aggregator(), agent(ALICE), agent(BOB))]
+        asking, alice, bob = [
+            await bus.connect(member) for member in (aggregator(), agent(ALICE), agent(BOB))
+        ]
         await asking.ensure_streams(STREAMS)
         await alice.publish(answer(ALICE), b"first")
         for _ in range(2 * MAX_RESPONSES_PER_SUBJECT):
@@ -165,7 +167,7 @@ async def test_a_server_with_too_little_memory_stores_answers_on_its_disk(
             await configure(bus, stream_create_subject(RESPONSES.name))
         with capture_logs() as logs:
             await bus.ensure_streams(STREAMS)
-        assert [one["stream"] for one in logs if one["log_level"] == "warning"] == [RESPONSES.name]
+        assert [entry["stream"] for entry in logs if entry["log_level"] == "warning"] == [RESPONSES.name]
         await bus.publish(answer(ALICE), b"kept")
         await bus.ensure_streams(STREAMS)
         assert (await settings(bus))["storage"] == "file"

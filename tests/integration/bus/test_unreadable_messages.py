@@ -46,7 +46,9 @@ async def test_a_message_that_cannot_be_read_keeps_nobody_from_the_next(odd: byt
 
 async def test_no_operator_s_subject_keeps_an_aggregator_from_hearing_the_others(tmp_path: Path) -> None:
     async with secured_bus(tmp_path) as bus:
-        asking, alice, bob = [await bus.connect(one) for one in (aggregator(), agent(ALICE), agent(BOB))]
+        asking, alice, bob = [
+            await bus.connect(member) for member in (aggregator(), agent(ALICE), agent(BOB))
+        ]
         await asking.ensure_streams(STREAMS)
         hers = answer(ALICE).encode().replace(b"00" * 32, b"\xff")
         await alice.client._send_command(b"PUB " + hers + b" 1\r\nx\r\n")

@@ -82,7 +82,7 @@ def test_it_signs_as_the_key_itself_would(cerberus: Cerberus, configure: Configu
 def test_several_threads_may_sign_at_once(cerberus: Cerberus, configure: Configure) -> None:
     digests = [bytes([number]) * 32 for number in range(12)]
     with CerberusSigner.open(configure(cerberus.port), MCL) as signer, ThreadPoolExecutor(4) as threads:
-        assert list(threads.map(signer.sign, digests)) == [sign(SECRET, one, MCL) for one in digests]
+        assert list(threads.map(signer.sign, digests)) == [sign(SECRET, digest, MCL) for digest in digests]
 
 
 @pytest.mark.parametrize(

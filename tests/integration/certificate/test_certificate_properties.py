@@ -170,7 +170,7 @@ async def test_the_verifiers_threshold_is_floored_and_ours_is_never_laxer(
 ) -> None:
     total = case.table.total_weights
     bps = data.draw(st.lists(st.integers(0, 10_000), min_size=len(total), max_size=len(total)))
-    thresholds = [BasisPoints(one) for one in bps]
+    thresholds = [BasisPoints(basis_points) for basis_points in bps]
     floored = all(
         verifier_accepts((have,), (whole,), threshold)
         for have, whole, threshold in zip(case.signed, total, thresholds, strict=True)
@@ -310,7 +310,7 @@ async def test_a_spoilt_certificate_is_refused_for_the_same_reason(
     verifier: Verifier, spoil: Spoil, data: st.DataObject
 ) -> None:
     reason, absent = SPOILT[spoil]
-    case = data.draw(cases(smallest=absent + 1).filter(lambda one: one.absent >= absent))
+    case = data.draw(cases(smallest=absent + 1).filter(lambda case: case.absent >= absent))
     spoilt = spoil(case)
     assert spoilt != case.certificate
     assert judge(spoilt.encode(), case.table) == reason

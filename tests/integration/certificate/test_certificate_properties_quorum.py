@@ -101,7 +101,8 @@ class Open:
 async def running() -> AsyncIterator[Open]:
     """One operator is registered, so that phases start; every case brings its own."""
     definition = WorkflowDefinition(
-        "thresholds", tuple(build_phase_definition(f"phase {one}", threshold=one) for one in THRESHOLDS)
+        "thresholds",
+        tuple(build_phase_definition(f"phase {threshold}", threshold=threshold) for threshold in THRESHOLDS),
     )
     async with Anvil.start() as anvil:
         member = OperatorRegistration(Address(b"\x01" * 20), secret_key(0), {SET: (1,)})

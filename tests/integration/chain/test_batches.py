@@ -49,7 +49,7 @@ async def send_all(world: ChainUnderTest, calls: list[SubmitPhaseResult]) -> lis
 
 async def test_results_that_are_ready_together_share_a_transaction(world: ChainUnderTest) -> None:
     calls = await submissions(world, 3)
-    receipts = [one for one in await send_all(world, calls) if isinstance(one, Receipt)]
+    receipts = [outcome for outcome in await send_all(world, calls) if isinstance(outcome, Receipt)]
     assert len(receipts) == 3
     assert len({receipt.tx_hash for receipt in receipts}) == 1
     for call, receipt in zip(calls, receipts, strict=True):
@@ -111,7 +111,7 @@ async def test_what_is_decided_before_its_batch_is_mined_is_named_and_the_others
     assert [part.succeeded for part in parts] == [True, False, True]
     assert sum(part.gas_used for part in parts) == receipt.gas_used
     told = [part.events[0].event for part in parts if part.events]
-    assert [one.execution_id for one in told if isinstance(one, PhaseCompleted)] == [
+    assert [outcome.execution_id for outcome in told if isinstance(outcome, PhaseCompleted)] == [
         calls[0].execution_id,
         calls[2].execution_id,
     ]
@@ -143,7 +143,9 @@ async def test_a_state_machine_without_batches_gets_each_result_by_itself() -> N
         assert isinstance(world.chain, MemoryChain)
         world.chain.ledger.supports_batches = False
         receipts = [
-            one for one in await send_all(world, await submissions(world, 3)) if isinstance(one, Receipt)
+            outcome
+            for outcome in await send_all(world, await submissions(world, 3))
+            if isinstance(outcome, Receipt)
         ]
         assert len({receipt.tx_hash for receipt in receipts}) == 3
 
@@ -192,7 +194,7 @@ async def test_nobody_pays_for_what_builds_on_a_certificate_that_is_refused(worl
     first, second = await two_in_a_row(world)
     nonce = await world.chain.next_nonce(world.admin.address)
     told = await send_all(world, [replace(first, result=b"another"), second])
-    assert [one.reason for one in told if isinstance(one, RevertedError)] == [
+    assert [outcome.reason for outcome in told if isinstance(outcome, RevertedError)] == [
         Reason.CERTIFICATE_REJECTED,
         Reason.PHASE_NOT_OPEN,
     ]

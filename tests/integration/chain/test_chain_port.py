@@ -202,15 +202,15 @@ async def test_events_are_the_same_however_they_are_asked_for(world: ChainUnderT
         block = await world.chain.block(BlockNumber(number))
         assert block is not None
         found = await world.chain.events_in_block(block)
-        assert all((one.block, one.block_hash) == (number, block.hash) for one in found)
+        assert all((logged.block, logged.block_hash) == (number, block.hash) for logged in found)
         by_hash += found
     assert list(whole) == one_by_one == by_hash
-    assert [(one.block, one.log_index) for one in whole] == sorted(
-        (one.block, one.log_index) for one in whole
+    assert [(logged.block, logged.log_index) for logged in whole] == sorted(
+        (logged.block, logged.log_index) for logged in whole
     )
     history = History()
-    for one in whole:
-        history.add(one.block, one.event)
+    for entry in whole:
+        history.add(entry.block, entry.event)
     view = await world.chain.phase(execution, SECOND)
     assert view is not None
     assert history.executions[execution].phase(SECOND).status is view.status

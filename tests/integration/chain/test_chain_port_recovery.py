@@ -401,7 +401,7 @@ async def test_an_execution_is_cancelled_by_whoever_started_it_and_by_nobody_els
         await world.send(CancelExecution(execution))
     assert (refused.value.error_name, refused.value.reason) == ("NotTheInitiator", Reason.UNAUTHORIZED)
     receipt = await world.send(CancelExecution(execution), THIRD_PARTY)
-    assert [one.event for one in receipt.events] == [WorkflowCancelled(execution, THIRD_PARTY.address)]
+    assert [logged.event for logged in receipt.events] == [WorkflowCancelled(execution, THIRD_PARTY.address)]
     assert await resolved(world, execution) == (ExecutionStatus.CANCELLED, set())
     calls: tuple[Call, ...] = (CancelExecution(execution), submission)
     for call in calls:

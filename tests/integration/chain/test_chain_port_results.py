@@ -349,7 +349,8 @@ async def test_a_table_is_read_with_every_operator_in_its_place(world: ChainUnde
     )
     backend = default_backend()
     assert [
-        (one.address, one.weights, one.pubkey_g1, one.pubkey_g2) for one in bn254.table_of(table).operators
+        (operator.address, operator.weights, operator.pubkey_g1, operator.pubkey_g2)
+        for operator in bn254.table_of(table).operators
     ] == [
         (who, (weight,), key.public_key(backend).g1, key.public_key(backend).g2)
         for who, key, weight in zip(OPERATORS, KEYS, WEIGHTS, strict=True)

@@ -285,7 +285,7 @@ async def test_a_refusal_is_one_whatever_http_status_it_comes_with(
 
     async with connected(answer) as chain:
         read = partial(chain.logs_matching, ADDRESS, ())
-        ranges = [one async for one in read_in_ranges(read, BlockNumber(0), BlockNumber(1_999))]
+        ranges = [header async for header in read_in_ranges(read, BlockNumber(0), BlockNumber(1_999))]
     assert len(ranges) == 4
 
 

@@ -54,7 +54,7 @@ async def test_members_without_weight_or_key_are_left_out_and_the_others_move_up
     )
     await world.transport()
     table = await read(world)
-    assert [one.address for one in table.operators] == [operator(number) for number in (1, 3, 5)]
+    assert [operator.address for operator in table.operators] == [operator(number) for number in (1, 3, 5)]
     assert [table.index_of(operator(number)) for number in (0, 1, 2, 3, 5)] == [None, 0, None, 1, 2]
 
 
@@ -71,7 +71,7 @@ async def test_what_changes_later_changes_nothing_in_a_pinned_table(world: Trans
         assert await read(world, pinned) == before
         after = await read(world)
     assert after.reference_timestamp > pinned
-    assert [one.address for one in after.operators] == [operator(2), operator(0), operator(3)]
+    assert [operator.address for operator in after.operators] == [operator(2), operator(0), operator(3)]
 
 
 async def test_a_certificate_by_a_rebuilt_table_is_taken_and_not_once_its_root_is_disabled(
@@ -111,7 +111,9 @@ async def test_with_a_disabled_root_nothing_is_started_and_validate_says_why(wor
         assert refused.value.reason is Reason.TABLE_DISABLED
         state = await operator_set_state(chain, SET)
         (found,) = (
-            one for one in check_operator_sets(ONE_PHASE, [state], ChainTime(0)) if one.rule == "RootDisabled"
+            finding
+            for finding in check_operator_sets(ONE_PHASE, [state], ChainTime(0))
+            if finding.rule == "RootDisabled"
         )
         assert "Wait for the next table" in found.text
         await world.transport()
@@ -215,13 +217,17 @@ async def test_any_history_of_a_set_is_rebuilt_to_the_root_that_the_chain_comput
     draw()
     seen = 0
     for members in histories:
-        countable = [one for one in members if any(one.weights) and one.key is not None]
+        countable = [member for member in members if any(member.weights) and member.key is not None]
         if not countable:
             continue
         await world.set_members(members)
         await world.transport()
         table = await read(world)
-        assert [one.address for one in table.operators] == [one.operator for one in countable]
-        assert [one.weights for one in table.operators] == [one.weights for one in countable]
+        assert [operator.address for operator in table.operators] == [
+            operator.operator for operator in countable
+        ]
+        assert [operator.weights for operator in table.operators] == [
+            operator.weights for operator in countable
+        ]
         seen += 1
     assert seen >= 5

@@ -57,7 +57,9 @@ def config(world: ChainUnderTest, **settings: Any) -> ChainConfig:
 
 async def test_the_proxy_passes_a_batch_on_and_counts_each_request_in_it(guarded: Guarded) -> None:
     methods = ("eth_chainId", "eth_blockNumber", "eth_chainId")
-    batch = [{"jsonrpc": "2.0", "id": at, "method": one, "params": []} for at, one in enumerate(methods)]
+    batch = [
+        {"jsonrpc": "2.0", "id": at, "method": method, "params": []} for at, method in enumerate(methods)
+    ]
     async with guarded() as (_, proxy), proxy.session.post(proxy.url, json=batch, headers=WANTED) as answer:
         assert answer.status == 200
         assert len(await answer.json()) == len(batch)

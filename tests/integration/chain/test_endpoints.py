@@ -50,7 +50,7 @@ async def _several(
         for index, faults in (faulty or {}).items():
             for name, value in faults.items():
                 setattr(found[index], name, value)
-        urls = [f"{one.url}/{KEY}" for one in found]
+        urls = [f"{endpoint.url}/{KEY}" for endpoint in found]
         config = ChainConfig(
             rpc_url=urls[0],
             fallback_rpc_urls=tuple(urls[1:]),
@@ -94,8 +94,8 @@ async def test_one_that_failed_is_left_alone_for_a_while_and_the_other_stays_in_
 
 async def test_with_every_endpoint_down_it_says_so_and_recovers_with_the_first_that_is_back(several) -> None:
     async with several(2) as net:
-        for one in net.endpoints:
-            one.errs = True
+        for endpoint in net.endpoints:
+            endpoint.errs = True
         with pytest.raises(ChainError) as down:
             await net.chain.head()
         assert down.value.reason is Reason.CHAIN_UNREACHABLE
@@ -131,7 +131,7 @@ async def test_a_table_that_many_want_at_once_is_read_once(several) -> None:
             await asyncio.sleep(0)
             given_up.cancel()
         table = await net.chain.operator_table(*which)
-        assert all(one.result() is table for one in many)
+        assert all(task.result() is table for task in many)
         assert net.endpoints[0].asked["eth_call"] < 10
 
 
@@ -140,7 +140,7 @@ async def test_a_workflow_that_many_want_at_once_is_read_once(several) -> None:
         workflow = await net.world.register_workflow(ONE_PHASE)
         before = net.endpoints[0].asked["eth_call"]
         found = await asyncio.gather(*(net.chain.workflow(workflow) for _ in range(50)))
-        assert all(one is found[0] is not None for one in found)
+        assert all(outcome is found[0] is not None for outcome in found)
         assert net.endpoints[0].asked["eth_call"] == before + 3
 
 
@@ -154,7 +154,7 @@ async def test_a_table_that_cannot_be_read_fails_for_all_who_want_it_and_is_read
         outcomes = await asyncio.gather(
             *(net.chain.operator_table(*which) for _ in range(5)), return_exceptions=True
         )
-        assert [type(one) for one in outcomes] == [ChainError] * 5
+        assert [type(outcome) for outcome in outcomes] == [ChainError] * 5
         net.endpoints[0].refuses = ""
         assert (await net.chain.operator_table(*which)).operator_set == view.operator_set
 
@@ -182,7 +182,7 @@ async def test_two_disagreeing_endpoints_raise_an_error_that_names_both(several)
             with pytest.raises(ChainError) as split:
                 await net.chain.phase(execution, FIRST)
             assert split.value.reason is Reason.ENDPOINTS_DISAGREE
-            assert all(mask_url(one.url) in split.value.detail for one in net.endpoints)
+            assert all(mask_url(endpoint.url) in split.value.detail for endpoint in net.endpoints)
             assert KEY not in str(split.value)
 
 
@@ -260,10 +260,10 @@ async def test_a_watcher_whose_endpoint_dies_goes_on_at_one_that_lags_and_skips_
 
         async def follow() -> None:
             async with aclosing(watch(net.chain, start, 0.01)) as events:
-                async for one in events:
-                    if isinstance(one, LoggedEvent):
-                        seen.append(one)
-                    assert isinstance(one, LoggedEvent | HeadAdvanced), "there was no reorg"
+                async for event in events:
+                    if isinstance(event, LoggedEvent):
+                        seen.append(event)
+                    assert isinstance(event, LoggedEvent | HeadAdvanced), "there was no reorg"
 
         following = asyncio.create_task(follow())
         for number in range(4):
@@ -354,4 +354,4 @@ async def test_an_endpoint_that_answers_null_for_a_block_that_it_lacks_has_no_vo
         for _ in range(3):
             assert await net.chain.phase(execution, FIRST) is not None
         assert isinstance(net.chain.rpc, EndpointPool)
-        assert [one.reason for one in net.chain.rpc.members] == [None] * 3
+        assert [member.reason for member in net.chain.rpc.members] == [None] * 3

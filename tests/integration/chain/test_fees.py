@@ -52,7 +52,9 @@ async def registered(world: ChainUnderTest) -> WorkflowId:
 
 async def executed(world: ChainUnderTest, value_wei: int = FEE) -> ExecutionId:
     receipt = await world.send(ExecuteWorkflow(await registered(world), b"payload", value_wei))
-    (started,) = (one.event for one in receipt.events if isinstance(one.event, WorkflowExecutionStarted))
+    (started,) = (
+        logged.event for logged in receipt.events if isinstance(logged.event, WorkflowExecutionStarted)
+    )
     return started.execution_id
 
 

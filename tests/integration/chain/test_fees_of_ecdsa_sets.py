@@ -79,7 +79,9 @@ async def test_who_signed_shares_the_pool_by_stake_and_takes_it_out() -> None:
                 ExecuteWorkflow(known.workflow_id, b"payload", PRICES.phase_fee)
             )
             (started,) = (
-                one.event for one in receipt.events if isinstance(one.event, WorkflowExecutionStarted)
+                logged.event
+                for logged in receipt.events
+                if isinstance(logged.event, WorkflowExecutionStarted)
             )
             assert await vault.signers(started.execution_id, FIRST) == ()
             await sender.send(await submission(chain, started, {0, 1}))

@@ -152,8 +152,8 @@ async def test_contracts_stand_where_they_were_computed_to_be_with_a_table_for_e
                 await chain.operator_table(tables[1].operator_set, tables[1].reference_timestamp) == tables[1]
             )
     # Whoever has no weight is in no table.
-    assert [(one.address, one.weights) for one in tables[1].operators] == [(OPERATOR, (5, 6))]
-    assert [(one.address, one.weights) for one in tables[2].operators] == [(OPERATOR, (7,))]
+    assert [(operator.address, operator.weights) for operator in tables[1].operators] == [(OPERATOR, (5, 6))]
+    assert [(operator.address, operator.weights) for operator in tables[2].operators] == [(OPERATOR, (7,))]
     assert tables[1].max_staleness_s == 900
 
 
@@ -202,8 +202,8 @@ async def test_blocks_that_are_replaced_while_transactions_rush_in_leave_a_whole
                 os.kill(anvil.pid, signal.SIGCONT)
                 await anvil.reorg(1)
         head = int(await anvil.request("eth_blockNumber"), 16)
-        blocks = [await anvil.request("eth_getBlockByNumber", hex(one), False) for one in range(head + 1)]
-    assert [one["parentHash"] for one in blocks[1:]] == [one["hash"] for one in blocks[:-1]]
+        blocks = [await anvil.request("eth_getBlockByNumber", hex(index), False) for index in range(head + 1)]
+    assert [block["parentHash"] for block in blocks[1:]] == [block["hash"] for block in blocks[:-1]]
 
 
 async def test_what_the_chain_has_lost_is_sent_again() -> None:

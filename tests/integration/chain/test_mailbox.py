@@ -75,10 +75,12 @@ async def test_tasks_are_read_as_they_were_created_and_expire_by_the_clock(anvil
         head = await mailbox.head()
         logged = await mailbox.events(await mailbox.start_block(), head.number)
         book = TaskIndex()
-        for one in logged:
-            book.add(one.block, one.event)
-            (same,) = [e for e in await mailbox.events_in_block(await block(mailbox, one.block)) if e == one]
-            assert same.block_hash == one.block_hash
+        for entry in logged:
+            book.add(entry.block, entry.event)
+            (same,) = [
+                e for e in await mailbox.events_in_block(await block(mailbox, entry.block)) if e == entry
+            ]
+            assert same.block_hash == entry.block_hash
         assert [task.task_hash for task in book.open_tasks(head.timestamp)] == [first, second]
         await anvil.increase_time(61)
         await anvil.request("evm_mine")
@@ -216,9 +218,9 @@ async def test_a_result_is_taken_however_many_operators_are_absent(capped: Anvil
             assert task is not None
             assert (task.status, task.result) == (TaskStatus.VERIFIED, b"result")
             (verified,) = (
-                one.event
-                for one in await mailbox.events(receipt.block, receipt.block)
-                if isinstance(one.event, TaskVerified)
+                logged.event
+                for logged in await mailbox.events(receipt.block, receipt.block)
+                if isinstance(logged.event, TaskVerified)
             )
             certificate = decode_verified_certificate(verified.certificate, about, table, backend)
             assert certificate is not None

@@ -47,11 +47,11 @@ class Follower:
 
     async def follow(self, chain: EvmChain, first: BlockNumber, confirmations: int) -> None:
         async with aclosing(watch(chain, first, 0.005, confirmations)) as events:
-            async for one in events:
-                match one:
+            async for logged in events:
+                match logged:
                     case LoggedEvent():
-                        self.history.add(one.block, one.event)
-                        self.delivered.append(one)
+                        self.history.add(logged.block, logged.event)
+                        self.delivered.append(logged)
                     case Reorged(first_removed):
                         self.history.rewind(first_removed)
                         self.reorgs.append(first_removed)

@@ -73,16 +73,16 @@ async def test_of_two_who_submit_at_once_the_second_learns_that_it_is_decided(wo
     ]
 
     async def handed_over() -> bool:
-        if any(one.done() for one in both):
+        if any(task.done() for task in both):
             return True  # It saw the other's in the pool.
         return [await world.chain.next_nonce(account.address) for account in accounts] == waiting
 
     await eventually(handed_over)
     await world.mine()
     outcomes = await asyncio.gather(*both, return_exceptions=True)
-    (lost,) = [one for one in outcomes if isinstance(one, RevertedError)]
+    (lost,) = [outcome for outcome in outcomes if isinstance(outcome, RevertedError)]
     assert lost.reason is Reason.ALREADY_DECIDED
-    (won,) = [one for one in outcomes if isinstance(one, Receipt)]
+    (won,) = [outcome for outcome in outcomes if isinstance(outcome, Receipt)]
     assert won.succeeded
 
 

@@ -62,7 +62,7 @@ class Day:
             for sender, found in content[kind].items():
                 if sender.lower() == "0x" + mine.hex():
                     waiting |= found
-        return {int(nonce): one["hash"] for nonce, one in waiting.items()}
+        return {int(nonce): transaction["hash"] for nonce, transaction in waiting.items()}
 
     async def submission(self) -> SubmitPhaseResult:
         """A certificate for a phase that was just started."""
@@ -110,7 +110,7 @@ async def payloads(day: Day) -> list[bytes]:
     """Of every execution there is."""
     head = await day.chain.head()
     events = await day.chain.events(await day.chain.start_block(), head.number)
-    return [one.event.payload for one in events if isinstance(one.event, WorkflowExecutionStarted)]
+    return [logged.event.payload for logged in events if isinstance(logged.event, WorkflowExecutionStarted)]
 
 
 async def test_a_transaction_that_is_dropped_is_handed_over_again(shared_chain) -> None:
@@ -162,9 +162,9 @@ async def test_what_somebody_else_decided_meanwhile_is_cancelled_in_favour_of_wh
         outcomes = await mined(
             day, asyncio.gather(other.send(submission), pointless, behind, return_exceptions=True)
         )
-        (refusal,) = [one for one in outcomes if isinstance(one, RevertedError)]
+        (refusal,) = [outcome for outcome in outcomes if isinstance(outcome, RevertedError)]
         assert refusal.reason is Reason.ALREADY_DECIDED
-        assert len([one for one in outcomes if isinstance(one, Receipt)]) == 2
+        assert len([outcome for outcome in outcomes if isinstance(outcome, Receipt)]) == 2
         assert await payloads(day) == [b"to be decided", b"behind"]
         assert await day.chain.mined_nonce(sender.account.address) == nonce + 2
 

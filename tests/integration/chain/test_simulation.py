@@ -30,7 +30,7 @@ async def test_a_later_call_builds_on_what_an_earlier_one_would_have_changed(wor
     calls: tuple[Call, ...] = (RegisterWorkflow(TWO_PHASES), ExecuteWorkflow(first_id(world), b""))
     outcomes = await simulate(evm(world), calls, world.admin.address)
     assert outcomes is not None
-    assert [one.refusal for one in outcomes] == [None, None]
+    assert [outcome.refusal for outcome in outcomes] == [None, None]
     assert await world.chain.latest_workflow(world.admin.address, TWO_PHASES.name) is None, "nothing was sent"
     for call, outcome in zip(calls, outcomes, strict=True):
         receipt = await world.send(call)

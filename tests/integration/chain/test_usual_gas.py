@@ -84,7 +84,9 @@ async def test_whoever_comes_first_in_the_next_transaction_has_gas_enough(world:
     workflow = await world.register_workflow(ONE_PHASE)
     executions = [await world.execute(workflow, bytes([number])) for number in range(3)]
     signers = (1, 2, 3, 4)
-    calls = [await world.build_result_submission(one, FIRST, b"result", signers) for one in executions]
+    calls = [
+        await world.build_result_submission(execution, FIRST, b"result", signers) for execution in executions
+    ]
     calls = [replace(call, is_contested=False, gas_profile_key=workflow) for call in calls]
     simulated = await evm(world).build_batch(calls, world.admin.address)
     remembered = await evm(world).build_batch(calls[::-1], world.admin.address)

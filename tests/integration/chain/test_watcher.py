@@ -28,9 +28,9 @@ async def until_caught_up(world: ChainUnderTest, first: BlockNumber) -> list[Wat
     head = await world.chain.head()
     seen: list[WatchEvent] = []
     async with asyncio.timeout(TIMEOUT_S), aclosing(watch(world.chain, first, POLL_S)) as events:
-        async for one in events:
-            seen.append(one)
-            if isinstance(one, HeadAdvanced) and one.block.number >= head.number:
+        async for event in events:
+            seen.append(event)
+            if isinstance(event, HeadAdvanced) and event.block.number >= head.number:
                 return seen
     raise AssertionError("the watcher ended")
 
@@ -44,9 +44,9 @@ async def test_a_restarted_watcher_goes_on_where_it_stopped(world: ChainUnderTes
     after = await until_caught_up(world, BlockNumber(stopped.block.number + 1))
 
     whole = await world.chain.events(await world.chain.start_block(), (await world.chain.head()).number)
-    delivered = [one for one in (*before, *after) if isinstance(one, LoggedEvent)]
+    delivered = [logged for logged in (*before, *after) if isinstance(logged, LoggedEvent)]
     assert delivered == list(whole)
-    assert any(isinstance(one.event, PhaseCompleted) for one in delivered)
+    assert any(isinstance(logged.event, PhaseCompleted) for logged in delivered)
 
 
 async def test_a_header_s_filter_holds_the_state_machine_s_events(shared_chain) -> None:
@@ -66,10 +66,10 @@ async def test_a_reorg_is_told_and_what_it_removed_is_taken_back(world: ChainUnd
     start = await world.chain.start_block()
     history, reorged, payloads = History(), [], []
     async with asyncio.timeout(TIMEOUT_S), aclosing(watch(world.chain, start, POLL_S)) as events:
-        async for one in events:
-            match one:
+        async for logged in events:
+            match logged:
                 case LoggedEvent():
-                    history.add(one.block, one.event)
+                    history.add(logged.block, logged.event)
                 case Reorged(first_removed):
                     reorged.append(first_removed)
                     history.rewind(first_removed)
@@ -92,11 +92,11 @@ async def test_what_is_mined_while_it_watches_is_delivered_once_and_in_order(wor
 
     async def follow() -> None:
         async with aclosing(watch(world.chain, await world.chain.start_block(), POLL_S)) as events:
-            async for one in events:
-                if isinstance(one, LoggedEvent):
-                    seen.append(one)
+            async for event in events:
+                if isinstance(event, LoggedEvent):
+                    seen.append(event)
                     started = [s for s in seen if isinstance(s.event, WorkflowExecutionStarted)]
-                    if len(started) == wanted and one.log_index == 1:
+                    if len(started) == wanted and event.log_index == 1:
                         return
 
     async with asyncio.timeout(TIMEOUT_S), asyncio.TaskGroup() as group:
@@ -116,6 +116,6 @@ async def test_a_workflow_whose_name_is_no_text_stops_nobody_who_follows(shared_
         assert named.count(name) == 1
         await world.send(CallContract(world.chain.state_machine, named.replace(name, b"\xff" * len(name))))
         seen = await until_caught_up(world, await world.chain.start_block())
-    (registered,) = (one.event for one in seen if isinstance(one, LoggedEvent))
+    (registered,) = (logged.event for logged in seen if isinstance(logged, LoggedEvent))
     assert isinstance(registered, WorkflowRegistered)
     assert registered.name == "\N{REPLACEMENT CHARACTER}" * len(name)

@@ -98,8 +98,8 @@ async def test_settings_open_it_and_have_it_prove_itself(signer: Web3Signer) -> 
 async def test_several_digests_at_once_are_each_signed(signer: Web3Signer) -> None:
     account = account_of(signer)
     digests = [Digest(HashedDigest(bytes([number]))) for number in range(6)]
-    signatures = await asyncio.gather(*(asyncio.to_thread(account.sign, one) for one in digests))
-    assert list(signatures) == [LOCAL.sign(one) for one in digests]
+    signatures = await asyncio.gather(*(asyncio.to_thread(account.sign, digest) for digest in digests))
+    assert list(signatures) == [LOCAL.sign(digest) for digest in digests]
 
 
 async def test_it_never_blocks_an_event_loop(signer: Web3Signer) -> None:

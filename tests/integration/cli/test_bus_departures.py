@@ -93,7 +93,7 @@ async def avs(tmp_path: Path) -> AsyncIterator[Avs]:
                 receipt = await avs.sender.send(ExecuteWorkflow(workflow.workflow_id, payload))
                 events = (logged.event for logged in receipt.events)
                 avs.streams += [
-                    one.execution_id for one in events if isinstance(one, WorkflowExecutionStarted)
+                    event.execution_id for event in events if isinstance(event, WorkflowExecutionStarted)
                 ]
             await avs.init()
             await avs.set_members(0, 1, NEW)

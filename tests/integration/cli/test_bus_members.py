@@ -34,9 +34,11 @@ async def test_operators_come_from_the_newest_tables_and_aggregators_from_the_co
     assert isinstance(world.chain, EvmChain)
     table = (await operator_set_state(world.chain, MAIN_SET_ID)).table
     assert table is not None
-    members = {one.name: one.access for one in await find_members(wanted(str(MAIN_SET_ID.number)), connect)}
-    agents = {agent_consumer_name(one.address) for one in table.operators}
-    aggregators = {aggregator_consumer_name(one) for one in await world.chain.aggregators()}
+    members = {
+        member.name: member.access for member in await find_members(wanted(str(MAIN_SET_ID.number)), connect)
+    }
+    agents = {agent_consumer_name(operator.address) for operator in table.operators}
+    aggregators = {aggregator_consumer_name(address) for address in await world.chain.aggregators()}
     assert agents
     assert aggregators
     assert members.keys() == agents | aggregators
@@ -47,7 +49,7 @@ async def test_operators_come_from_the_newest_tables_and_aggregators_from_the_co
 
 async def test_an_operator_speaks_in_each_of_its_sets(connect: Connect) -> None:
     members = await find_members(wanted(str(MAIN_SET_ID), str(FOREIGN_SET_ID)), connect)
-    sets = {subject.split(".")[1] for one in members for subject in one.access.publishes}
+    sets = {subject.split(".")[1] for member in members for subject in member.access.publishes}
     assert sets == {set_token(MAIN_SET_ID), set_token(FOREIGN_SET_ID)}
 
 
@@ -59,4 +61,4 @@ async def test_a_set_without_a_table_locks_nobody_out(connect: Connect) -> None:
 
 async def test_a_new_bus_accepts_a_set_without_a_table(connect: Connect) -> None:
     members = await find_members(wanted(str(NO_SET)), connect, is_new_bus=True)
-    assert {one.name.partition("-")[0] for one in members} == {"aggregator"}
+    assert {member.name.partition("-")[0] for member in members} == {"aggregator"}

@@ -155,7 +155,7 @@ async def test_deliveries_that_let_strangers_in_are_named_and_replaced_in_order(
     workflow = tmp_path / "reserves.py"
     workflow.write_text(WORKFLOW.format(receiver))
     (phase,) = (await scene.run("workflow", "validate", str(workflow)))["phases"]
-    assert "strangers_act" in [one["rule"] for one in phase["findings"]]
+    assert "strangers_act" in [finding["rule"] for finding in phase["findings"]]
 
     made = await scene.run("deploy", "deliveries")
     assert made["deliveries"] != str(first)
@@ -164,4 +164,4 @@ async def test_deliveries_that_let_strangers_in_are_named_and_replaced_in_order(
     scene.network.write_text(yaml.safe_dump(settings))
     assert (await scene.run("deploy", "deliveries"))["gas used"] == 0
     (phase,) = (await scene.run("workflow", "validate", str(workflow)))["phases"]
-    assert "strangers_act" not in [one["rule"] for one in phase["findings"]]
+    assert "strangers_act" not in [finding["rule"] for finding in phase["findings"]]

@@ -83,7 +83,7 @@ def checked(node: NodeType, settings: dict[str, Any]) -> Any:
 
 
 def ills(findings: list[CheckResult]) -> list[CheckResult]:
-    return [one for one in findings if one.verdict not in (CheckStatus.PASSES, CheckStatus.UNKNOWN)]
+    return [result for result in findings if result.verdict not in (CheckStatus.PASSES, CheckStatus.UNKNOWN)]
 
 
 # ── Healthy ───────────────────────────────────────────────────────────────────────────────────────────
@@ -101,7 +101,7 @@ async def test_healthy_agent_is_warned_only_about_unconfined_handlers(
     assert [check["reason"] for check in told["checks"] if check["verdict"] != "passes"] == [
         "handlers_read_keys"
     ]
-    assert "running" in next(one["seen"] for one in told["checks"] if one["check"] == "journal")
+    assert "running" in next(check["seen"] for check in told["checks"] if check["check"] == "journal")
 
 
 @pytest.mark.network
@@ -119,7 +119,7 @@ async def test_an_endpoint_that_gives_few_blocks_at_once_is_no_fault_of_the_node
             ("endpoint limits", CheckStatus.WARNS)
         ]
         assert endpoint.too_wide
-    assert "Each workflow is registered in this version." in [one.seen for one in findings]
+    assert "Each workflow is registered in this version." in [result.seen for result in findings]
 
 
 @pytest.mark.network
@@ -133,7 +133,9 @@ async def test_what_could_not_be_checked_is_no_pass(network: LocalNetwork, node:
 
         findings = await examined(network, node, limited)
     assert not compute_grade(findings).is_ready
-    assert any("429" in one.seen and one.reason is Reason.RATE_LIMITED for one in ills(findings)), findings
+    assert any("429" in result.seen and result.reason is Reason.RATE_LIMITED for result in ills(findings)), (
+        findings
+    )
 
 
 @pytest.mark.network
@@ -150,7 +152,7 @@ async def test_each_request_that_an_endpoint_does_not_answer_costs_a_node_its_gr
             endpoint.too_many = frozenset({method})
             findings = await examined(network, NodeType.aggregator, limited)
             assert not compute_grade(findings).is_ready, method
-            assert {one.reason for one in ills(findings)} == {Reason.RATE_LIMITED}, findings
+            assert {result.reason for result in ills(findings)} == {Reason.RATE_LIMITED}, findings
 
 
 @pytest.mark.network
@@ -158,7 +160,7 @@ async def test_a_running_aggregator_that_is_well_is_an_a(network: LocalNetwork) 
     findings = await examined(network, NodeType.aggregator)
     assert ills(findings) == []
     assert compute_grade(findings) is Grade.A
-    assert {one.check for one in findings} >= {"account", "history", "listed", "bus permissions"}
+    assert {result.check for result in findings} >= {"account", "history", "listed", "bus permissions"}
 
 
 @pytest.mark.network
@@ -189,7 +191,7 @@ async def test_a_signer_that_is_well_is_an_a(network: LocalNetwork) -> None:
         "state_machine": of_agent["chain"]["state_machine"],
     }
     findings = await run_checks(NodeType.signer, checked(NodeType.signer, settings))
-    assert [one.check for one in findings] == ["keys", "secrets", "journal", "journal"]
+    assert [result.check for result in findings] == ["keys", "secrets", "journal", "journal"]
     assert compute_grade(findings) is Grade.A
 
 
@@ -215,8 +217,8 @@ def stranger(settings: dict[str, Any], folder: Path) -> None:
 def absent_signer(settings: dict[str, Any], folder: Path) -> None:
     for name in ("operator", "journal"):
         del settings[name]
-    for one in settings["operator_sets"]:
-        del one["bls_key"]
+    for operator_set in settings["operator_sets"]:
+        del operator_set["bls_key"]
     settings["signer"] = {"operator": "0x" + "5a" * 20, "socket": str(folder / "no.socket")}
 
 
@@ -328,7 +330,7 @@ async def test_what_ails_an_agent_is_named_once_with_its_remedy(
 ) -> None:
     findings = await examined(network, NodeType.agent, change)
     ill = ills(findings)
-    assert {(one.check, one.reason) for one in ill} == {(check, reason)}, ill
+    assert {(result.check, result.reason) for result in ill} == {(check, reason)}, ill
     assert remedy in ill[0].remedy
     assert compute_grade(findings) is expected
 
@@ -336,7 +338,7 @@ async def test_what_ails_an_agent_is_named_once_with_its_remedy(
 @pytest.mark.network
 async def test_an_operator_that_is_in_no_table_has_no_permissions_either(network: LocalNetwork) -> None:
     findings = await examined(network, NodeType.agent, stranger)
-    told = {one.check: one.reason for one in ills(findings)}
+    told = {result.check: result.reason for result in ills(findings)}
     assert told == {"operator set": Reason.NOT_A_MEMBER, "bus permissions": Reason.BUS_DENIED}
     assert compute_grade(findings) is Grade.F
 
@@ -353,7 +355,7 @@ async def test_an_account_that_nobody_has_funded_or_listed_is_told(
         settings["key"] = {"file": str(key)}
 
     findings = await examined(network, NodeType.aggregator, new_account)
-    told = {one.check: one for one in ills(findings)}
+    told = {result.check: result for result in ills(findings)}
     assert told["account"].reason is Reason.INSUFFICIENT_FUNDS
     assert "Send ether" in told["account"].remedy
     assert "allowlist the account" in told["listed"].remedy
@@ -380,5 +382,5 @@ async def test_another_project_s_agent_package_is_told_before_it_is_imported(tmp
     assert finished.returncode == 1, finished.stdout + finished.stderr
     told = json.loads(finished.stdout)
     assert told["grade"] == "F"
-    assert [one["about"] for one in told["checks"]] == ["agent"]
+    assert [check["about"] for check in told["checks"]] == ["agent"]
     assert "another folder" in told["checks"][0]["remedy"]

@@ -151,7 +151,9 @@ def listening() -> Iterator[tuple[str, list[bytes]]]:
             ["evidence", "submit", "evidence.json"],
         ),
     ],
-    ids=lambda one: one if isinstance(one, str) and "." in one and " " not in one else "",
+    ids=lambda argument: (
+        argument if isinstance(argument, str) and "." in argument and " " not in argument else ""
+    ),
 )
 def test_a_network_s_file_gets_no_secret_and_is_named(
     setting: str, chain: str, more: str, command: list[str], stranger: Stranger, told: Callable[..., str]

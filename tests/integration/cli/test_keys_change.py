@@ -85,7 +85,7 @@ async def test_an_operator_changes_its_key_by_running_the_command_whenever_it_sa
     assert "latest operator table contains the new key" in over["next"]
     async with operating.tables.chain() as chain:
         table = await chain.operator_table(SET, await operating.tables.newest(chain))
-    assert over["new key"] in {"0x" + one.pubkey_g1.to_bytes().hex() for one in table.operators}  # type: ignore[union-attr]
+    assert over["new key"] in {"0x" + operator.pubkey_g1.to_bytes().hex() for operator in table.operators}  # type: ignore[union-attr]
 
 
 async def test_for_another_account_the_calls_are_printed(operating: Operating) -> None:

@@ -42,7 +42,7 @@ async def test_an_operator_with_a_key_of_its_own_is_let_in_and_nothing_else_chan
         before = users.read_text()
         key = json.loads(run("bus", "key", "bus.nk", "-o", "json", cwd=tmp_path).stdout)["public key"]
         nodes = folder / "bus" / "nodes"
-        agent = min(one.name for one in nodes.glob("agent-*"))
+        agent = min(path.name for path in nodes.glob("agent-*"))
         let_in = run(
             *("bus", "init", str(folder / "bus"), "--network", str(folder / "user" / "network.yaml")),
             *("--public-key", f"{agent}={key}", "-o", "json"),

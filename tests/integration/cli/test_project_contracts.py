@@ -86,7 +86,7 @@ async def test_what_has_an_address_stays_and_the_rest_is_deployed_once(tmp_path:
             assert state.rules.delay_s == 2 * 86_400
 
             again = await deploy_contracts(folder, chain, sender, deployed.deliveries)
-            assert [one.gas_used for one in again] == [0, 0, 0]
+            assert [deployed.gas_used for deployed in again] == [0, 0, 0]
 
 
 @pytest.mark.processes
@@ -140,8 +140,8 @@ async def test_a_contract_s_library_is_deployed_before_it(tmp_path: Path) -> Non
             sender = ReportingSender.from_config(chain, deployed.admin, config)
             first, second = await deploy_contracts(tmp_path, chain, sender, None)
             assert first.address != second.address
-            for one in (first, second):
-                dates = await anvil.rpc.request("eth_getCode", str(one.address), "latest")
+            for deployment in (first, second):
+                dates = await anvil.rpc.request("eth_getCode", str(deployment.address), "latest")
                 answer = await anvil.rpc.request("eth_call", {"to": dates}, "latest")
                 assert int(answer, 16) == 42
 

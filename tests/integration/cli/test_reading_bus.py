@@ -31,7 +31,7 @@ def network(bus: str | None, timeout_s: float = TIMEOUT_S) -> NetworkConfig:
 
 
 async def everything(bus: StreamReader) -> int:
-    return len([one async for one in bus.read(PHASES.name, PHASES.subjects)])
+    return len([message async for message in bus.read(PHASES.name, PHASES.subjects)])
 
 
 @pytest.mark.processes

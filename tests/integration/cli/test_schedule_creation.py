@@ -93,14 +93,14 @@ async def test_each_written_schedule_is_created_and_trusted_once(
         user.use(provider.url, chain.chain_id)
         create = ("schedule", "create", "prices.py", "--deposit", "0.1")
         made = await user.ask(*create)
-        assert [one["every"] for one in made[:2]] == ["3600s", "86400s"]
+        assert [row["every"] for row in made[:2]] == ["3600s", "86400s"]
         user.use(chain.rpc_url, chain.chain_id)
         assert "3 schedules get 0.1 ETH each: 0.3 ETH." in (await user.run(*create, "--again")).stderr
         again = await user.run(*create)
         assert again.stderr.count("has the same terms") == 3
         assert len(await user.ask("schedule", "list")) == 6
-        for one in made:
-            assert await trusted(chain, deployed, deployed.admin.address, one["schedule"])
+        for entry in made:
+            assert await trusted(chain, deployed, deployed.admin.address, entry["schedule"])
 
 
 MONITOR = """
@@ -167,7 +167,7 @@ async def test_consumers_refuse_another_account_s_schedule_until_the_creator_tru
         creator = deployed.admin.address
         by_payer = ("--creator", str(creator), "--key", user.write_key("payer.key", payer))
         made = await user.run("schedule", "create", "prices", "--every", "1h", "--deposit", "1", *by_payer)
-        (row,) = [one for one in await user.ask("schedule", "list", "--all") if one["every"] == "3600s"]
+        (row,) = [row for row in await user.ask("schedule", "list", "--all") if row["every"] == "3600s"]
         remedy = f"until {creator} runs `hourglass schedule trust {row['schedule']}`"
         assert f"{feed['consumer']} rejects the results" in made.stderr
         assert remedy in made.stderr
@@ -194,7 +194,7 @@ async def test_deposits_left_in_replaced_schedules_are_named_until_they_are_with
         user = User(tmp_path, chain, replace(deployed, schedules=build.create2_address(machine)))
         await user.ask("workflow", "register", "prices.py")
         made = [
-            one["schedule"] for one in await user.ask("schedule", "create", "prices.py", "--deposit", "1")
+            row["schedule"] for row in await user.ask("schedule", "create", "prices.py", "--deposit", "1")
         ]
         assert "schedule delete" not in (await user.run("schedule", "list")).output
 

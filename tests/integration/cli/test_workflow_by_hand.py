@@ -110,7 +110,7 @@ async def test_an_older_state_machine_is_named_before_anything_is_sent(
         await ask("register", written("hash"))
     assert refused.value.reason is Reason.CONTRACT_OUTDATED
     report = await ask("validate", written("hash"))
-    assert "contract_outdated" in [one["rule"] for one in report["findings"]]
+    assert "contract_outdated" in [finding["rule"] for finding in report["findings"]]
 
     registered = await ask("register", written("bytes"))
     assert registered["version"] == 1, "nothing was sent before"

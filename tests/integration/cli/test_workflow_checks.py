@@ -51,7 +51,9 @@ async def asked(
 
 
 def errors(answers: RegistrationReview) -> list[tuple[int | None, str]]:
-    return [(one.phase, one.rule) for one in answers.findings if one.severity is Severity.ERROR]
+    return [
+        (finding.phase, finding.rule) for finding in answers.findings if finding.severity is Severity.ERROR
+    ]
 
 
 def withouts(world: ChainUnderTest, monkeypatch: pytest.MonkeyPatch, method: str) -> None:
@@ -73,7 +75,7 @@ async def test_a_set_s_newest_table_is_read_with_its_rows(world: ChainUnderTest)
     state = await operator_set_state(evm(world), MAIN_SET_ID)
     assert state.total_weights == (sum(WEIGHTS),)
     assert state.table is not None
-    assert [one.weights for one in state.table.operators] == [(weight,) for weight in WEIGHTS]
+    assert [operator.weights for operator in state.table.operators] == [(weight,) for weight in WEIGHTS]
     assert state.table.reference_timestamp == state.reference_timestamp
     assert state.fresh_until is None
     await world.republish(MAIN_SET_ID, [(1,)] * len(WEIGHTS), 300)
@@ -127,7 +129,9 @@ async def test_whoever_has_the_role_may_register_and_whoever_has_not_is_told(wor
 async def test_without_anybody_to_register_it_the_rest_is_answered(world: ChainUnderTest) -> None:
     answers = await asked(world, creator=None)
     assert [
-        one.rule for one in answers.findings if one.severity is Severity.WARNING and one.phase is None
+        finding.rule
+        for finding in answers.findings
+        if finding.severity is Severity.WARNING and finding.phase is None
     ] == ["no_creator"]
     assert answers.costs.register_gas is None
     assert len(answers.submission_gas) == 2
@@ -143,7 +147,9 @@ async def test_the_end_of_bn254_keys_is_told_before_it_comes_and_afterwards(worl
     await world.send(SetBn254End(end))
     answers = await asked(world)
     assert errors(answers) == []
-    assert "bn254_ends" in {one.rule for one in answers.findings if one.severity is Severity.WARNING}
+    assert "bn254_ends" in {
+        finding.rule for finding in answers.findings if finding.severity is Severity.WARNING
+    }
     await world.advance(2_000)
     assert {rule for _, rule in errors(await asked(world))} == {"Bn254Ended"}
 
@@ -210,9 +216,9 @@ async def test_a_workflow_is_too_large_if_registering_it_takes_more_than_a_trans
         replace(build_phase_definition(f"phase {number}"), metadata=b"\x01" * 1_024) for number in range(24)
     )
     (error,) = [
-        one
-        for one in (await asked(world, WorkflowDefinition("w", large))).findings
-        if one.severity is Severity.ERROR
+        finding
+        for finding in (await asked(world, WorkflowDefinition("w", large))).findings
+        if finding.severity is Severity.ERROR
     ]
     assert error.rule == "gas_cap"
     assert f"a transaction may use only {GAS_CAP:,}" in error.text
@@ -259,7 +265,7 @@ async def test_a_price_that_nobody_can_tell_is_an_error(world: ChainUnderTest) -
     vault = await open_vault(evm(world), world.admin)
     no_pricer = evm(world).state_machine
     await set_schedule(vault, world.admin, replace(PRICES, pricer=no_pricer))
-    (error,) = [one for one in (await asked(world)).findings if one.severity is Severity.ERROR]
+    (error,) = [finding for finding in (await asked(world)).findings if finding.severity is Severity.ERROR]
     assert error.text.startswith("The fee vault's price would be refused")
 
 

@@ -171,7 +171,7 @@ async def test_past_values_are_proven_within_the_retention() -> None:
             assert answer.get("time") == (found and START + found)
             if found:
                 proof = StreamProof.decode(bytes.fromhex(answer["proof"][2:]))
-                assert [(one.value, one.root) for one in proof.keyed] == [(found + 1, proof.signed.value)]
+                assert [(leaf.value, leaf.root) for leaf in proof.keyed] == [(found + 1, proof.signed.value)]
         assert (await served.json(f"{NAMED}/latest"))["phase"] == "phase0"
         assert (await served.json(f"{NAMED}/latest?phase=phase1"))["phase"] == "phase1"
 
@@ -221,7 +221,9 @@ async def test_all_readers_get_every_value_from_one_encoding(
     monkeypatch.setattr(ProvenStreamValue, "to_json", lambda *given: encoded.append(1) or to_json(*given))
     # Both ends of each connection are in this process, so the server must allow twice the files.
     async with serving(max_readers=4_000) as served:
-        readers = [await served.get(f"{NAMED}/events?keys=K{one % 2}&after={START}") for one in range(count)]
+        readers = [
+            await served.get(f"{NAMED}/events?keys=K{index % 2}&after={START}") for index in range(count)
+        ]
         served.publish(1, 2, 3)
         assert [await seconds_of(reader, 3) for reader in readers] == [[1, 2, 3]] * count
     assert len(encoded) == 3 * 2

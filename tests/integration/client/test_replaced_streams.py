@@ -66,7 +66,9 @@ class Node:
             return initiator == RENEWAL_ACCOUNT
 
         self.known: dict[bytes, Execution] = {}
-        self.tables = stream_tables.StreamTables({one: partial(check, one) for one in (SOURCE, DESTINATION)})
+        self.tables = stream_tables.StreamTables(
+            {chain_id: partial(check, chain_id) for chain_id in (SOURCE, DESTINATION)}
+        )
         self.streams = streams.Streams(self, number_of, self.tables, is_renewal_account=is_renewal_account)
 
     async def execution(self, execution_id: bytes) -> Any:
@@ -79,15 +81,17 @@ class Node:
         )
 
     async def publish(self, second: int, *executions: Execution) -> None:
-        for one in executions:
-            self.known[one.id] = one
-            slot = SimpleNamespace(execution_id=one.id, phase_index=0, attempt=1, tick=second, round=0)
+        for started_execution in executions:
+            self.known[started_execution.id] = started_execution
+            slot = SimpleNamespace(
+                execution_id=started_execution.id, phase_index=0, attempt=1, tick=second, round=0
+            )
             terms = SimpleNamespace(
                 slot=slot,
                 phase=PRICE,
                 payload=b"",
-                operator_set=one.table.operator_set,
-                started=SimpleNamespace(reference_timestamp=one.table.timestamp),
+                operator_set=started_execution.table.operator_set,
+                started=SimpleNamespace(reference_timestamp=started_execution.table.timestamp),
                 table=SimpleNamespace(operators=[]),
             )
             result = StreamValue(START + second, second, bytes(32)).encode()

@@ -65,8 +65,8 @@ async def test_all_results_until_now_can_be_read_each_as_a_line_with_its_time(wo
         await certify(world, first, 1)
         await certify(world, second, 2)
         results = client.results(oracle, agree, from_start=True, until_now=True)
-        found = [one async for one in results]
-        assert [one.value for one in found] == [1, 2]
+        found = [result async for result in results]
+        assert [result.value for result in found] == [1, 2]
         block = await world.chain.block(found[1].block)
         assert block is not None
         assert found[1].time.timestamp() == block.timestamp
@@ -87,7 +87,7 @@ async def test_results_of_earlier_versions_count_too(world: ChainUnderTest) -> N
             await certify(world, execution, number)
         for program, workflow in ((client, slower), (reader, slower), (reader, oracle)):
             results = program.results(workflow, workflow.phases[0], from_start=True, until_now=True)
-            assert [one.value async for one in results] == [0, 1]
+            assert [result.value async for result in results] == [0, 1]
 
 
 async def test_a_cursor_of_another_chain_is_refused(
@@ -171,7 +171,7 @@ async def test_with_confirmations_only_the_result_that_stands_is_told(
             await certify(world, execution, 2)
             await world.mine()
             await world.mine()
-        assert ([one.value for one in followed.result()], read.result()) == ([2], 2)
+        assert ([result.value for result in followed.result()], read.result()) == ([2], 2)
 
 
 async def test_cancelling_leaves_no_task_behind(
@@ -189,8 +189,8 @@ async def test_cancelling_leaves_no_task_behind(
         heads = record_calls(monkeypatch, Cursor, "advance")
         reads = record_calls(monkeypatch, Execution, "_read_result")
         await eventually(lambda: heads and len(reads) > 1, "both readers to poll")
-        for one in waiting:
-            one.cancel()
+        for task in waiting:
+            task.cancel()
         await asyncio.gather(*waiting, return_exceptions=True)
-        assert all(one.cancelled() for one in waiting)
+        assert all(task.cancelled() for task in waiting)
         assert asyncio.all_tasks() == before

@@ -83,7 +83,10 @@ def proof_at(
     )
     about = made.message_hash(SOURCE)
     digest = certificate_digest(samples.TIMESTAMP, about)
-    by = {samples.OPERATORS[one]: sign(samples.KEYS[one], digest, samples.BACKEND) for one in signers}
+    by = {
+        samples.OPERATORS[signer_index]: sign(samples.KEYS[signer_index], digest, samples.BACKEND)
+        for signer_index in signers
+    }
     return replace(made, certificate=certify(samples.TABLE, about, by, samples.BACKEND).encode())
 
 
@@ -149,8 +152,8 @@ async def telling(*told: StreamProof) -> AsyncIterator[tuple[Streams, str]]:
     """An aggregator that has certified these values, and its URL."""
     streams = Streams(OneExecution(), number_of)  # type: ignore[arg-type]
     readers = StreamReaders(streams)
-    for one in told:
-        await streams.publish(*decided(one), one.tree)
+    for proof in told:
+        await streams.publish(*decided(proof), proof.tree)
     routes = [web.get(path, answer, allow_head=False) for path, answer in StreamRoutes(readers).handlers()]
     async with listening(*routes) as url:
         yield streams, url
@@ -180,8 +183,8 @@ async def followed(
     workflow = WORKFLOW if phase is None else replace(WORKFLOW, definition=WorkflowDefinition("t", (phase,)))
     seen = []
     async with aclosing(verified_proofs(connection, workflow, PHASE, payload, chain=chain)) as proven:
-        async for one in proven:
-            seen.append(one)
+        async for update in proven:
+            seen.append(update)
             if len(seen) == count:
                 break
     return seen
@@ -381,7 +384,9 @@ async def test_client_reads_all_keys_or_the_chosen_ones(keys: list[str] | None) 
     assert {key: (value, update.confidence[key]) for key, value in update.value.items()} == {
         key: PRICES[key] for key in found
     }
-    assert [one.id for one in StreamProof.decode(update.proof).keyed] == [*map(key_id, found if keys else ())]
+    assert [leaf.id for leaf in StreamProof.decode(update.proof).keyed] == [
+        *map(key_id, found if keys else ())
+    ]
 
 
 @pytest.mark.parametrize(

@@ -96,7 +96,8 @@ async def test_a_chain_that_ends_among_transactions_knows_each_whole_or_not_at_a
                 await anvil.save_and_stop(tmp_path / "chain.json")
             await anvil.restart_from_state(tmp_path / "chain.json")
             nonces = [
-                int(await anvil.request("eth_getTransactionCount", one, "latest"), 16) for one in senders
+                int(await anvil.request("eth_getTransactionCount", account, "latest"), 16)
+                for account in senders
             ]
             head = int(await anvil.request("eth_blockNumber"), 16)
             mined = [

@@ -61,7 +61,7 @@ async def test_many_transactions_share_blocks_and_then_each_has_its_own_again(an
         while await anvil.request("anvil_getAutomine"):
             await pay(anvil)
     paid = [await pay(anvil) for _ in range(PAYMENTS)]
-    blocks = {await block_of(anvil, one) for one in paid}
+    blocks = {await block_of(anvil, tx_hash) for tx_hash in paid}
     assert len(blocks) < PAYMENTS / 2
 
     await eventually(lambda: anvil.request("anvil_getAutomine"))
@@ -94,4 +94,4 @@ async def test_with_a_block_time_transactions_wait_for_the_next_block() -> None:
         paid = [await pay(anvil) for _ in range(2)]
         assert await anvil.request("eth_getTransactionReceipt", paid[0]) is None
         await anvil.set_interval_mining(1)
-        assert len({await block_of(anvil, one) for one in paid}) == 1
+        assert len({await block_of(anvil, tx_hash) for tx_hash in paid}) == 1

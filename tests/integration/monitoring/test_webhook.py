@@ -90,10 +90,10 @@ async def test_it_hears_what_is_wrong_and_when_it_is_over(pager: Pager, token: P
     node = Node()
     async with watched(node, at_once(pager.url, token)):
         node.ether = 0.01
-        await pager.until(lambda one: states(one, "HourglassBalanceLow") == ["firing"])
+        await pager.until(lambda pager: states(pager, "HourglassBalanceLow") == ["firing"])
         node.ether, node.evidence_at = 1.0, time.time()
-        await pager.until(lambda one: states(one, "HourglassBalanceLow") == ["firing", "resolved"])
-        await pager.until(lambda one: states(one, "HourglassEvidenceFound") == ["firing"])
+        await pager.until(lambda pager: states(pager, "HourglassBalanceLow") == ["firing", "resolved"])
+        await pager.until(lambda pager: states(pager, "HourglassEvidenceFound") == ["firing"])
     (_, alert), _ = pager.told("HourglassBalanceLow")
     assert alert["annotations"]["summary"] == "The account of 0xaa has 0.01 ether left."
 
@@ -105,16 +105,16 @@ async def test_webhook_outage_blocks_nothing_logs_once_and_ends_with_current_ale
     node.ether, pager.status = 0.01, 503
     with capture_logs() as logs:
         async with watched(node, at_once(pager.url, token)):
-            await pager.until(lambda one: one.refused >= 5)
+            await pager.until(lambda pager: pager.refused >= 5)
             await node.until_looked_at()
             node.evidence_at = time.time()
             await node.until_looked_at()
             pager.status = 200
             await pager.until(
-                lambda one: bool(one.told("HourglassBalanceLow") and one.told("HourglassEvidenceFound"))
+                lambda pager: bool(pager.told("HourglassBalanceLow") and pager.told("HourglassEvidenceFound"))
             )
-    warnings = [one for one in logs if one["log_level"] == "warning"]
-    assert [one["reason"] for one in warnings] == ["webhook_unreachable"]
+    warnings = [entry for entry in logs if entry["log_level"] == "warning"]
+    assert [entry["reason"] for entry in warnings] == ["webhook_unreachable"]
     assert warnings[0]["detail"].endswith(": HTTP status 503.")
     assert TOKEN not in str(logs)
     assert PATH not in str(logs)
@@ -127,8 +127,8 @@ async def test_a_defect_in_what_is_looked_at_ends_no_node(pager: Pager, token: P
         async with watched(node, at_once(pager.url, token)):
             await node.until_looked_at()
             node.defect, node.ether = False, 0.01
-            await pager.until(lambda one: states(one, "HourglassBalanceLow") == ["firing"])
-    assert "alerts were not looked for" in {one["event"] for one in logs}
+            await pager.until(lambda pager: states(pager, "HourglassBalanceLow") == ["firing"])
+    assert "alerts were not looked for" in {entry["event"] for entry in logs}
 
 
 @pytest.mark.parametrize(

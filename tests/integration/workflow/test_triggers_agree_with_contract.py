@@ -30,7 +30,7 @@ SAMPLES_PER_TYPE = 15
 ABI = json.loads(
     resources.files("hourglass.chain").joinpath("abi", "TriggerConditions.json").read_text("utf-8")
 )
-RULES = {one["name"] for one in ABI["abi"] if one["type"] == "error"} - {
+RULES = {entry["name"] for entry in ABI["abi"] if entry["type"] == "error"} - {
     "TriggerDataMalformed",
     "TriggerFactsMismatch",
     "TriggerGasTooLow",

@@ -99,7 +99,7 @@ async def hurt_network() -> AsyncIterator[tuple[Stage, ExecutionId]]:
         another = OperatorKeys(signer._keys.identity, {members: new_bls_key()})
         stage.node(7).io.signing.signer = replace(signer, _keys=another)
         left = network.ledger.latest_block.state.tables[members][-1].operators
-        network.ledger.publish_table(members, [one for one in left if one.address != who[8]])  # type: ignore[arg-type]
+        network.ledger.publish_table(members, [operator for operator in left if operator.address != who[8]])  # type: ignore[arg-type]
         performer = await stack.enter_async_context(GrpcPerformer.open(nowhere()))
         stage.node(10).connections.handlers = Handlers(performer, TIMEOUT_S)
         journal = stage.node(11).connections.signer.journal  # type: ignore[attr-defined]

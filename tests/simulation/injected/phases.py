@@ -143,7 +143,7 @@ def publish(stage: Stage, share: int, max_staleness_s: int = 0) -> None:
     ledger = stage.network.ledger
     first, second = (OperatorSetId(ledger.home.avs, number) for number in (1, 2))
     members = ledger.latest_block.state.tables[first][0].operators
-    weighed = [replace(one, weights=(StakeWeight(one.weights[0] // share),)) for one in members]
+    weighed = [replace(member, weights=(StakeWeight(member.weights[0] // share),)) for member in members]
     ledger.publish_table(second, weighed, max_staleness_s)  # type: ignore[arg-type]
 
 

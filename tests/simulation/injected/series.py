@@ -31,8 +31,8 @@ def cuts(tick: int, *who: int) -> Callable[[Stage, int], None]:
 
     def act(stage: Stage, now: int) -> None:
         if now == tick:
-            for one in who:
-                stage.cut(one, Link(can_send=False, can_receive=False))
+            for index in who:
+                stage.cut(index, Link(can_send=False, can_receive=False))
 
     return act
 
@@ -42,13 +42,13 @@ def cuts_for_a_while(first: int, last: int, *who: int) -> Callable[[Stage, int],
 
     def act(stage: Stage, now: int) -> None:
         if now == first:
-            for one in who:
-                stage.cut(one, Link(can_send=False, can_receive=False))
+            for index in who:
+                stage.cut(index, Link(can_send=False, can_receive=False))
         if now == last + 1:
             # Before, they would still sign the tick that has just closed.
             stage.network.ledger.advance(TOLERANCE_S)
-            for one in who:
-                stage.cut(one, Link())
+            for index in who:
+                stage.cut(index, Link())
 
     return act
 
@@ -123,12 +123,16 @@ class TickStory:
             if reasons.get(index) not in SILENT
         }
         if tick not in self.missed:
-            told = {one["tick"]: one for one in known["ticks"]["known"]}.get(tick) if known else None
+            told = {tick["tick"]: tick for tick in known["ticks"]["known"]}.get(tick) if known else None
             if told is None:
                 return False
-            signed = {who for one in told["answers"]["signed"] for who in one["signers"]}
+            signed = {who for tick in told["answers"]["signed"] for who in tick["signers"]}
             return expected.keys() <= {*signed, *told["answers"]["reasons"]}
-        said = {one["operator"]: one for one in known["operators"]} if known.get("tick") == tick else {}
+        said = (
+            {operator["operator"]: operator for operator in known["operators"]}
+            if known.get("tick") == tick
+            else {}
+        )
         return bool(said) and all(
             said[who]["observed"] if why is None else said[who]["reason"] == why.code
             for who, why in expected.items()
@@ -140,9 +144,9 @@ def by_tick(answer: Explanation, stage: Stage) -> dict[int, dict[int, Reason | N
     assert answer.verdict is not None
     who = stage.network.operators
     return {
-        one.attempt.slot.tick: {who.index(miss.operator): miss.problem.reason for miss in one.misses}
-        for one in answer.verdict.ticks
-        if one.misses
+        tick.attempt.slot.tick: {who.index(miss.operator): miss.problem.reason for miss in tick.misses}
+        for tick in answer.verdict.ticks
+        if tick.misses
     }
 
 

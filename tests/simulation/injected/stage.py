@@ -82,7 +82,7 @@ class Stage:
         """Start a workflow that all agents serve from now on."""
         sender, definition = TransactionSender(MemoryChain(self.network.ledger), ADMIN), workflow.compile()
         self.others.append(workflow)
-        served = {definition_hash(one.compile()): one for one in self.others}
+        served = {definition_hash(workflow.compile()): workflow for workflow in self.others}
         for node in self.network.agent_nodes.values():
             node.connections.handlers = Handlers(DirectPerformer(served), 600)
         receipt = await sender.send(RegisterWorkflow(definition))

@@ -113,7 +113,7 @@ def attempts(draw: st.DrawFn) -> PhaseAttempt:
 
 @cache
 def _answers(curve: CurveType) -> tuple[Attestation, ...]:
-    (table,) = (one for one in TABLES if one.curve is curve)
+    (table,) = (table for table in TABLES if table.curve is curve)
     return tuple(answer(number, result, table) for number in MEMBERS for result in (RESULT, OTHER))
 
 

@@ -98,5 +98,5 @@ def terms(me: Address) -> AttemptContext:
         dependency_results=(),
         trigger_data=None,
         table=samples.TABLE,
-        aggregators=tuple(one.address for one in samples.AGGREGATORS),
+        aggregators=tuple(aggregator.address for aggregator in samples.AGGREGATORS),
     )

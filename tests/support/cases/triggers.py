@@ -168,7 +168,7 @@ class TriggerCases:
             signers.reverse()
         if self.chance.random() < 0.05:
             signers += signers[-1:]
-        signatures = [sign_digest(SECRETS[one], facts.approval_digest) for one in signers]
+        signatures = [sign_digest(SECRETS[signer], facts.approval_digest) for signer in signers]
         if signatures and self.chance.random() < 0.3:
             at = self.chance.randrange(len(signatures))
             signatures[at] = self.chance.choice(bad_signatures(signatures[at]))
@@ -181,7 +181,7 @@ class TriggerCases:
 
     def log(self, condition: ChainEvent) -> bytes:
         """Return a log that mostly matches, and sometimes has extra topics or lacks one."""
-        topics = [self.chance.choice(TOPICS) if not any(one) else one for one in condition.topics]
+        topics = [self.chance.choice(TOPICS) if not any(topic) else topic for topic in condition.topics]
         topics += self.chance.choices(TOPICS, k=self.chance.randrange(5 - len(topics)))
         if self.chance.random() < 0.1:
             topics.pop()

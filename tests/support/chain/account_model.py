@@ -108,7 +108,7 @@ class AccountModel:
 
     async def receipt(self, tx_hash: TxHash) -> Receipt | None:
         await self._request()
-        found = next((r for block in self.blocks for one, r in block if one.tx_hash == tx_hash), None)
+        found = next((r for block in self.blocks for sent, r in block if sent.tx_hash == tx_hash), None)
         known = self._included_at.get(tx_hash, 0.0) + RECEIPT_LAG_S
         return found if asyncio.get_running_loop().time() >= known else None
 
@@ -157,7 +157,7 @@ class AccountModel:
         """
         taken = self.blocks[-depth:]
         self.blocks = self.blocks[:-depth]
-        for sent, _ in (one for block in taken for one in block):
+        for sent, _ in (sent for block in taken for sent in block):
             if sent.call is None:
                 self.blocks.append([])
                 if sent.plan.nonce == self.mined:
@@ -198,7 +198,9 @@ class AccountModel:
         assert plan.max_priority_fee_per_gas_wei <= plan.max_fee_per_gas_wei
         assert max_cost_wei(plan) <= self.cap_wei * GAS * 2
         if isinstance(call, ExecuteWorkflow | CheckPhaseTimeout):
-            alive = {nonce for one, nonce in self.offered if one == call and nonce >= self.mined}
+            alive = {
+                nonce for offered_call, nonce in self.offered if offered_call == call and nonce >= self.mined
+            }
             assert alive <= {plan.nonce}, "it may still be mined with another nonce"
         if isinstance(call, ExecuteWorkflow) and plan.nonce >= self.mined:
             assert not self.succeeded()[call], "it is mined already"

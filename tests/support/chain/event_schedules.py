@@ -8,10 +8,12 @@ from hourglass.extensions.schedules.contracts.port import EventSchedule, Occurre
 async def event_schedules(schedules: Schedules) -> tuple[EventSchedule, ...]:
     """Return the funded event schedules, in the order in which aggregators serve them."""
     found = await schedules.list_served_schedules(for_events=True)
-    return tuple(one.awaits for one in found if one.awaits is not None and one.balance_wei)
+    return tuple(
+        schedule.awaits for schedule in found if schedule.awaits is not None and schedule.balance_wei
+    )
 
 
 async def due_occurrences(schedules: EvmSchedules) -> tuple[Occurrence, ...]:
     """Return the due occurrences that the contract lists for its first 100 schedules."""
     (found,) = await schedules.chain.view(load_contract("Schedules"), schedules.address, "due", 1, 100)
-    return tuple(Occurrence(*one) for one in found)
+    return tuple(Occurrence(*fields) for fields in found)

@@ -55,7 +55,7 @@ class Transported:
         verifier = script.deploy("TransportedTables", str(admin.address))
         conditions, registry = script.deploy("TriggerConditions"), script.deploy("WorkflowRegistry")
         implementation = script.deploy("WorkflowStateMachine", str(registry), str(conditions))
-        listed = [str(one) for one in aggregators or (admin.address,)]
+        listed = [str(account) for account in aggregators or (admin.address,)]
         initialize = load_contract("WorkflowStateMachine").encode_call(
             "initialize", str(admin.address), str(verifier), str(LOCAL_AVS), listed
         )
@@ -66,10 +66,10 @@ class Transported:
     async def set_members(self, members: Sequence[Member]) -> None:
         """Replace the set's members, keys and stake, in this order."""
         script = await DeploymentScript.for_account(self.anvil, self.anvil.accounts[0])
-        operators = [str(one.operator) for one in members]
+        operators = [str(member.operator) for member in members]
         script.call("LocalCore", self.core, GAS, "setMembers", WHICH, operators)
-        for one in members:
-            script.call("LocalCore", self.core, GAS, "setMember", WHICH, *one.as_call())
+        for bus_member in members:
+            script.call("LocalCore", self.core, GAS, "setMember", WHICH, *bus_member.as_call())
         await script.run()
 
     async def transport(self, staleness_s: int = 0) -> None:

@@ -85,7 +85,7 @@ class Verifier:
             data += _word(words * WORD + len(encoded) - WORD)
         data += encoded[WORD:]
         if thresholds is not None:
-            data += b"".join(_word(one) for one in (len(thresholds), *thresholds))
+            data += b"".join(_word(word) for word in (len(thresholds), *thresholds))
         try:
             return await self._request(data, table, stored)
         except RpcRefusedError as refused:

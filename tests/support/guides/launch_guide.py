@@ -246,7 +246,7 @@ class Reader:
             said += log.read().decode()
         self.record(terminal, line, said)
         assert code in _lookup(EXIT_CODES, line, (0,)), f"{line} exited with {code}:\n{said}"
-        batches = {file: one or other for file, one, other in BATCH_FILE.findall(said)}
+        batches = {file: chain_id or other for file, chain_id, other in BATCH_FILE.findall(said)}
         for file, chain_id in batches.items():
             await terminal.safes[chain_id].execute_file(terminal.cwd / file)
         if batches and terminal.name in COUNTED and self._is_counting:

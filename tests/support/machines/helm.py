@@ -63,8 +63,8 @@ class Helm:
         """Render an example, and return its manifests by kind. Each kind must occur once."""
         done = self.template(values_of(example), *arguments, release=release)
         assert done.returncode == 0, done.stderr
-        manifests = [one for one in yaml.safe_load_all(done.stdout) if one is not None]
-        by_kind = {one["kind"]: one for one in manifests}
+        manifests = [manifest for manifest in yaml.safe_load_all(done.stdout) if manifest is not None]
+        by_kind = {manifest["kind"]: manifest for manifest in manifests}
         assert len(by_kind) == len(manifests)
         return by_kind
 

@@ -21,7 +21,7 @@ def table_of(table: AnyTable) -> OperatorTable:
 
 
 def points_of(signatures: Mapping[Address, Signature]) -> dict[Address, G1Point]:
-    points = {who: one for who, one in signatures.items() if isinstance(one, G1Point)}
+    points = {who: signature for who, signature in signatures.items() if isinstance(signature, G1Point)}
     assert len(points) == len(signatures)
     return points
 

@@ -100,7 +100,7 @@ class Operator:
 
     def did(self, name: str) -> list[Step]:
         """Return all steps with this name."""
-        return [one for one in self.steps if one[0] == name]
+        return [step for step in self.steps if step[0] == name]
 
     @property
     def names(self) -> list[str]:
@@ -115,7 +115,7 @@ class Operator:
     @property
     def refusals(self) -> list[str]:
         """The reason codes of the published refusals."""
-        return [one.reason_code for one in self.published if isinstance(one, Refusal)]
+        return [message.reason_code for message in self.published if isinstance(message, Refusal)]
 
     async def publish(self, answer: Response) -> None:
         self.published.append(answer)

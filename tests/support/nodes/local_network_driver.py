@@ -75,7 +75,11 @@ class Witness:
     def slots_signed_twice(self) -> list[Attestation]:
         """Return the attestations that differ from the same operator's first attestation for their slot."""
         first: dict[Any, Attestation] = {}
-        return [one for one in self.attestations if first.setdefault((one.operator, one.slot), one) != one]
+        return [
+            attestation
+            for attestation in self.attestations
+            if first.setdefault((attestation.operator, attestation.slot), attestation) != attestation
+        ]
 
 
 @asynccontextmanager

@@ -90,9 +90,9 @@ class NetworkDriver:
         """Return the reason why each operator's response did not count, by the operator's name."""
         known = await self.known(execution_id, index)
         return {
-            self.config.names.get(one["operator"], one["operator"]): one["reason"]
-            for one in known.get("operators", ())
-            if one["reason"]
+            self.config.names.get(operator["operator"], operator["operator"]): operator["reason"]
+            for operator in known.get("operators", ())
+            if operator["reason"]
         }
 
     async def until_signed(self, execution_id: ExecutionId, index: int, count: int) -> None:
@@ -100,7 +100,7 @@ class NetworkDriver:
 
         async def signed() -> bool:
             known = await self.known(execution_id, index)
-            return sum(bool(one["signed"]) for one in known.get("operators", ())) >= count
+            return sum(bool(operator["signed"]) for operator in known.get("operators", ())) >= count
 
         await self.until(f"{count} signatures in phase {index}", signed)
 

@@ -132,8 +132,8 @@ class Project:
         """Change the curve of all operator sets."""
         path = self.folder / ".hourglass" / "context" / "devnet.yaml"
         settings = yaml.safe_load(path.read_text("utf-8"))
-        for one in settings["operatorSets"]:
-            one["curve_type"] = curve
+        for operator_set in settings["operatorSets"]:
+            operator_set["curve_type"] = curve
         path.write_text(yaml.safe_dump(settings), "utf-8")
 
     def command(self, script: str, *arguments: str) -> tuple[str, ...]:

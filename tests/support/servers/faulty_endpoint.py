@@ -76,9 +76,9 @@ class FaultyEndpoint:
             asked = await request.json()
             if not isinstance(asked, list):
                 return await self._answer(asked)
-            answers = [await self._answer(one) for one in asked]
-            failed = next((one for one in answers if one.status != HTTPStatus.OK), None)
-            return failed or web.json_response([json.loads(one.text or "") for one in answers])
+            answers = [await self._answer(request) for request in asked]
+            failed = next((response for response in answers if response.status != HTTPStatus.OK), None)
+            return failed or web.json_response([json.loads(response.text or "") for response in answers])
         except aiohttp.ClientError:
             # A gateway returns 502 while its node is down.
             return web.Response(status=502, text="<html>Bad Gateway</html>")
@@ -127,8 +127,8 @@ class FaultyEndpoint:
         head = int((await self._node({**asked, "method": "eth_blockNumber", "params": []}))["result"], 16)
         newest = max(0, head - self.lag)
         parameters = asked["params"]
-        for index, one in enumerate(parameters):
-            if one in ("latest", "pending"):
+        for index, parameter in enumerate(parameters):
+            if parameter in ("latest", "pending"):
                 parameters[index] = hex(newest)
         match asked["method"], parameters:
             case "eth_getBlockByNumber", [number, *_] if int(number, 16) > newest:

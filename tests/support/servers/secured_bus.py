@@ -158,11 +158,11 @@ async def secured_bus(
     write_bus_config(folder, members or EVERYBODY, place, datetime.now(UTC))
     servers = {}
     async with AsyncExitStack() as running, AsyncExitStack() as connections:
-        for one in (*place.servers, *(leaf.server for leaf in place.leaves)):
-            with (server_folder(folder, one.name) / "nats.conf").open("a") as settings:
+        for server in (*place.servers, *(leaf.server for leaf in place.leaves)):
+            with (server_folder(folder, server.name) / "nats.conf").open("a") as settings:
                 settings.write(more)
-            start = NatsServer.start(server_folder(folder, one.name), one.port, secured=True)
-            servers[one.name] = await running.enter_async_context(start)
+            start = NatsServer.start(server_folder(folder, server.name), server.port, secured=True)
+            servers[server.name] = await running.enter_async_context(start)
         yield SecuredBus(folder, place, servers, connections)
 
 
@@ -184,4 +184,4 @@ async def cluster(*behind_leaf: BusMember) -> Topology:
 
 async def site(*nodes: BusMember) -> Leaf:
     """Return a leaf server for these members."""
-    return Leaf(Server(HOSTS, await free_port(), "site"), tuple(one.name for one in nodes))
+    return Leaf(Server(HOSTS, await free_port(), "site"), tuple(member.name for member in nodes))

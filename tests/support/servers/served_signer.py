@@ -43,7 +43,9 @@ def move_keys_out(process: NodeProcess, operator: str) -> NodeProcess:
     for file in {*secrets_of(settings)}:
         text = text.replace(str(file), str(folder / file.name))
     (folder / "config.yaml").write_text(text)
-    found["operator_sets"] = [{"avs": one["avs"], "number": one["number"]} for one in sets]
+    found["operator_sets"] = [
+        {"avs": operator_set["avs"], "number": operator_set["number"]} for operator_set in sets
+    ]
     found["signer"] = {"operator": operator, "socket": str(folder / "signer.sock")}
     path.write_text(yaml.safe_dump(found))
     assert secrets_of(found["operator_sets"]) == []

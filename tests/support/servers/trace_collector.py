@@ -52,12 +52,12 @@ class Collector:
 
     def orphans(self) -> list[str]:
         """Return the names of the spans whose parent has not arrived."""
-        known = {one.span_id for one in self.spans} | {""}
-        return [one.name for one in self.spans if one.parent_id not in known]
+        known = {span.span_id for span in self.spans} | {""}
+        return [span.name for span in self.spans if span.parent_id not in known]
 
     def named(self, name: str) -> list[Told]:
         """Return the spans with this name."""
-        return [one for one in self.spans if one.name == name]
+        return [span for span in self.spans if span.name == name]
 
     async def until(self, name: str, count: int = 1) -> list[Told]:
         """Wait for `count` spans with this name, and return the spans."""
@@ -92,4 +92,7 @@ def _spans(export: ExportTraceServiceRequest) -> Iterator[Told]:
 
 
 def _values(attributes: Iterable[KeyValue]) -> dict[str, str | int | bool]:
-    return {one.key: getattr(one.value, str(one.value.WhichOneof("value"))) for one in attributes}
+    return {
+        attribute.key: getattr(attribute.value, str(attribute.value.WhichOneof("value")))
+        for attribute in attributes
+    }

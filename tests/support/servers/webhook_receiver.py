@@ -46,10 +46,10 @@ class Pager:
     def told(self, alert: str) -> list[tuple[str, dict[str, Any]]]:
         """Return the status ("firing" or "resolved") and the body of each received alert with this name."""
         return [
-            (one["status"], one)
+            (entry["status"], entry)
             for notice in self.heard
-            for one in notice["alerts"]
-            if one["labels"]["alertname"] == alert
+            for entry in notice["alerts"]
+            if entry["labels"]["alertname"] == alert
         ]
 
 

@@ -92,7 +92,7 @@ def histories() -> Iterator[tuple[str, Condition, Any]]:
 
 
 @pytest.mark.parametrize(
-    ("condition", "awaited"), [pytest.param(*one, id=name) for name, *one in histories()]
+    ("condition", "awaited"), [pytest.param(*case, id=name) for name, *case in histories()]
 )
 @pytest.mark.parametrize("confirmations", [0, 2])
 async def test_operators_select_the_same_event_whenever_they_poll(

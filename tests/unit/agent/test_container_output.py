@@ -27,7 +27,7 @@ class Printing:
 async def lines_of(*pieces: str) -> list[str]:
     with capture_logs() as logs:
         await _log_output(cast(DockerContainer, Printing(*pieces)))
-    return [one["line"] for one in logs]
+    return [entry["line"] for entry in logs]
 
 
 async def test_lines_are_put_together() -> None:

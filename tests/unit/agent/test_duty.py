@@ -47,9 +47,9 @@ def evidence(
 
 
 def turn_of(round: int) -> Any:
-    addresses = [one.address for one in samples.AGGREGATORS]
+    addresses = [aggregator.address for aggregator in samples.AGGREGATORS]
     whose = round_leader(addresses, samples.EXECUTION, samples.OBSERVATION_SLOT.phase_index, Round(round))
-    return next(one for one in samples.AGGREGATORS if one.address == whose)
+    return next(aggregator for aggregator in samples.AGGREGATORS if aggregator.address == whose)
 
 
 PROPOSAL = samples.proposal(turn_of(0), {0: 7, 1: 8, 2: 9})
@@ -84,7 +84,7 @@ def test_a_coordination_phase_observes_first_and_attests_to_what_a_proposal_redu
         ("reduce", PROPOSAL, found),
         ("attest", replace(TO_SIGN, result=b"\x08")),
     ]
-    assert [type(one) for one in operator.published] == [Observation, Attestation]
+    assert [type(message) for message in operator.published] == [Observation, Attestation]
 
 
 def test_a_conditional_phase_is_worked_for_what_its_condition_waited_for() -> None:
@@ -139,8 +139,8 @@ def test_an_aggregator_that_asks_again_hears_that_the_handler_still_runs_and_no_
     operator.hears(REQUEST)
     operator.hears(another)
     assert operator.published == [], "two aggregators ask at the same time"
-    for one in (REQUEST, another):
-        operator.hears(one)
+    for request in (REQUEST, another):
+        operator.hears(request)
     assert operator.refusals == [Reason.STILL_WORKING.code] * 2
     assert len(operator.did("run_handler")) == 1
 
@@ -223,7 +223,7 @@ def test_the_chain_chooses_the_set_that_is_signed_for_and_told_and_no_message_th
         run_handler=Rejection(Reason.HANDLER_FAILED),
     )
     operator.hears(REQUEST)
-    assert [one.operator_set for one in operator.published] == [samples.SET]
+    assert [message.operator_set for message in operator.published] == [samples.SET]
 
 
 def test_the_log_has_an_exception_whole_and_the_bus_without_its_secrets() -> None:
@@ -263,7 +263,7 @@ def test_whoever_hears_of_a_phase_when_it_is_over_says_so_once() -> None:
     operator = Operator(evidence(status=PhaseStatus.COMPLETED))
     operator.hears(REQUEST)
     operator.hears(REQUEST)
-    assert [one.reason for one in operator.reported] == [Reason.PHASE_NOT_OPEN] * 2
+    assert [rejection.reason for rejection in operator.reported] == [Reason.PHASE_NOT_OPEN] * 2
     assert operator.refusals == [Reason.PHASE_NOT_OPEN.code]
 
 
@@ -370,7 +370,7 @@ def judged(proposed: Any, **changes: Any) -> Operator:
 
 
 def test_a_proposal_by_an_aggregator_whose_turn_it_is_not_is_refused() -> None:
-    other = next(one for one in samples.AGGREGATORS if one != turn_of(0))
+    other = next(aggregator for aggregator in samples.AGGREGATORS if aggregator != turn_of(0))
     proposed = samples.proposal(other, {0: 7, 1: 8, 2: 9})
     assert judged(proposed).reason is Reason.WRONG_PROPOSER
     forged = replace(proposed, aggregator=turn_of(0).address)

@@ -188,7 +188,7 @@ def test_operators_observe_and_agree_ahead_and_then_anew_if_that_was_in_vain() -
     assert operator.did("attest") == [("attest", replace(SIGNED_AHEAD, slot=_own_round(), result=b"\x08"))]
     operator.outcomes["read_snapshot"] = started(PhaseType.COORDINATION)
     operator.hears(LATER)
-    assert [one.slot for one in operator.published if isinstance(one, Observation)] == [
+    assert [message.slot for message in operator.published if isinstance(message, Observation)] == [
         observed.slot,
         samples.OBSERVATION_SLOT,
     ]
@@ -202,13 +202,13 @@ def test_a_round_ahead_is_refused_once_the_chain_has_started_the_phase() -> None
 
 def _own_round() -> Any:
     """The first aggregator's round ahead."""
-    addresses = [one.address for one in samples.AGGREGATORS]
+    addresses = [aggregator.address for aggregator in samples.AGGREGATORS]
     rounds = [Round(FIRST_SPECULATIVE_ROUND + number) for number in range(len(addresses))]
     slot = samples.OBSERVATION_SLOT
     mine = next(
-        one
-        for one in rounds
-        if round_leader(addresses, slot.execution_id, slot.phase_index, one) == addresses[0]
+        round_number
+        for round_number in rounds
+        if round_leader(addresses, slot.execution_id, slot.phase_index, round_number) == addresses[0]
     )
     return slot.in_round(mine)
 
@@ -223,7 +223,7 @@ def _proposed_ahead(**changes: Any) -> Proposal:
                 .observation
                 for number in range(3)
             ),
-            key=lambda one: one.operator,
+            key=lambda observation: observation.operator,
         )
     )
     digest = proposal_digest(_own_round(), samples.SET, samples.INPUTS, observations)
@@ -236,9 +236,9 @@ def _proposed_ahead(**changes: Any) -> Proposal:
 
 
 def test_agent_that_speculated_on_a_result_signs_no_conflicting_result() -> None:
-    addresses = [one.address for one in samples.AGGREGATORS]
+    addresses = [aggregator.address for aggregator in samples.AGGREGATORS]
     first = round_leader(addresses, samples.EXECUTION, samples.OBSERVATION_SLOT.phase_index, Round(0))
-    by = next(one for one in samples.AGGREGATORS if one.address == first)
+    by = next(aggregator for aggregator in samples.AGGREGATORS if aggregator.address == first)
 
     def signs(result: bytes, **changes: Any) -> bool:
         operator = Operator(started(PhaseType.COORDINATION, **changes), reduce=result)

@@ -42,7 +42,7 @@ OVER = samples.STARTED_AT + 11 * samples.INTERVAL_S + 25
 def whose(round: int) -> Account:
     addresses = [account.address for account in samples.AGGREGATORS]
     turn = round_leader(addresses, samples.EXECUTION, samples.OBSERVATION_SLOT.phase_index, Round(round))
-    return next(one for one in samples.AGGREGATORS if one.address == turn)
+    return next(aggregator for aggregator in samples.AGGREGATORS if aggregator.address == turn)
 
 
 def evidence(time: int = OVER, threshold: int = samples.THRESHOLD, **changes: Any) -> ChainSnapshot:
@@ -342,7 +342,7 @@ class AnyOrder(RuleBasedStateMachine):
     def proposal(self, tick: int, round: int, who: tuple[int, ...], after: After) -> None:
         operator = self.bench.operator(tick)
         message = samples.proposal_of(
-            whose(round), tuple(samples.observation(one, one) for one in who), round
+            whose(round), tuple(samples.observation(index, index) for index in who), round
         )
         message = replace(message, slot=operator.duty.slot.in_round(Round(round)))
         self.hear(operator, message, after)
@@ -376,7 +376,9 @@ class AnyOrder(RuleBasedStateMachine):
     def what_was_signed_is_what_the_journal_says(self) -> None:
         for slot, signature in self.bench.signed.items():
             _, attestations = self.bench.signer.read_signed_history(slot.observation_slot)
-            assert [one.signature for one in attestations if one.slot == slot] == [signature]
+            assert [attestation.signature for attestation in attestations if attestation.slot == slot] == [
+                signature
+            ]
 
 
 TestAnyOrder = AnyOrder.TestCase

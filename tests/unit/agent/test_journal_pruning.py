@@ -74,10 +74,10 @@ def test_what_was_signed_before_its_attempt_began_is_not_signed_again_once_it_be
     file = b"".join(encode_journal(journal_contents(SIGNED.operator, journal, *journal.iter_contents())))
     with Journal.open(tmp_path / "moved") as moved:
         merge(decode_journal(file), moved)
-        for one in (journal, moved):
+        for journal_under_test in (journal, moved):
             began = ChainTime(NOW + 2 * RETENTION_S)
             with pytest.raises(SignerError) as refused:
-                Signer(one, samples.operator_keys(0)).attest(
+                Signer(journal_under_test, samples.operator_keys(0)).attest(
                     samples.unsigned(b"another", slot=slot_of(0), began=began)
                 )
             assert refused.value.reason is Reason.BELOW_WATERMARK
@@ -120,8 +120,8 @@ def test_whatever_is_forgotten_began_before_the_watermark_and_nothing_that_is_op
                 sign(journal, number)
                 signed[number] = now - ago
             assert journal.watermark <= now - MAX_TIMEOUT_S
-            for one, began in signed.items():
-                is_known = journal.attestation(slot_of(one)) is not None
+            for index, began in signed.items():
+                is_known = journal.attestation(slot_of(index)) is not None
                 assert is_known or began < journal.watermark
 
 
@@ -139,8 +139,8 @@ def test_of_a_stream_the_latest_ticks_stay_and_nothing_is_signed_before_them(
     file = b"".join(encode_journal(journal_contents(SIGNED.operator, journal, *journal.iter_contents())))
     with Journal.open(tmp_path / "moved") as moved:
         merge(decode_journal(file), moved)
-        for one in (journal, moved):
-            signer = Signer(one, samples.operator_keys(0))
+        for journal_under_test in (journal, moved):
+            signer = Signer(journal_under_test, samples.operator_keys(0))
             for forgotten in (1, 50):
                 with pytest.raises(SignerError) as refused:
                     signer.attest(samples.unsigned(b"another", slot=slot_of(forgotten)))

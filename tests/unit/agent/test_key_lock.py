@@ -58,7 +58,7 @@ def test_who_clears_temporary_files_away_leaves_a_lock_that_is_held(tmp_path: Pa
     with lock_keys(samples.operator_keys(0), 1, tmp_path):
         locks = list(tmp_path.iterdir())
         assert locks
-        assert all(one.stat().st_mode & stat.S_ISVTX for one in locks)
+        assert all(lock.stat().st_mode & stat.S_ISVTX for lock in locks)
 
 
 def test_one_bls_key_alone_is_enough_to_be_in_the_way(tmp_path: Path) -> None:

@@ -61,7 +61,7 @@ def config(folder: Path, sets: list[dict[str, Any]], **others: Any) -> AgentConf
             "bus": {"url": "nats://bus"},
             "operator_key": {"file": folder / "operator"},
             "journal": folder / "journal",
-            "operator_sets": [{"avs": str(AVS), **one} for one in sets],
+            "operator_sets": [{"avs": str(AVS), **operator_set} for operator_set in sets],
             "workflows": ["workflow.py:it"],
             **others,
         }

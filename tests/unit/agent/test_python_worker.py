@@ -23,7 +23,7 @@ def request(phase: Phase[Any], results: Mapping[Phase[Any], int] | None = None) 
         "attempt": 1,
         "tick": 0,
         "payload": b"",
-        "results": [(one.index, INT.encode(value)) for one, value in (results or {}).items()],
+        "results": [(phase.index, INT.encode(value)) for phase, value in (results or {}).items()],
         "trigger_data": None,
         "operator": samples.OPERATORS[0],
         "deadline": 0,
@@ -74,7 +74,7 @@ async def test_a_handler_may_pass_its_context_to_another_process() -> None:
 
 def test_a_reducer_that_gives_another_type_is_blamed_and_not_the_handler() -> None:
     def average(observations: Sequence[Weighed[int]]) -> Any:
-        return sum(one.value for one in observations) / len(observations)
+        return sum(observation.value for observation in observations) / len(observations)
 
     workflow = Workflow("w")
 

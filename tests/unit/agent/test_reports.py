@@ -134,8 +134,8 @@ class Scene:
         self.reader = ReportReader(self, me.confirmations)
         signer = ReportSigner(me, self)
         async with asyncio.TaskGroup() as group:
-            for one in requests:
-                signer.handle(one, group)
+            for request in requests:
+                signer.handle(request, group)
 
 
 async def test_the_contracts_word_is_signed_as_it_stands() -> None:
@@ -286,7 +286,9 @@ async def test_without_the_contracts_word_the_aggregator_is_told_why(
     scene = Scene(says)
     await scene.hears(REQUEST)
     assert not scene.signed
-    assert [one.reason_code for one in scene.published if isinstance(one, Refusal)] == [reason.code]
+    assert [message.reason_code for message in scene.published if isinstance(message, Refusal)] == [
+        reason.code
+    ]
 
 
 @pytest.mark.parametrize(
@@ -325,13 +327,13 @@ async def test_report_request_with_a_wrong_slot_is_rejected(changes: dict[str, A
 async def test_an_operator_whose_settings_name_no_contract_signs_nothing() -> None:
     scene = Scene()
     await scene.hears(REQUEST, me=replace(report_samples.ME, reports=None))
-    assert [one.reason for one in scene.reported] == [Reason.WRONG_CONTRACT]
+    assert [rejection.reason for rejection in scene.reported] == [Reason.WRONG_CONTRACT]
 
 
 async def test_who_is_not_in_the_table_signs_nothing() -> None:
     scene = Scene()
     await scene.hears(REQUEST, me=replace(report_samples.ME, operator=Address(b"\x77" * 20)))
-    assert [one.reason for one in scene.reported] == [Reason.NOT_A_MEMBER]
+    assert [rejection.reason for rejection in scene.reported] == [Reason.NOT_A_MEMBER]
 
 
 async def test_a_refusal_tells_the_bus_no_secret_and_the_operator_everything() -> None:
@@ -340,7 +342,7 @@ async def test_a_refusal_tells_the_bus_no_secret_and_the_operator_everything() -
     await scene.hears(REQUEST)
     (refusal,) = scene.published
     assert refusal.detail == "It could not reach https://…@node.example/v2?… for the block."
-    assert [one.detail for one in scene.reported] == [detail]
+    assert [rejection.detail for rejection in scene.reported] == [detail]
 
 
 async def test_no_report_is_signed_for_an_execution_whose_cause_is_rejected() -> None:

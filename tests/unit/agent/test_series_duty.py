@@ -39,7 +39,7 @@ def whose(round: int, tick: int = 0) -> Any:
     addresses = [account.address for account in samples.AGGREGATORS]
     phase = samples.OBSERVATION_SLOT.phase_index
     turn = round_leader(addresses, samples.EXECUTION, phase, Round(round), Tick(tick))
-    return next(one for one in samples.AGGREGATORS if one.address == turn)
+    return next(aggregator for aggregator in samples.AGGREGATORS if aggregator.address == turn)
 
 
 def tick_proposal(tick: int, values: dict[int, int], round: int = 0) -> Proposal:
@@ -198,7 +198,7 @@ def test_the_next_tick_is_observed_unasked_when_it_is_due() -> None:
     assert (asked.slot.tick, after_s) == (2, samples.INTERVAL_S - 1.5)
     operator = duty(2, samples.INTERVAL_S)
     Answering(operator.duty.begin_tick(asked))
-    assert [type(one) for one in operator.published] == [Observation]
+    assert [type(message) for message in operator.published] == [Observation]
     last = replace(evidence(), clock=samples.STARTED_AT + 11.0 * samples.INTERVAL_S)
     assert next_tick(request, last) is None
 
@@ -276,8 +276,8 @@ def test_a_series_of_an_attempt_on_which_too_few_blocks_stand_is_not_signed() ->
 
 def test_a_tick_that_was_seen_certified_is_not_verified_again() -> None:
     operator = duty()
-    for one in (*whole()[:-1], *whole()[:-1]):
-        shown(operator, one)
+    for tick in (*whole()[:-1], *whole()[:-1]):
+        shown(operator, tick)
     assert operator.names == ["read_snapshot", "verify_tick_signatures"] * 11
     proposed(operator, whole())
     assert operator.did("verify_tick_signatures")[-1][1] == (whole()[-1],)
@@ -560,7 +560,7 @@ def test_a_tick_too_large_for_the_series_is_not_believed_and_no_series_with_it_i
 
 def test_a_series_from_another_aggregator_than_the_round_s_is_refused() -> None:
     operator = duty()
-    other = next(one for one in samples.AGGREGATORS if one != whose(0))
+    other = next(aggregator for aggregator in samples.AGGREGATORS if aggregator != whose(0))
     operator.hears(samples.series_proposal(other, whole(), 12))
     assert operator.reason is Reason.WRONG_PROPOSER
 

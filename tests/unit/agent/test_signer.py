@@ -125,16 +125,19 @@ def test_attestations_that_wait_together_take_one_commit_and_one_digest_a_slot(t
         before = journal._generation
         with journal._access_lock:
             recording = [
-                threads.submit(journal.record_attestation, one.digest, one.attestation) for one in wanted
+                threads.submit(journal.record_attestation, recorded_entry.digest, recorded_entry.attestation)
+                for recorded_entry in wanted
             ]
             eventually_blocking(lambda: len(journal._queued) >= len(wanted))
-        recorded = [one.result() for one in recording]
+        recorded = [task.result() for task in recording]
         assert journal._generation == before + 1
     assert recorded[0] == recorded[4]
     assert recorded[0] in (wanted[0], wanted[4])
     assert recorded[1:4] == wanted[1:4]
     with Journal.open(tmp_path / "journal") as journal:
-        assert [journal.attestation(one.attestation.slot) for one in recorded] == recorded
+        assert [
+            journal.attestation(recorded_entry.attestation.slot) for recorded_entry in recorded
+        ] == recorded
 
 
 def test_a_folder_that_is_not_there_is_named_and_not_made(tmp_path: Path) -> None:
@@ -200,7 +203,7 @@ def test_recall_gives_every_round_in_order(tmp_path: Path) -> None:
         for round in (2, 0, 1):
             attest(signer, b"%d" % round, round=round)
         _, attestations = signer.read_signed_history(samples.OBSERVATION_SLOT)
-        assert [one.slot.round for one in attestations] == [0, 1, 2]
+        assert [attestation.slot.round for attestation in attestations] == [0, 1, 2]
         assert attestations[2] == samples.attestation(0, b"2", samples.OBSERVATION_SLOT.in_round(Round(2)))
 
 

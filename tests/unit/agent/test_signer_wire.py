@@ -106,16 +106,17 @@ def test_of_many_rounds_the_latest_that_fit_are_recalled() -> None:
         )
 
     small = of_rounds(MAX_RECALLED_ROUNDS + 6, 1).attestations
-    assert [one.slot.round for one in small] == list(range(6, MAX_RECALLED_ROUNDS + 6))
+    assert [attestation.slot.round for attestation in small] == list(range(6, MAX_RECALLED_ROUNDS + 6))
     large = of_rounds(10, MAX_RECALLED_BYTES // 9)
-    assert [one.slot.round for one in large.attestations] == list(range(2, 10))
+    assert [large_result.slot.round for large_result in large.attestations] == list(range(2, 10))
     assert decode_response(encode_response(large)[LENGTH_BYTES:]) == large
 
 
 @settings(max_examples=200)
 @given(
     frame=st.sampled_from(
-        [encode_request(one) for one in QUESTIONS] + [encode_response(one) for one in ANSWERS]
+        [encode_request(request) for request in QUESTIONS]
+        + [encode_response(response) for response in ANSWERS]
     ),
     flips=st.lists(st.tuples(st.integers(0, 10_000), st.integers(1, 255)), max_size=4),
     cut=st.integers(0, 40),

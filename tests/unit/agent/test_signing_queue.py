@@ -47,7 +47,9 @@ async def test_what_is_signed_at_once_takes_one_commit(journal: Journal) -> None
     before = journal._generation
     made = await attest_all(signer)
     assert journal._generation == before + 1
-    assert [journal.attestations(one.slot.observation_slot) for one in made] == [(one,) for one in made]
+    assert [journal.attestations(attestation.slot.observation_slot) for attestation in made] == [
+        (attestation,) for attestation in made
+    ]
 
 
 def test_it_waits_a_moment_for_phases_that_are_at_work_and_for_nothing_else(journal: Journal) -> None:
@@ -88,12 +90,12 @@ async def test_nothing_is_released_of_a_commit_that_fails(journal: Journal) -> N
         " BEGIN SELECT RAISE(ABORT, 'disk is full'); END"
     )
     refused = await attest_all(signer)
-    assert {(one.reason, "disk is full" in one.detail) for one in refused} == {
+    assert {(outcome.reason, "disk is full" in outcome.detail) for outcome in refused} == {
         (Reason.JOURNAL_UNAVAILABLE, True)
     }
     assert journal.size() == (0, 0)
     journal._connection.execute("DROP TRIGGER full")
-    assert all(isinstance(one, Attestation) for one in await attest_all(signer))
+    assert all(isinstance(outcome, Attestation) for outcome in await attest_all(signer))
 
 
 @dataclass(slots=True)

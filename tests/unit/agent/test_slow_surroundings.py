@@ -32,7 +32,7 @@ async def test_the_log_tells_of_each_result_that_was_signed_and_not_of_each_tick
         node = AgentNode(ME, Connections(nothing, nothing, signer, Handlers(nothing, 1.0)), group)
         with capture_logs() as logs:
             await node.io.signing.attest(samples.unsigned(slot=slot))
-    signed = [(one["execution"], one["phase"]) for one in logs if one["event"] == "signed"]
+    signed = [(entry["execution"], entry["phase"]) for entry in logs if entry["event"] == "signed"]
     assert signed == ([(slot.execution_id.hex(), slot.phase_index)] if told else [])
 
 

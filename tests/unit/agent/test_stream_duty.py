@@ -46,7 +46,7 @@ def sees(one: Operator, *certified: CertifiedTick) -> None:
 def proposer_of_the_end() -> Any:
     addresses = [account.address for account in samples.AGGREGATORS]
     turn = round_leader(addresses, samples.EXECUTION, samples.OBSERVATION_SLOT.phase_index, Round(0), Tick(0))
-    return next(one for one in samples.AGGREGATORS if one.address == turn)
+    return next(aggregator for aggregator in samples.AGGREGATORS if aggregator.address == turn)
 
 
 def proposed(one: Operator, certified: list[CertifiedTick], ticks: int = TICKS) -> None:

@@ -32,17 +32,19 @@ def _phase(signed: dict[int, tuple[bytes, float]]) -> dict[str, Any]:
         "open_s": 2.5,
         "is_waiting": False,
         "answers": times.to_json(0.0),
-        "digests": [{"digest": one.hex(), "result": "0x" + one.hex(), "round": 0} for one in results],
+        "digests": [
+            {"digest": result.hex(), "result": "0x" + result.hex(), "round": 0} for result in results
+        ],
         "decided": None,
         "operators": [
             {
-                "operator": str(one.address),
-                "weights": [str(weight) for weight in one.weights],
+                "operator": str(operator.address),
+                "weights": [str(weight) for weight in operator.weights],
                 "observed": None,
                 "signed": [signed[number][0].hex()] if number in signed else [],
                 "reason": "handler_failed" if number == 4 else None,
             }
-            for number, one in enumerate(samples.TABLE.operators)
+            for number, operator in enumerate(samples.TABLE.operators)
         ],
     }
 
@@ -63,9 +65,9 @@ def test_stake_rises_with_each_signature_and_falls_never() -> None:
 
 def test_each_row_tells_what_its_operator_said() -> None:
     north, *_, last = _drawn(_phase({0: (b"a", 1.0)})).rows
-    assert (north.name, [one.text for one in north.answers]) == ("north", ["signed result A after 1 s"])
+    assert (north.name, [answer.text for answer in north.answers]) == ("north", ["signed result A after 1 s"])
     assert last.reason == "The handler raised an exception."
-    assert [one.text for one in last.answers] == ["refused after 0.5 s: handler_failed"]
+    assert [answer.text for answer in last.answers] == ["refused after 0.5 s: handler_failed"]
 
 
 @pytest.mark.parametrize(

@@ -15,19 +15,19 @@ def test_an_answer_that_is_said_again_keeps_its_time() -> None:
     times.record(ObservationReceived(samples.observation_message(1, 5)), 11.0)
     times.record(RefusalReceived(samples.refusal(2, "handler_failed")), 13.0)
     told = times.to_json(opened=10.0)
-    assert [(one["operator"], one["said"], one["at_s"]) for one in told] == [
+    assert [(row["operator"], row["said"], row["at_s"]) for row in told] == [
         (str(samples.OPERATORS[1]), "observed", 1.0),
         (str(samples.OPERATORS[0]), "signed", 2.0),
         (str(samples.OPERATORS[2]), "refused", 3.0),
     ]
-    assert [one["about"] for one in told[1:]] == [short_hash(b"five"), "handler_failed"]
+    assert [row["about"] for row in told[1:]] == [short_hash(b"five"), "handler_failed"]
 
 
 def test_what_is_observed_ahead_of_the_start_is_about_the_whole_phase() -> None:
     times = ResponseTimes(samples.TABLE)
     slot = samples.OBSERVATION_SLOT.at_tick(SPECULATIVE_OBSERVATION_TICK)
     times.record(ObservationReceived(samples.observation_message(1, 5, slot=slot)), 1.0)
-    assert [one["tick"] for one in times.to_json(0.0)] == [0]
+    assert [row["tick"] for row in times.to_json(0.0)] == [0]
 
 
 def test_who_is_no_member_is_not_remembered() -> None:
@@ -44,6 +44,6 @@ def test_whoever_says_ever_new_things_crowds_out_only_its_own() -> None:
     for number in range(3_000):
         slot = samples.OBSERVATION_SLOT.in_round(Round(number))
         times.record(AttestationReceived(samples.attestation(0, b"%d" % number, slot=slot)), 2.0)
-    kept = [one["operator"] for one in times.to_json(0.0)]
+    kept = [row["operator"] for row in times.to_json(0.0)]
     assert kept.count(str(samples.OPERATORS[1])) == 1
     assert MIN_RESPONSES_PER_OPERATOR <= kept.count(str(samples.OPERATORS[0])) < 1_000

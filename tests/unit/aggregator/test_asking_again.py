@@ -41,8 +41,8 @@ def test_whoever_waits_for_the_chain_says_why_and_ever_more_seldom() -> None:
     with capture_logs() as logs:
         run_simulated(main, 0)
     assert len(logs) == 6, "after 2, 4, … 64 tries"
-    assert {one["reason"] for one in logs} == {"table_mismatch"}
-    assert all(one["phase"] == 3 and one["advice"] for one in logs)
+    assert {entry["reason"] for entry in logs} == {"table_mismatch"}
+    assert all(entry["phase"] == 3 and entry["advice"] for entry in logs)
 
 
 class Rationed:
@@ -88,7 +88,7 @@ class Rationed:
 
     async def aggregators(self) -> tuple[Address, ...]:
         await self._request()
-        return tuple(one.address for one in samples.AGGREGATORS)
+        return tuple(aggregator.address for aggregator in samples.AGGREGATORS)
 
 
 @pytest.mark.parametrize("kind", ["phases", "tasks"])
@@ -99,7 +99,7 @@ def test_many_that_open_at_once_do_not_keep_each_other_from_an_endpoint_that_ans
     async def main() -> None:
         chain: Any = Rationed()
         source: WorkSource
-        turns = LeaderRotation(me, allowlist=tuple(one.address for one in samples.AGGREGATORS))
+        turns = LeaderRotation(me, allowlist=tuple(aggregator.address for aggregator in samples.AGGREGATORS))
         if kind == "phases":
             source, work = PhaseSource(chain, turns), OpenWork(samples.OBSERVATION_SLOT, samples.STARTED)
             started = WorkflowExecutionStarted(samples.EXECUTION, WorkflowId(bytes(32)), me, samples.PAYLOAD)
@@ -111,7 +111,7 @@ def test_many_that_open_at_once_do_not_keep_each_other_from_an_endpoint_that_ans
         openings = await asyncio.gather(
             *(retry_forever(lambda: source.read_context(work)) for _ in range(count))
         )
-        assert all(len(one.aggregators) == 2 for one in openings)
+        assert all(len(opening.aggregators) == 2 for opening in openings)
         assert asyncio.get_running_loop().time() < 4 * count / Rationed.most
 
     run_simulated(main, 0)

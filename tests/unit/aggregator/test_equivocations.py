@@ -45,7 +45,7 @@ def session(phase_type: PhaseType = PhaseType.IMMEDIATE) -> PhaseSession:
             dependency_results=(),
             trigger_data=None,
             table=samples.TABLE,
-            aggregators=tuple(one.address for one in samples.AGGREGATORS),
+            aggregators=tuple(aggregator.address for aggregator in samples.AGGREGATORS),
         ),
         TimingConfig(grace_s=0.0),
     )
@@ -58,7 +58,7 @@ def attest(to: PhaseSession, number: int, result: bytes, **changes: Any) -> tupl
 
 
 def accused(effects: tuple[Any, ...]) -> list[Any]:
-    return [one.evidence for one in effects if isinstance(one, ReportEquivocation)]
+    return [effect.evidence for effect in effects if isinstance(effect, ReportEquivocation)]
 
 
 def test_two_results_in_one_slot_are_evidence_at_once() -> None:
@@ -74,7 +74,7 @@ def test_also_when_the_slot_is_decided_already() -> None:
     effects: tuple[Any, ...] = ()
     for number in (0, 1, 2):
         effects = attest(made, number, b"result")
-    (wish,) = [one for one in effects if isinstance(one, Certify)]
+    (wish,) = [effect for effect in effects if isinstance(effect, Certify)]
     points = bn254.points_of(wish.signatures)
     certificate = certify(samples.TABLE, wish.message_hash, points, samples.BACKEND)
     made.receive(CertificateVerified(wish.slot, wish.digest, certificate, tuple(points)), 0.0)
@@ -94,7 +94,7 @@ def test_the_same_answer_again_and_another_round_s_are_nobody_s_misbehaviour() -
 
 def test_a_flood_in_somebody_s_name_takes_few_pairings() -> None:
     made = session()
-    found = [one for number in range(50) for one in accused(attest(made, 3, bytes([number])))]
+    found = [accusation for number in range(50) for accusation in accused(attest(made, 3, bytes([number])))]
     assert 1 <= len(found) <= MAX_ACCUSATIONS
 
 

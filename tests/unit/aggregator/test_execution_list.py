@@ -37,7 +37,9 @@ def history() -> History:
 
 
 def _found(history: History, **asked: str) -> list[ExecutionId]:
-    return [one.execution_id for one in search_executions(history, Search.parse(asked)).executions]
+    return [
+        execution.execution_id for execution in search_executions(history, Search.parse(asked)).executions
+    ]
 
 
 def test_the_newest_come_first_a_page_at_a_time(history: History) -> None:
@@ -58,7 +60,7 @@ def test_ids_are_found_by_their_beginning_and_payloads_by_any_part(
 def test_workflows_are_found_in_any_letter_case(history: History) -> None:
     found = search_executions(history, Search.parse({"q": "bridge"}))
     assert found.count == COUNT / 3
-    assert {one.workflow_id for one in found.executions} == {BRIDGE}
+    assert {execution.workflow_id for execution in found.executions} == {BRIDGE}
 
 
 def test_states_are_counted_within_what_was_found(history: History) -> None:

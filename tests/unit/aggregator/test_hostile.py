@@ -52,7 +52,7 @@ from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.streams.series import TickValue
 from messages.types import Observation, PhaseRequest, Proposal, SeriesProposal, TickCertificate
 
-ADDRESSES = tuple(one.address for one in samples.AGGREGATORS)
+ADDRESSES = tuple(aggregator.address for aggregator in samples.AGGREGATORS)
 FIRST, SECOND = submission_order(ADDRESSES, samples.EXECUTION, samples.OBSERVATION_SLOT.phase_index)
 PACE = TimingConfig(grace_s=0.0, solicit_s=2.0, turn_s=5.0, gather_s=0.1, recall_s=5.0)
 BLOCK_S = 12
@@ -173,14 +173,20 @@ def test_a_tick_that_was_certified_elsewhere_is_recalled_when_somebody_says_that
     made = over_without_tick_2()
     effects = made.receive(RefusalReceived(samples.refusal(0, LEFT_OUT)), 130.0)
     asked = [
-        one.message.slot.tick for one in of(PublishRequest, effects) if isinstance(one.message, PhaseRequest)
+        effect.message.slot.tick
+        for effect in of(PublishRequest, effects)
+        if isinstance(effect.message, PhaseRequest)
     ]
     assert [tick for tick in asked if tick] == [2]
     effects = certify_tick(made, 2, now=130.5)
-    assert [one.message for one in of(PublishRequest, effects) if isinstance(one.message, TickCertificate)]
+    assert [
+        effect.message
+        for effect in of(PublishRequest, effects)
+        if isinstance(effect.message, TickCertificate)
+    ]
     # The series that left it out stands in its round; whose turn it is next knows better.
     (wish,) = of(SignSeries, clock(made, 11 * samples.INTERVAL_S + 40, now=131.0))
-    assert [one.tick for one in wish.certified] == list(range(1, 13))
+    assert [tick.tick for tick in wish.certified] == list(range(1, 13))
 
 
 def test_a_forwarded_certificate_joins_the_series_once_it_is_verified() -> None:
@@ -212,7 +218,7 @@ def test_who_calls_ticks_left_out_that_never_were_certified_holds_nothing_up() -
     assert made.tick_tracker is not None
     assert made.tick_tracker.abandoned == {2}
     (wish,) = of(SignSeries, clock(made, 11 * samples.INTERVAL_S + 45, now=160.0))
-    assert [one.tick for one in wish.certified] == [1, *range(3, 13)]
+    assert [tick.tick for tick in wish.certified] == [1, *range(3, 13)]
 
 
 def test_a_recalled_tick_gets_no_second_proposal_that_would_implicate_this_node() -> None:
@@ -225,7 +231,7 @@ def test_a_recalled_tick_gets_no_second_proposal_that_would_implicate_this_node(
 
     def proposals(observers: range, after_s: float) -> list[SignProposal]:
         now = due_s + after_s
-        effects = made.receive_all([ObservationReceived(observation(one, 12)) for one in observers], now)
+        effects = made.receive_all([ObservationReceived(observation(index, 12)) for index in observers], now)
         return of(SignProposal, effects + made.receive(TimerFired(samples.STARTED_AT + now + 0.2), now + 0.2))
 
     made.receive(TimerFired(samples.STARTED_AT + due_s + 24), due_s + 24)
@@ -234,7 +240,7 @@ def test_a_recalled_tick_gets_no_second_proposal_that_would_implicate_this_node(
     made.receive(TimerFired(samples.STARTED_AT + due_s + 25), due_s + 25)
     made.receive(RefusalReceived(samples.refusal(4, LEFT_OUT)), due_s + 25)
     assert 12 in made.collections
-    assert [one.slot.round for one in proposals(range(4), 25)] == []
+    assert [proposal.slot.round for proposal in proposals(range(4), 25)] == []
 
 
 def test_before_a_series_is_proposed_nobody_can_have_its_missed_ticks_asked_for_again() -> None:
@@ -282,7 +288,9 @@ def test_a_proposal_goes_on_being_sent_when_its_round_is_past_and_the_next_one_s
     made.receive(signed(wish), 0.0)
     effects = made.receive(TimerFired(), 7.0)
     assert [
-        one.message.slot.round for one in of(PublishRequest, effects) if isinstance(one.message, Proposal)
+        effect.message.slot.round
+        for effect in of(PublishRequest, effects)
+        if isinstance(effect.message, Proposal)
     ] == [0]
 
 
@@ -481,7 +489,7 @@ class AnyOrder(RuleBasedStateMachine):
         for wish in self.series_proposed:
             assert ticking is not None
             assert wish.ticks <= ticking.schedule.tick_count
-            ticks = [one.tick for one in wish.certified]
+            ticks = [tick.tick for tick in wish.certified]
             assert ticks == sorted(set(ticks))
             assert all(1 <= tick <= wish.ticks for tick in ticks)
         self.series_proposed.clear()

@@ -114,7 +114,7 @@ class ErrandWork(Work[Errand]):
     begun: list[tuple[float, str]] = field(default_factory=list)
 
     def pending_items(self) -> Iterable[Errand]:
-        return [one for one in self.errands if one.progress.state is not WorkState.GIVEN_UP]
+        return [errand for errand in self.errands if errand.progress.state is not WorkState.GIVEN_UP]
 
     def fairness_group(self, one: Errand) -> str:
         return one.whose
@@ -191,14 +191,18 @@ def test_our_own_trouble_is_no_reason_to_give_up() -> None:
 def test_each_aggregator_has_a_turn_and_who_is_not_listed_comes_last() -> None:
     which = ExecutionId(bytes(32))
     turns = [LeaderRotation(who, TimingConfig(turn_s=5.0), BOTH) for who in (*BOTH, Address(b"\3" * 20))]
-    begins = [one.turn_starts_at(RetryState(100.0, SCHEDULE_RETRY_POLICY), which) for one in turns]
+    begins = [
+        turn_order.turn_starts_at(RetryState(100.0, SCHEDULE_RETRY_POLICY), which) for turn_order in turns
+    ]
     assert sorted(begins) == [100.0, 105.0, 110.0]
     assert begins[2] == 110.0
     assert LeaderRotation(ME).turn_starts_at(RetryState(0.0, SCHEDULE_RETRY_POLICY), which) == float("inf"), (
         "nobody knows the list yet"
     )
     failed = [RetryState(100.0, SCHEDULE_RETRY_POLICY) for _ in turns]
-    for one in failed:
-        one.record_rejection(200.0, "busy")
-    again = sorted(one.turn_starts_at(progress, which) for one, progress in zip(turns, failed, strict=True))
+    for retry_state in failed:
+        retry_state.record_rejection(200.0, "busy")
+    again = sorted(
+        turn_order.turn_starts_at(progress, which) for turn_order, progress in zip(turns, failed, strict=True)
+    )
     assert again == [205.0, 210.0, 215.0], "turns begin again"

@@ -65,7 +65,7 @@ def terms(table: AnyTable = samples.TABLE, length_s: int = samples.TIMEOUT_S) ->
         dependency_results=(),
         trigger_data=None,
         table=table,
-        aggregators=tuple(one.address for one in samples.AGGREGATORS),
+        aggregators=tuple(aggregator.address for aggregator in samples.AGGREGATORS),
     )
 
 
@@ -77,7 +77,7 @@ def session(**changes: Any) -> PhaseSession:
 
 def attest(to: PhaseSession, number: int, now: float = LATER, result: bytes = b"result") -> list[Certify]:
     effects = to.receive(AttestationReceived(samples.attestation(number, result)), now)
-    return [one for one in effects if isinstance(one, Certify)]
+    return [effect for effect in effects if isinstance(effect, Certify)]
 
 
 def test_who_is_late_by_less_than_the_grace_is_in_the_certificate() -> None:
@@ -94,9 +94,11 @@ def test_the_grace_ends_by_itself() -> None:
     effects: tuple[Any, ...] = ()
     for number in (0, 1, 2):
         effects = made.receive(AttestationReceived(samples.attestation(number, b"result")), LATER)
-    (wake,) = [one for one in effects if isinstance(one, WakeAfter)]
+    (wake,) = [effect for effect in effects if isinstance(effect, WakeAfter)]
     assert wake.seconds == pytest.approx(GRACE_S)
-    (wish,) = [one for one in made.receive(TimerFired(), LATER + GRACE_S) if isinstance(one, Certify)]
+    (wish,) = [
+        effect for effect in made.receive(TimerFired(), LATER + GRACE_S) if isinstance(effect, Certify)
+    ]
     assert len(wish.signatures) == 3
 
 
@@ -112,7 +114,7 @@ def test_nobody_waits_for_those_who_have_said_that_they_will_not_sign() -> None:
 def test_a_short_phase_spends_a_twentieth_of_its_time_at_the_most() -> None:
     made = session(length_s=4)
     assert not any(attest(made, number) for number in (0, 1, 2))
-    (wish,) = [one for one in made.receive(TimerFired(), LATER + 4 / 20) if isinstance(one, Certify)]
+    (wish,) = [effect for effect in made.receive(TimerFired(), LATER + 4 / 20) if isinstance(effect, Certify)]
     assert len(wish.signatures) == 3
 
 
@@ -144,7 +146,9 @@ def test_where_any_stake_suffices_there_was_a_moment_already() -> None:
     made.receive(SessionOpened(), 0.0)
     assert not attest(made, 0)
     (wish,) = [
-        one for one in made.receive(TimerFired(), LATER + PACE.gather_any_s) if isinstance(one, Certify)
+        effect
+        for effect in made.receive(TimerFired(), LATER + PACE.gather_any_s)
+        if isinstance(effect, Certify)
     ]
     assert len(wish.signatures) == 1
 
@@ -177,7 +181,7 @@ def costs(gwei: float, *proven: Address) -> ProofCostRead:
 
 
 def of(kind: type[Any], effects: Effects) -> list[Any]:
-    return [one for one in effects if isinstance(one, kind)]
+    return [effect for effect in effects if isinstance(effect, kind)]
 
 
 def certifies_after(made: PhaseSession, seconds: float) -> bool:

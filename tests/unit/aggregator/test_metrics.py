@@ -97,7 +97,7 @@ def told(over: list[Worked]) -> dict[str, dict[str, float]]:
     """Values by the metric's name and its label's value."""
     return {
         family.name.removeprefix("hourglass_aggregator_"): {
-            next(iter(one.labels.values())): one.value for one in family.samples
+            next(iter(sample.labels.values())): sample.value for sample in family.samples
         }
         for family in participation_metrics(over)
         if family is not None
@@ -222,7 +222,9 @@ def test_a_hundred_open_phases_that_are_alike_take_one_look_at_the_past() -> Non
             looks[id(self)] += 1
             return super().signing_times(opened)
 
-    for one in over:
-        one.answers = Watched(one.answers.table, one.answers.at)
+    for certified_execution in over:
+        certified_execution.answers = Watched(
+            certified_execution.answers.table, certified_execution.answers.at
+        )
     assert list(open_phase_metrics([worked(table(), ()) for _ in range(100)], over))
     assert list(looks.values()) == [1] * MIN_PHASE_SAMPLES

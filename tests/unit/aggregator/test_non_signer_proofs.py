@@ -75,7 +75,11 @@ async def unproven_after(known: NonSignerProofs, refusal: ChainError | None = No
         driver.put(AttestationReceived(samples.attestation(number, b"result")))
     await driver.run()
     certificate: Any = sent[0].certificate
-    unproven = {one.operator_index for one in certificate.non_signer_witnesses if not one.operator_info_proof}
+    unproven = {
+        witness.operator_index
+        for witness in certificate.non_signer_witnesses
+        if not witness.operator_info_proof
+    }
     assert certificate.non_signer_indices == ABSENT
     assert verify_certificate_for_curve(certificate, samples.TABLE, samples.BACKEND, stored=unproven)
     return unproven

@@ -52,7 +52,7 @@ def worked(phase: PhaseDefinition) -> Worked:
 def shown(*over: Worked) -> OperatorSummary:
     """The first operator."""
     *_, found = summarize_operators(over, [], OperatorNames({}))
-    (first,) = (one for one in found if one.signed)
+    (first,) = (operator for operator in found if operator.signed)
     return first
 
 

@@ -45,19 +45,21 @@ def ended(number: int, result: bytes | None) -> tuple[ExecutionState, Events]:
 
 
 def shown(*results: bytes | None) -> str:
-    executions = [ended(10 * number, one) for number, one in enumerate(results, 1)]
+    executions = [ended(10 * number, result) for number, result in enumerate(results, 1)]
     outcomes = [
         phase_outcomes(
-            *one, oracle.compile(), [] if number else [DeliveryNote(one[0].execution_id, FIRST, "delivered")]
+            *timing,
+            oracle.compile(),
+            [] if number else [DeliveryNote(timing[0].execution_id, FIRST, "delivered")],
         )
-        for number, one in enumerate(executions)
+        for number, timing in enumerate(executions)
     ]
     found = results_over_time(outcomes, oracle.compile())
     return render_page("workflow.html", name=oracle.name, phases=found, times={}, **FRAME)
 
 
 def numbers(values: Sequence[int | None]) -> list[bytes | None]:
-    return [None if one is None else INT.encode(one) for one in values]
+    return [None if value is None else INT.encode(value) for value in values]
 
 
 def test_numbers_make_a_line_with_what_is_missing_and_what_was_delivered() -> None:

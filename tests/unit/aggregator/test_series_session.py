@@ -202,7 +202,7 @@ def test_an_alarm_waits_for_no_block_although_a_tick_before_it_was_missed() -> N
     clock(made, 0)
     made.receive(TimerFired(float(samples.STARTED_AT + samples.INTERVAL_S)), PACE.recall_s)
     (wish,) = of(SignSeries, answer(made, 2, value_of(2, stop=True), now=PACE.recall_s))
-    assert [one.tick for one in wish.certified] == [2]
+    assert [tick.tick for tick in wish.certified] == [2]
 
 
 def test_a_tick_is_agreed_on_certified_and_told_to_all() -> None:
@@ -246,7 +246,7 @@ def test_the_whole_series_is_proposed_signed_and_submitted_once() -> None:
     effects = answer(made, 12, value_of(12), now=12.0)
     (wish,) = of(SignSeries, effects)
     assert wish.ticks == 12
-    assert [one.tick for one in wish.certified] == list(range(1, 13))
+    assert [tick.tick for tick in wish.certified] == list(range(1, 13))
     assert wish.slot.tick == 0
     proposal = SeriesProposal(
         wish.slot, samples.SET, samples.INPUTS, wish.ticks, wish.certified, FIRST, b"\0" * 65
@@ -310,7 +310,7 @@ def test_the_series_waits_for_ticks_that_may_still_be_recalled() -> None:
     effects = answer(made, 12, value_of(12), now=50.0)
     assert not of(SignSeries, effects)
     (wish,) = of(SignSeries, made.receive(TimerFired(), 50.0 + PACE.recall_s))
-    assert [one.tick for one in wish.certified] == [12]
+    assert [tick.tick for tick in wish.certified] == [12]
 
 
 def test_bad_signers_of_a_tick_are_dropped_and_the_tick_goes_on_without_them() -> None:
@@ -383,7 +383,7 @@ def test_of_ticks_that_were_over_before_a_node_asked_it_says_nothing_about_anybo
     answer(made, 1, value_of(1), now=50.5)
     made.receive(TimerFired(), 50.0 + PACE.recall_s)
     known = build_attempt_status(made)["ticks"]["known"]  # type: ignore[index]
-    assert [(one["tick"], one["missed"], one["answers"]) for one in known] == [
+    assert [(tick["tick"], tick["missed"], tick["answers"]) for tick in known] == [
         (1, False, None),
         (2, True, None),
     ]

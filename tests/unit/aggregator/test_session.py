@@ -54,9 +54,9 @@ from hourglass.workflow.identifiers import (
 from hourglass.workflow.phases import PhaseType
 from messages.types import PhaseRequest, Proposal
 
-ADDRESSES = tuple(one.address for one in samples.AGGREGATORS)
+ADDRESSES = tuple(aggregator.address for aggregator in samples.AGGREGATORS)
 FIRST = submission_order(ADDRESSES, samples.EXECUTION, samples.OBSERVATION_SLOT.phase_index)[0]
-SECOND = next(one for one in ADDRESSES if one != FIRST)
+SECOND = next(address for address in ADDRESSES if address != FIRST)
 PACE = TimingConfig(grace_s=0.0, solicit_s=2.0, turn_s=5.0, gather_s=0.1, resubmit_s=3.0)
 
 
@@ -334,7 +334,7 @@ def test_a_result_is_contested_once_another_aggregator_may_have_submitted_it(
     effects = decided(made, now) + made.receive(TimerFired(), now + PACE.turn_s)
     effects += made.receive(SubmissionFailed(Reason.CHAIN_UNREACHABLE, ""), now + 10.0)
     effects += made.receive(TimerFired(), now + 10.0 + PACE.resubmit_s)
-    assert [one.is_contested for one in of(Submit, effects)] == is_contested
+    assert [effect.is_contested for effect in of(Submit, effects)] == is_contested
 
 
 @pytest.mark.parametrize(("left_s", "turn_s"), [(600, 24.0), (60, 15.0), (10, PACE.turn_s)])
@@ -407,7 +407,7 @@ def test_an_invalid_certificate_is_not_made_cheaper() -> None:
     decided(made)
     attest(made, 3, now=2.0)
     effects = made.receive(SubmissionFailed(Reason.CERTIFICATE_REJECTED, ""), 4.0)
-    assert [one.reason for one in of(RecordProblem, effects)] == [Reason.CERTIFICATE_REJECTED]
+    assert [effect.reason for effect in of(RecordProblem, effects)] == [Reason.CERTIFICATE_REJECTED]
     assert not of(Certify, effects)
     assert not of(PublishRequest, effects)
 
@@ -460,7 +460,9 @@ def test_an_ecdsa_certificate_that_costs_too_much_is_made_anew_with_no_more_sign
     assert len(wish.signatures) == 8
 
     def outcome(wish: Certify) -> CertificateVerified:
-        signatures = {who: one for who, one in wish.signatures.items() if isinstance(one, bytes)}
+        signatures = {
+            who: signature for who, signature in wish.signatures.items() if isinstance(signature, bytes)
+        }
         certificate = certify_ecdsa(table, wish.message_hash, signatures)
         return CertificateVerified(wish.slot, wish.digest, certificate, tuple(wish.signatures))
 
@@ -514,8 +516,8 @@ def test_a_quorum_of_observations_is_proposed_by_the_round_s_own_aggregator() ->
     effects = observe(made, 2, 102)
     assert not of(SignProposal, effects), "the last ones have a moment to arrive"
     (wish,) = of(SignProposal, made.receive(TimerFired(), PACE.gather_s))
-    assert {one.operator for one in wish.observations} == set(samples.OPERATORS[:3])
-    assert list(wish.observations) == sorted(wish.observations, key=lambda one: one.operator)
+    assert {observation.operator for observation in wish.observations} == set(samples.OPERATORS[:3])
+    assert list(wish.observations) == sorted(wish.observations, key=lambda observation: observation.operator)
 
 
 def test_when_all_have_observed_nobody_is_waited_for() -> None:
@@ -528,7 +530,7 @@ def test_when_all_have_observed_nobody_is_waited_for() -> None:
 
 def test_another_aggregator_does_not_propose_before_its_round() -> None:
     whose = round_leader(ADDRESSES, samples.EXECUTION, samples.OBSERVATION_SLOT.phase_index, Round(0))
-    other = next(one for one in ADDRESSES if one != whose)
+    other = next(address for address in ADDRESSES if address != whose)
     made = session(PhaseType.COORDINATION, me=other)
     for number in range(5):
         assert not of(SignProposal, observe(made, number, 100))
@@ -566,7 +568,11 @@ def test_a_phase_that_is_proposed_anew_for_days_remembers_its_latest_proposal_al
         for wish in of(SignProposal, made.receive(TimerFired(), 30.0 * round)):
             sent = Proposal(wish.slot, samples.SET, samples.INPUTS, wish.observations, FIRST, signature)
             made.receive(ProposalSigned(sent), 30.0 * round)
-    held = [one for one in gc.get_objects() if type(one) is Proposal and one.signature == signature]
+    held = [
+        candidate
+        for candidate in gc.get_objects()
+        if type(candidate) is Proposal and candidate.signature == signature
+    ]
     assert held == [sent]
 
 

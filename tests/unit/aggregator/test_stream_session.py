@@ -78,8 +78,8 @@ def of(kind: type[Any], effects: tuple[Any, ...]) -> list[Any]:
 
 
 def asked(effects: tuple[Any, ...]) -> list[Tick]:
-    messages = [one.message for one in of(PublishRequest, effects)]
-    return [one.slot.tick for one in messages if isinstance(one, PhaseRequest)]
+    messages = [effect.message for effect in of(PublishRequest, effects)]
+    return [message.slot.tick for message in messages if isinstance(message, PhaseRequest)]
 
 
 def attested(made: PhaseSession, tick: int, now: float, signers: int = 5) -> tuple[Any, ...]:
@@ -157,17 +157,17 @@ def test_the_end_is_proposed_with_the_latest_value_however_old() -> None:
         wishes += of(SignSeries, made.receive(TimerFired(float(samples.DEADLINE)), float(LENGTH_S + wait_s)))
     assert wishes
     assert wishes[0].ticks == TICKS
-    assert [one.tick for one in wishes[0].certified] == [51]
+    assert [tick.tick for tick in wishes[0].certified] == [51]
 
 
 def observed_in_the_other_s_turn() -> tuple[PhaseSession, int]:
     """All have observed a tick that the other aggregator proposes first; it was due `tick - 1` s after the start."""
-    both = tuple(one.address for one in samples.AGGREGATORS)
+    both = tuple(aggregator.address for aggregator in samples.AGGREGATORS)
     slot = samples.OBSERVATION_SLOT
     tick = next(
-        Tick(one)
-        for one in (1, 2)
-        if round_leader(both, slot.execution_id, slot.phase_index, Round(0), Tick(one)) != FIRST
+        Tick(number)
+        for number in (1, 2)
+        if round_leader(both, slot.execution_id, slot.phase_index, Round(0), Tick(number)) != FIRST
     )
     made = session(both)
     at(made, tick - 1)
@@ -248,7 +248,9 @@ def test_missing_proposed_observations_are_requested_from_the_signers(
 ) -> None:
     made, effects = keyed_tick(observed)
     assert not of(PublishStreamValue, effects)
-    (request,) = [one.message for one in of(PublishRequest, effects) if isinstance(one.message, PhaseRequest)]
+    (request,) = [
+        effect.message for effect in of(PublishRequest, effects) if isinstance(effect.message, PhaseRequest)
+    ]
     assert set(request.wanted) == set(samples.OPERATORS)
     at(made, 1)
     assert not offered(made, 0, KeyedTree.from_mapping({"a": (9, 0)}).encode())

@@ -43,7 +43,7 @@ from hourglass.reasons import Reason
 from hourglass.workflow.execution.aggregator_order import submission_order
 from hourglass.workflow.identifiers import Address, ChainTime, StakeWeight
 
-ADDRESSES = tuple(one.address for one in samples.AGGREGATORS)
+ADDRESSES = tuple(aggregator.address for aggregator in samples.AGGREGATORS)
 FIRST = submission_order(ADDRESSES, task_samples.TASK_HASH, task_samples.SLOT.phase_index)[0]
 
 
@@ -119,7 +119,9 @@ def test_a_hook_that_wants_more_signers_than_the_mailbox_gets_all_there_are_also
 
     def certify_as_wished(effects: tuple[Any, ...], now: float) -> set[Address]:
         (wish,) = of(Certify, effects)
-        signatures = {who: one for who, one in wish.signatures.items() if isinstance(one, bytes)}
+        signatures = {
+            who: signature for who, signature in wish.signatures.items() if isinstance(signature, bytes)
+        }
         certificate = certify_ecdsa(table, wish.message_hash, signatures)
         made.receive(CertificateVerified(wish.slot, wish.digest, certificate, tuple(signatures)), now)
         return set(signatures)
@@ -191,7 +193,7 @@ async def test_what_is_said_as_a_session_closes_is_heard() -> None:
         driver.put(ChainTimeAdvanced(ChainTime(samples.DEADLINE + 1)))
         driver.close()
         await driver.run()
-    reasons = [one["reason"] for one in heard]
+    reasons = [entry["reason"] for entry in heard]
     assert reasons == ["task_expired", *["no_answer"] * 5]
 
 

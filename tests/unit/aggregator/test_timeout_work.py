@@ -19,7 +19,7 @@ from hourglass.workflow.execution.aggregator_order import submission_order
 from hourglass.workflow.identifiers import BlockNumber, ChainTime, TxHash
 
 SLOT = samples.OBSERVATION_SLOT
-LISTED = tuple(one.address for one in samples.AGGREGATORS)
+LISTED = tuple(aggregator.address for aggregator in samples.AGGREGATORS)
 FIRST, SECOND = submission_order(LISTED, SLOT.execution_id, SLOT.phase_index)
 BLOCK_S = 12.0
 

@@ -89,7 +89,7 @@ def test_signatures_of_different_digests_are_valid_together_only_if_each_is() ->
     digests = [bytes([number]) * 32 for number in range(3)]
     signed = [sign(SecretKey(5), digests[0], MCL), sign(SecretKey(5), digests[1], MCL)]
     entries = [
-        *((key, digest, one) for digest, one in zip(digests, signed, strict=False)),
+        *((key, digest, signature) for digest, signature in zip(digests, signed, strict=False)),
         (other, digests[2], sign(SecretKey(6), digests[2], MCL)),
     ]
     entropy = secrets.token_bytes(3 * COEFFICIENT_BYTES)
@@ -97,8 +97,8 @@ def test_signatures_of_different_digests_are_valid_together_only_if_each_is() ->
         assert verify_all(entries, backend, entropy)
         errors = (G1_GENERATOR, -G1_GENERATOR, G1_IDENTITY)
         cancelling = [
-            (who, digest, backend.g1_sum([one, error]))
-            for (who, digest, one), error in zip(entries, errors, strict=True)
+            (who, digest, backend.g1_sum([signature, error]))
+            for (who, digest, signature), error in zip(entries, errors, strict=True)
         ]
         assert not verify_all(cancelling, backend, entropy)
         assert not verify_all([*entries[:2], (G2_IDENTITY, digests[2], G1_IDENTITY)], backend, entropy)

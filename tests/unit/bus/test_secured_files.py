@@ -188,13 +188,13 @@ def test_nodes_keys_are_readable_by_whoever_reads_the_server_s_own_key(tmp_path:
     """They are part of the subjects on which nodes receive."""
     write(tmp_path, agent(ALICE))
     users, nodes, key = (tmp_path / name for name in ("users.conf", "nodes.yaml", "server.key"))
-    assert {one.stat().st_mode & 0o777 for one in (users, nodes)} == {0o600}
+    assert {path.stat().st_mode & 0o777 for path in (users, nodes)} == {0o600}
     # As an earlier release wrote them, with a key that the server reads by its group.
-    for one in (users, nodes):
-        one.chmod(0o644)
+    for folder in (users, nodes):
+        folder.chmod(0o644)
     key.chmod(0o640)
     write(tmp_path, agent(ALICE))
-    assert [one.stat().st_mode & 0o777 for one in (users, nodes)] == [0o640, 0o640]
+    assert [path.stat().st_mode & 0o777 for path in (users, nodes)] == [0o640, 0o640]
 
 
 @pytest.mark.root

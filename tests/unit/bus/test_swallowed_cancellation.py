@@ -11,7 +11,9 @@ from support.waiting import on_virtual_time
 import hourglass.bus.nats_client  # noqa: F401 - it mends them
 
 
-@pytest.mark.parametrize("module", [client, subscription, transport, jetstream], ids=lambda one: one.__name__)
+@pytest.mark.parametrize(
+    "module", [client, subscription, transport, jetstream], ids=lambda module: module.__name__
+)
 @on_virtual_time
 async def test_a_cancellation_that_comes_with_the_answer_is_heeded(module: ModuleType) -> None:
     answer = asyncio.get_running_loop().create_future()

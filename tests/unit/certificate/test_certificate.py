@@ -157,7 +157,7 @@ def test_stake_is_counted_once_per_operator_and_digest(given_: list[tuple[int, i
         tally.add(samples.OPERATORS[operator], DIGESTS[answer], 0, POINT)
     for number, digest in enumerate(DIGESTS):
         signers = {operator for operator, chosen in given_ if chosen == number}
-        assert tally.stake_of(digest) == (sum(samples.WEIGHTS[one] for one in signers),)
+        assert tally.stake_of(digest) == (sum(samples.WEIGHTS[signer_index] for signer_index in signers),)
 
 
 def test_an_operator_s_latest_rounds_are_kept_so_that_a_lost_round_never_blocks_a_later_one() -> None:

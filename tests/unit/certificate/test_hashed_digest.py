@@ -13,9 +13,14 @@ from hourglass.certificate.digests import HashedDigest
 @given(st.binary(max_size=80))
 def test_it_is_the_hash_and_stays_it(preimage: bytes) -> None:
     digest, plain = HashedDigest(preimage), bytes(keccak(preimage))
-    for one in (digest, copy.copy(digest), copy.deepcopy(digest), pickle.loads(pickle.dumps(digest))):
-        assert one == plain
-        assert hash(one) == hash(plain)
-        assert {one: 1}[plain] == 1
-        assert one.preimage == preimage
-        assert one.hex() == plain.hex()
+    for other_digest in (
+        digest,
+        copy.copy(digest),
+        copy.deepcopy(digest),
+        pickle.loads(pickle.dumps(digest)),
+    ):
+        assert other_digest == plain
+        assert hash(other_digest) == hash(plain)
+        assert {other_digest: 1}[plain] == 1
+        assert other_digest.preimage == preimage
+        assert other_digest.hex() == plain.hex()

@@ -33,12 +33,14 @@ def test_each_key_is_reduced_like_a_single_value(proposed: dict[int, dict[str, i
     expected = {}
     for key in "abcd":
         seen = [
-            Weighed(one[key], StakeWeight(samples.WEIGHTS[by])) for by, one in proposed.items() if key in one
+            Weighed(values[key], StakeWeight(samples.WEIGHTS[by]))
+            for by, values in proposed.items()
+            if key in values
         ]
-        if sum(one.weight for one in seen) >= QUORUM:
+        if sum(observation.weight for observation in seen) >= QUORUM:
             value = stake_weighted_median.reduce(seen)
             spread = stake_weighted_median.reduce(
-                [Weighed(abs(one.value - value), one.weight) for one in seen]
+                [Weighed(abs(observation.value - value), observation.weight) for observation in seen]
             )
             expected[key] = value, spread
     assert reduced(proposed) == reduced(dict(reversed(proposed.items()))) == expected
@@ -48,11 +50,11 @@ def test_each_key_is_reduced_like_a_single_value(proposed: dict[int, dict[str, i
 def test_less_than_half_a_quorum_stays_within_the_honest_range(
     proposed: dict[int, dict[str, int]], byzantine: set[int]
 ) -> None:
-    assert 2 * sum(samples.WEIGHTS[one] for one in byzantine) < QUORUM
+    assert 2 * sum(samples.WEIGHTS[index] for index in byzantine) < QUORUM
     result = reduced(proposed)
     assume(result)
     for key, (value, confidence) in result.items():
-        honest = [one[key] for by, one in proposed.items() if by not in byzantine and key in one]
+        honest = [values[key] for by, values in proposed.items() if by not in byzantine and key in values]
         assert min(honest) <= value <= max(honest)
         assert confidence <= max(honest) - min(honest)
 
@@ -63,7 +65,8 @@ def test_half_a_quorum_can_choose_the_value() -> None:
 
 def test_a_key_needs_a_quorum_of_every_stake_weight_type() -> None:
     rows = [
-        replace(one, weights=(*one.weights, index // 4)) for index, one in enumerate(samples.TABLE.operators)
+        replace(operator, weights=(*operator.weights, index // 4))
+        for index, operator in enumerate(samples.TABLE.operators)
     ]
     proposed = {number: {"a": 1, "b": 1} for number in range(4)} | {4: {"a": 1}}
     assert reduced(proposed, replace(samples.TABLE, operators=tuple(rows))) == {"a": (1, 0)}

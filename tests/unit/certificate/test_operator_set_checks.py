@@ -74,9 +74,11 @@ DAY_S = 86_400
 def said(*phases: PhaseDefinition, of: OperatorSetState | None = None) -> list[tuple[str, int, str]]:
     """Everything but what is fine, with the phase that it is about."""
     found = check_operator_sets(WorkflowDefinition("w", phases), [of or state()] * len(phases), NOW)
-    assert all(one.phase is not None for one in found)
+    assert all(finding.phase is not None for finding in found)
     return [
-        (one.severity.value, one.phase or 0, one.rule) for one in found if one.severity is not Severity.FINE
+        (finding.severity.value, finding.phase or 0, finding.rule)
+        for finding in found
+        if finding.severity is not Severity.FINE
     ]
 
 

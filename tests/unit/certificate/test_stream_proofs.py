@@ -32,7 +32,10 @@ VALUE = StreamProof(
 def signed(proof: StreamProof = VALUE, source: StreamSource = SOURCE, signers: Any = range(4)) -> StreamProof:
     about = proof.message_hash(source)
     digest = certificate_digest(samples.TIMESTAMP, about)
-    by = {samples.OPERATORS[one]: sign(samples.KEYS[one], digest, samples.BACKEND) for one in signers}
+    by = {
+        samples.OPERATORS[signer_index]: sign(samples.KEYS[signer_index], digest, samples.BACKEND)
+        for signer_index in signers
+    }
     return replace(proof, certificate=certify(samples.TABLE, about, by, samples.BACKEND).encode())
 
 

@@ -30,7 +30,8 @@ async def test_every_block_is_read_once_and_in_order(
     most = max(most, count // 500 + 1)
     endpoint, last = Endpoint(most), BlockNumber(first + count - 1)
     ranges = [
-        one async for one in read_in_ranges(endpoint.read, BlockNumber(first), last, newest_first=backwards)
+        chunk
+        async for chunk in read_in_ranges(endpoint.read, BlockNumber(first), last, newest_first=backwards)
     ]
     if backwards:
         ranges.reverse()
@@ -42,7 +43,7 @@ async def test_every_block_is_read_once_and_in_order(
 async def test_who_is_too_slow_for_very_many_blocks_is_asked_for_fewer_at_once() -> None:
     """It does not answer in time, and would not the next time either."""
     endpoint = Endpoint(1_000, Reason.CHAIN_UNREACHABLE)
-    ranges = [one async for one in read_in_ranges(endpoint.read, BlockNumber(0), BlockNumber(29_999))]
+    ranges = [chunk async for chunk in read_in_ranges(endpoint.read, BlockNumber(0), BlockNumber(29_999))]
     assert sum(len(events) for _, events in ranges) == 30_000
 
 
@@ -50,5 +51,5 @@ async def test_who_is_too_slow_for_very_many_blocks_is_asked_for_fewer_at_once()
 async def test_who_gives_nothing_at_all_is_not_asked_for_ever(reason: Reason, asked: int) -> None:
     endpoint = Endpoint(0, reason)
     with pytest.raises(ChainError):
-        _ = [one async for one in read_in_ranges(endpoint.read, BlockNumber(0), BlockNumber(1_023))]
+        _ = [chunk async for chunk in read_in_ranges(endpoint.read, BlockNumber(0), BlockNumber(1_023))]
     assert endpoint.asked == asked

@@ -147,7 +147,7 @@ def test_of_two_forks_the_one_that_a_quorum_holds_is_believed() -> None:
 
     async def scenario(endpoints: EndpointPool) -> None:
         assert await call(endpoints) == "truth at a100"
-        assert all(one.reason is None for one in endpoints.members), "to be on another fork is no lie"
+        assert all(member.reason is None for member in endpoints.members), "to be on another fork is no lie"
 
     among(three, 2, scenario)
 
@@ -321,7 +321,7 @@ def test_two_liars_of_five_get_no_honest_endpoint_set_aside() -> None:
 
     async def scenario(endpoints: EndpointPool) -> None:
         await endpoints.request("eth_getBlockByNumber", "latest", False)
-        assert [one.reason for one in endpoints.members[:3]] == [None] * 3
+        assert [member.reason for member in endpoints.members[:3]] == [None] * 3
 
     among(five, 3, scenario)
 
@@ -557,7 +557,7 @@ def test_a_refusal_by_the_contract_is_an_answer_that_is_voted_on_too() -> None:
         with pytest.raises(RpcRefusedError) as refused:
             await call(endpoints)
         assert refused.value.is_revert
-        assert [one.reason for one in endpoints.members] == [None, Reason.ENDPOINTS_DISAGREE, None]
+        assert [member.reason for member in endpoints.members] == [None, Reason.ENDPOINTS_DISAGREE, None]
 
     among(three, 2, scenario)
 
@@ -565,7 +565,8 @@ def test_a_refusal_by_the_contract_is_an_answer_that_is_voted_on_too() -> None:
 @given(st.lists(st.sampled_from(["truth", "lie", "silence", "revert"]), min_size=3, max_size=5))
 def test_pool_returns_only_the_majority_response(says: list[str]) -> None:
     found = [
-        Node(f"http://node-{index}", answer=one, fails=one == "silence") for index, one in enumerate(says)
+        Node(f"http://node-{index}", answer=reply, fails=reply == "silence")
+        for index, reply in enumerate(says)
     ]
     quorum = len(says) // 2 + 1
     told = max(set(says) - {"silence"}, key=says.count, default="silence")
@@ -576,12 +577,12 @@ def test_pool_returns_only_the_majority_response(says: list[str]) -> None:
         except RpcRefusedError:
             answer = "revert"
         except ChainError:
-            assert max(says.count(one) for one in ("truth", "lie", "revert")) < quorum
+            assert max(says.count(reply) for reply in ("truth", "lie", "revert")) < quorum
             return
         assert answer == told
         assert says.count(told) >= quorum
-        for one, said in zip(endpoints.members, says, strict=True):
-            assert (one.reason is Reason.ENDPOINTS_DISAGREE) == (said not in (told, "silence"))
+        for member, said in zip(endpoints.members, says, strict=True):
+            assert (member.reason is Reason.ENDPOINTS_DISAGREE) == (said not in (told, "silence"))
 
     among(found, quorum, scenario)
 
@@ -703,7 +704,7 @@ def test_of_three_one_that_claims_to_be_far_ahead_unseats_nobody() -> None:
 
     async def scenario(endpoints: EndpointPool) -> None:
         assert (await endpoints.request("eth_getBlockByNumber", "latest", False))["number"] == hex(100)
-        assert all(one.reason is None for one in endpoints.members)
+        assert all(member.reason is None for member in endpoints.members)
 
     among(three, 1, scenario)
 
@@ -777,7 +778,7 @@ class Babbler:
 @given(st.lists(st.lists(JSON, max_size=4), min_size=2, max_size=3), st.integers(1, 2))
 def test_whatever_endpoints_make_up_is_an_answer_or_a_chain_error(says: list[list[Any]], quorum: int) -> None:
     async def main() -> None:
-        members = tuple(Endpoint(Babbler(f"http://b-{index}", one)) for index, one in enumerate(says))
+        members = tuple(Endpoint(Babbler(f"http://b-{index}", reply)) for index, reply in enumerate(says))
         endpoints = EndpointPool(members, CHAIN, quorum)
         for method, parameters in (
             ("eth_getBlockByNumber", ("latest", False)),

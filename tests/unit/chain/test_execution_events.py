@@ -95,7 +95,9 @@ async def test_what_is_found_is_all_that_happened(happens: Act, most_blocks: int
         endpoint = CountingChain(ledger, max_block_range=most_blocks)
         found = await events_of_execution(endpoint, execution)
         whole = [event for block in ledger.stored_blocks(0, ledger.head.number) for event in block.events]
-        assert list(found) == [one for one in whole if getattr(one.event, "execution_id", None) == execution]
+        assert list(found) == [
+            logged for logged in whole if getattr(logged.event, "execution_id", None) == execution
+        ]
         assert endpoint.request_counts["events"] <= most_requests
         assert endpoint.request_counts.total() - endpoint.request_counts["events"] < 40
 

@@ -233,7 +233,7 @@ class Fold:
                 assert not self.events or place > (self.events[-1].block, self.events[-1].log_index)
                 self.events.append(seen)
             case Reorged(first_removed):
-                self.events = [one for one in self.events if one.block < first_removed]
+                self.events = [event for event in self.events if event.block < first_removed]
             case HeadAdvanced():
                 pass
 
@@ -269,7 +269,7 @@ CHANGES = st.lists(
         st.integers(0, 12),
     ),
     max_size=20,
-).map(lambda told: [one for change, rests in told for one in (change, *[("rest", 0)] * rests)])
+).map(lambda told: [step for change, rests in told for step in (change, *[("rest", 0)] * rests)])
 """Changes, told from the end, with time for the watcher to catch up after some of them."""
 
 
@@ -344,14 +344,14 @@ def test_watching_from_a_later_block_delivers_what_came_from_there_on() -> None:
     async def watched() -> list[WatchEvent]:
         seen: list[WatchEvent] = []
         async with aclosing(watch(told.endpoint, first, POLL_S)) as events:
-            async for one in events:
-                seen.append(one)
-                if isinstance(one, HeadAdvanced):
+            async for event in events:
+                seen.append(event)
+                if isinstance(event, HeadAdvanced):
                     break
         return seen
 
     *delivered, head = asyncio.run(watched())
-    assert delivered == [one for one in canonical(told.ledger) if one.block >= first]
+    assert delivered == [block_event for block_event in canonical(told.ledger) if block_event.block >= first]
     assert isinstance(head, HeadAdvanced)
     assert (head.block, head.now) == (told.ledger.head, told.ledger.head.timestamp)
 
@@ -364,14 +364,14 @@ def test_unconfirmed_events_wait_until_enough_blocks_stand_on_theirs() -> None:
     async def watched() -> list[HeadAdvanced]:
         heads: list[HeadAdvanced] = []
         async with aclosing(watch(told.endpoint, ZERO, POLL_S, confirmations=2)) as events:
-            async for one in events:
-                if isinstance(one, HeadAdvanced):
-                    heads.append(one)
+            async for event in events:
+                if isinstance(event, HeadAdvanced):
+                    heads.append(event)
                     told.ledger.mine()
-                if isinstance(one, LoggedEvent) and one.block == started_in.number:
+                if isinstance(event, LoggedEvent) and event.block == started_in.number:
                     break
         return heads
 
     heads = asyncio.run(watched())
-    assert [one.block.number for one in heads] == [started_in.number - 2, started_in.number - 1]
+    assert [head.block.number for head in heads] == [started_in.number - 2, started_in.number - 1]
     assert heads[0].now == started_in.timestamp, "ticks are due and deadlines pass by the newest block"

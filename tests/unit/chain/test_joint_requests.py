@@ -22,7 +22,7 @@ def asked(method: str) -> dict[str, Any]:
 
 async def all_of(joint: RequestBatcher, *methods: str) -> list[Any]:
     found = await asyncio.gather(*(joint.submit(asked(method)) for method in methods))
-    return [None if one is None else one["result"] for one in found]
+    return [None if response is None else response["result"] for response in found]
 
 
 async def test_requests_of_one_moment_are_one_batch_and_each_gets_its_own_answer() -> None:
@@ -30,12 +30,12 @@ async def test_requests_of_one_moment_are_one_batch_and_each_gets_its_own_answer
 
     async def post(body: bytes) -> HttpResponse:
         requests = json.loads(body)
-        batches.append([one["method"] for one in requests])
+        batches.append([request["method"] for request in requests])
         answers = [
-            {"id": one["id"], "error": {"code": 3}}
-            if one["method"] == "reverts"
-            else {"id": one["id"], "result": one["method"]}
-            for one in requests
+            {"id": request["id"], "error": {"code": 3}}
+            if request["method"] == "reverts"
+            else {"id": request["id"], "result": request["method"]}
+            for request in requests
         ]
         return HttpResponse(200, json.dumps(answers[::-1]).encode())
 
@@ -55,8 +55,10 @@ def test_requests_collect_while_the_endpoint_is_busy_but_never_wait_for_a_slow_o
 
     async def post(body: bytes) -> HttpResponse:
         requests = json.loads(body)
-        posted.append((asyncio.get_running_loop().time(), [one["method"] for one in requests]))
-        return HttpResponse(200, json.dumps([{"id": one["id"], "result": 1} for one in requests]).encode())
+        posted.append((asyncio.get_running_loop().time(), [request["method"] for request in requests]))
+        return HttpResponse(
+            200, json.dumps([{"id": request["id"], "result": 1} for request in requests]).encode()
+        )
 
     async def send_during(joint: RequestBatcher, busy_s: float) -> float:
         began = asyncio.get_running_loop().time()

@@ -51,8 +51,8 @@ async def answering(*answers: bytes) -> AsyncIterator[tuple[HttpSession, str, li
         session = HttpSession({}, MOST)
         yield session, f"http://127.0.0.1:{port}/key", counts
         await session.close()
-        for one in ended:
-            await one.wait()
+        for task in ended:
+            await task.wait()
 
 
 async def test_an_answer_ends_by_its_length_its_last_chunk_or_its_connection() -> None:

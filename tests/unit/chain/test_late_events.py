@@ -57,8 +57,8 @@ async def delivered(endpoint: Endpoint) -> list[object]:
     seen: list[object] = []
     try:
         async with asyncio.timeout(HOUR_S), aclosing(watch(endpoint, BlockNumber(1), 1.0)) as events:
-            async for one in events:
-                seen += [one] if isinstance(one, str | Reorged) else []
+            async for logged in events:
+                seen += [logged] if isinstance(logged, str | Reorged) else []
     except TimeoutError:
         return seen
     raise AssertionError("the watcher ended")

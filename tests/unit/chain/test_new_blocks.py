@@ -75,9 +75,9 @@ def followed(chain: Chain, change: Callable[[], Awaitable[None]] | None = None) 
                 asyncio.timeout(HOUR_S),
                 aclosing(watch(chain, BlockNumber(0), POLL_S, 0, heads)) as seen,
             ):
-                async for one in seen:
-                    assert isinstance(one, HeadAdvanced)
-                    delays.append(asyncio.get_running_loop().time() - one.now)
+                async for head in seen:
+                    assert isinstance(head, HeadAdvanced)
+                    delays.append(asyncio.get_running_loop().time() - head.now)
         except TimeoutError:
             pass
         finally:
@@ -117,9 +117,9 @@ def test_failed_subscription_falls_back_to_polling_and_resubscribes() -> None:
     delays = followed(chain, fail_for_a_while)
     assert len(delays) == HOUR_S / BLOCK_S - 1, "every block is known"
     assert max(delays) <= POLL_S + 0.01
-    while_down = [one for one in chain.asked_at if 1_300 < one < 2_400]
+    while_down = [moment for moment in chain.asked_at if 1_300 < moment < 2_400]
     assert 1_100 / BLOCK_S < len(while_down) < 1.5 * 1_100 / BLOCK_S
-    afterwards = [one for one in chain.asked_at if one > 2_500]
+    afterwards = [moment for moment in chain.asked_at if moment > 2_500]
     assert len(afterwards) < 1.1 * 1_100 / BLOCK_S
 
 

@@ -195,7 +195,7 @@ def played(
 
 
 def offers_of(model: AccountModel, call: Call) -> list[int]:
-    return [nonce for one, nonce in model.offered if one == call]
+    return [nonce for offered_call, nonce in model.offered if offered_call == call]
 
 
 def test_a_stuck_transaction_is_raised_until_it_is_taken_up() -> None:
@@ -710,10 +710,10 @@ def test_many_that_wait_for_what_an_earlier_run_left_look_as_often_as_one() -> N
         Counts.looks = 0
         await asyncio.sleep(10.0)
         assert 3 <= Counts.looks <= 10 / LOOK_S + 1
-        while not all(one.done() for one in waiting):
+        while not all(task.done() for task in waiting):
             await asyncio.sleep(LOOK_S)
             model.mine()
-        assert all(one.result().succeeded for one in waiting)
+        assert all(task.result().succeeded for task in waiting)
 
     played(scenario, Counts, timeout_s=300.0)
 
@@ -796,8 +796,8 @@ def test_what_was_spent_is_counted_once_though_an_endpoint_is_now_and_then_a_blo
         mining.cancel()
         paid = [receipt for block in model.blocks for _, receipt in block]
         assert len(paid) == 6
-        assert sender.spending.gas_used == sum(one.gas_used for one in paid)
-        assert sender.spending.spent_wei == sum(one.gas_used * one.effective_gas_price_wei for one in paid)
+        assert sender.spending.gas_used == sum(sent.gas_used for sent in paid)
+        assert sender.spending.spent_wei == sum(sent.gas_used * sent.effective_gas_price_wei for sent in paid)
 
     played(scenario, IsBehind)
 

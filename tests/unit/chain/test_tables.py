@@ -167,10 +167,10 @@ async def test_a_table_is_asked_for_once_and_the_oldest_read_are_forgotten() -> 
     table = await reader.operator_table(SET, TIME)
     assert await reader.operator_table(SET, TIME) is table
     later = [await reader.operator_table(SET, ReferenceTimestamp(TIME + 1 + n)) for n in range(MAX_TABLES)]
-    assert [one.reference_timestamp for one in later] == [TIME + 1 + n for n in range(MAX_TABLES)]
+    assert [table.reference_timestamp for table in later] == [TIME + 1 + n for n in range(MAX_TABLES)]
     asked = verifier.asked
-    for one in later:
-        assert await reader.operator_table(SET, one.reference_timestamp) is one
+    for operator_table in later:
+        assert await reader.operator_table(SET, operator_table.reference_timestamp) is operator_table
     assert verifier.asked == asked
     assert await reader.operator_table(SET, TIME) is not table
 
@@ -213,12 +213,12 @@ def test_a_large_set_s_keys_are_read_also_where_an_endpoint_answers_few_requests
         tables = EigenLayerTables(contracts, chain.core, load_contract("TransportedTables"), chain.ask)
         members = await tables._read_weights(SET, BlockNumber(1))
         assert len(await tables._read_operators(SET, BlockNumber(1), members)) == len(chain.members)
-        keys = await asyncio.gather(*(tables.operator_for_key(SET, one) for one in chain.members))
+        keys = await asyncio.gather(*(tables.operator_for_key(SET, address) for address in chain.members))
         assert len(keys) == len(chain.members)
         assert asyncio.get_running_loop().time() < 2 * 2 * len(chain.members) / chain.most
         chain.most = 0
         with pytest.raises(ChainError):
-            await gather_or_cancel(tables.operator_for_key(SET, one) for one in chain.members)
+            await gather_or_cancel(tables.operator_for_key(SET, address) for address in chain.members)
         asked = chain.asked.total()
         await asyncio.sleep(60)
         assert chain.asked.total() == asked, "nobody goes on with what has failed"

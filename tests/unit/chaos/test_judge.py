@@ -83,7 +83,7 @@ FINE = Facts(
     weights={ANNA: 40, BERT: 35, CLEO: 25},
     attested=SAID,
     observed=(),
-    journals={one.operator: Journal((one,), ()) for one in SAID},
+    journals={attestation.operator: Journal((attestation,), ()) for attestation in SAID},
     ledger=ledger(),
     in_the_calm=frozenset({RUN}),
     unasked_ends=(),
@@ -125,7 +125,7 @@ BROKEN = {
 
 @pytest.mark.parametrize("sentence", BROKEN)
 def test_a_broken_promise_is_named(sentence: str) -> None:
-    assert any(sentence in one for one in judge(BROKEN[sentence])), judge(BROKEN[sentence])
+    assert any(sentence in violation for violation in judge(BROKEN[sentence])), judge(BROKEN[sentence])
 
 
 def test_an_execution_that_its_own_deadlines_ended_in_the_storm_is_no_broken_promise() -> None:

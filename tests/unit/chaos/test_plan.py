@@ -13,20 +13,20 @@ def test_the_same_seed_gives_the_same_storm_and_another_one_another() -> None:
 def test_no_kind_comes_again_before_all_others_have(seed: int) -> None:
     faults = schedule(Plan(seed, 600.0))
     assert len(faults) == 120
-    assert [one.at_s for one in faults] == sorted(one.at_s for one in faults)
+    assert [fault.at_s for fault in faults] == sorted(fault.at_s for fault in faults)
     for start in range(0, len(faults) - len(ALL) + 1, len(ALL)):
-        assert {one.kind for one in faults[start : start + len(ALL)]} == ALL
+        assert {fault.kind for fault in faults[start : start + len(ALL)]} == ALL
 
 
 def test_what_is_done_at_once_lasts_no_time_and_all_else_no_longer_than_told() -> None:
-    for one in schedule(Plan(3, 2_000.0, longest_s=12.0)):
-        assert (one.lasts_s == 0.0) == (one.kind in MOMENTARY)
-        assert one.lasts_s <= 12.0
+    for fault in schedule(Plan(3, 2_000.0, longest_s=12.0)):
+        assert (fault.lasts_s == 0.0) == (fault.kind in MOMENTARY)
+        assert fault.lasts_s <= 12.0
 
 
 def test_a_storm_may_be_of_one_kind() -> None:
     only = frozenset({FaultKind.AGGREGATOR_KILLED})
-    assert {one.kind for one in schedule(Plan(0, 60.0, only))} == only
+    assert {fault.kind for fault in schedule(Plan(0, 60.0, only))} == only
 
 
 def test_a_storm_without_faults_is_none() -> None:

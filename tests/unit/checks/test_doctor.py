@@ -63,7 +63,7 @@ ETHER = 10**18
 def test_the_worst_finding_decides_and_warnings_are_counted(
     verdicts: list[CheckStatus], expected: Grade, fit: bool
 ) -> None:
-    given = compute_grade([CheckResult(one, "") for one in verdicts])
+    given = compute_grade([CheckResult(verdict, "") for verdict in verdicts])
     assert (given, given.is_ready) == (expected, fit)
 
 
@@ -85,20 +85,22 @@ def test_a_remedy_is_told_whole_on_a_narrow_terminal(monkeypatch: pytest.MonkeyP
 
 
 def test_every_row_has_a_name_of_its_own_and_says_what_it_looks_at() -> None:
-    assert len({one.name for one in CHECKS}) == len(CHECKS)
-    assert [one.name for one in CHECKS if not one.run.__doc__] == []
+    assert len({check.name for check in CHECKS}) == len(CHECKS)
+    assert [check.name for check in CHECKS if not check.run.__doc__] == []
 
 
 @pytest.mark.parametrize("sample", [AGENT, SIGNER])
 async def test_a_folder_for_key_locks_that_is_not_there_is_told(
     sample: dict[str, Any], tmp_path: Path
 ) -> None:
-    (check,) = (one for one in CHECKS if one.name == "key locks")
+    (check,) = (check for check in CHECKS if check.name == "key locks")
 
     async def look(**settings: Path) -> list[CheckStatus]:
         model = AgentConfig if sample is AGENT else SignerConfig
         node = model.model_validate(sample | settings)
-        return [one.verdict async for one in check.run(cast(NodeResources, SimpleNamespace(settings=node)))]
+        return [
+            result.verdict async for result in check.run(cast(NodeResources, SimpleNamespace(settings=node)))
+        ]
 
     assert await look() == []
     assert await look(key_locks=tmp_path) == [PASSES]
@@ -114,11 +116,13 @@ async def test_a_token_that_would_keep_a_node_from_starting_is_told(tmp_path: Pa
         "tracing": {"endpoint": "https://traces.example.org", "headers_file": short},
     }
     node = AggregatorConfig.model_validate(AGGREGATOR | settings)
-    (check,) = (one for one in CHECKS if one.name == "tokens")
-    found = [one async for one in check.run(cast(NodeResources, SimpleNamespace(network_settings=node)))]
+    (check,) = (check for check in CHECKS if check.name == "tokens")
+    found = [
+        result async for result in check.run(cast(NodeResources, SimpleNamespace(network_settings=node)))
+    ]
     named = {"console.token_file", "alerts.token_file", "tracing.headers_file"}
-    assert {one.about for one in found} == named
-    assert {(one.verdict, one.reason) for one in found} == {(STOPS, Reason.KEY_UNUSABLE)}
+    assert {result.about for result in found} == named
+    assert {(result.verdict, result.reason) for result in found} == {(STOPS, Reason.KEY_UNUSABLE)}
 
 
 # ── Clock, certificates, tables, money ────────────────────────────────────────────────────────────────
@@ -248,7 +252,7 @@ async def test_an_operator_without_stake_in_its_set_is_not_well_nor_is_a_set_wit
     keys = OpenedResource("its keys", NodeKeys(table.operators[0].address))
     chain = OpenedResource("the chain", SimpleNamespace(head=head))
     examined = cast(NodeResources, SimpleNamespace(operator_sets=(samples.SET,), keys=keys, chain=chain))
-    (found,) = [one async for one in operator_sets.check_operator_sets(examined)]
+    (found,) = [result async for result in operator_sets.check_operator_sets(examined)]
     assert found.verdict is verdict
     assert words in found.seen
 
@@ -257,7 +261,7 @@ async def journal_of(folder: Path) -> dict[str, CheckResult]:
     nobody = OpenedResource("its keys", HourglassError(Reason.KEY_UNUSABLE))
     settings = SimpleNamespace(journal=folder / "journal", journal_trusted_s=60, key_locks=folder)
     examined = cast(NodeResources, SimpleNamespace(settings=settings, keys=nobody))
-    return {one.about: one async for one in check_journal(examined)}
+    return {result.about: result async for result in check_journal(examined)}
 
 
 def used(folder: Path, hours_ago: int = 0) -> Path:
@@ -267,7 +271,7 @@ def used(folder: Path, hours_ago: int = 0) -> Path:
 
 
 async def test_a_journal_is_well_if_it_is_the_newest_one(tmp_path: Path) -> None:
-    (before,) = (one for about, one in (await journal_of(tmp_path)).items() if about != "disk")
+    (before,) = (result for about, result in (await journal_of(tmp_path)).items() if about != "disk")
     assert (before.verdict, "If the node has run before" in before.remedy) == (WARNS, True)
     used(tmp_path)
     well = (await journal_of(tmp_path))[""]
@@ -331,5 +335,5 @@ async def test_a_running_agent_that_shares_its_key_is_not_fit(reason: Reason | N
         settings = AgentConfig.model_validate(AGENT | {"api": api})
         keys = OpenedResource("its keys", NodeKeys(me))
         examined = cast(NodeResources, SimpleNamespace(settings=settings, keys=keys))
-        (found,) = [one async for one in check_running_node(examined)]
+        (found,) = [result async for result in check_running_node(examined)]
     assert (found.verdict, found.reason) == ((PASSES, None) if reason is None else (FAILS, reason))

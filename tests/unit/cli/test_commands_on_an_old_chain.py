@@ -82,7 +82,7 @@ async def timed_out(old: OldChain, **options: Any) -> tuple[list[ExecutionId], b
     )
     log = EventLog(old.endpoint)
     found, looked_back_to = await debug._find_latest_timeouts(old.endpoint, log, cast(Any, None), asked)
-    return [one.started.execution_id for one in found], looked_back_to is not None
+    return [execution.started.execution_id for execution in found], looked_back_to is not None
 
 
 async def test_debug_looks_back_until_it_has_enough_timeouts() -> None:

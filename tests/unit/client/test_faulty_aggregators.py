@@ -108,7 +108,7 @@ async def test_a_faster_aggregator_cannot_hide_keys(keys: list[str], monkeypatch
         return {}
 
     async def check(_: object, proof: StreamProof) -> None:
-        assert all(one.root == tree.root for one in proof.keyed)
+        assert all(leaf.root == tree.root for leaf in proof.keyed)
 
     def serving(served: list[str], delay_s: float) -> Any:
         async def answer(_: web.Request) -> web.Response:

@@ -92,18 +92,18 @@ def variables_of_image(target: str) -> dict[str, str]:
             case ["FROM", base, "AS", stage]:
                 found[stage] = dict(found.get(base, {}))
             case ["ENV", *_]:
-                found[stage] |= dict(one.split("=", 1) for one in shlex.split(line)[1:])
+                found[stage] |= dict(words.split("=", 1) for words in shlex.split(line)[1:])
     return {name: value for name, value in found[target].items() if name != "PATH"}
 
 
 def paths(value: Any) -> Iterator[Path]:
     match value:
         case BaseModel():
-            for _, one in value:
-                yield from paths(one)
+            for _, item in value:
+                yield from paths(item)
         case tuple():
-            for one in value:
-                yield from paths(one)
+            for item in value:
+                yield from paths(item)
         case Path():
             yield value
 
@@ -147,7 +147,7 @@ def test_the_chart_installs_the_release_that_it_comes_with() -> None:
 @each_example
 def test_a_node_takes_its_settings_and_finds_every_file_that_they_name(helm: Helm, example: str) -> None:
     manifests = helm.render(example)
-    mounts = [Path(one["mountPath"]) for one in node(manifests)["volumeMounts"]]
+    mounts = [Path(mount["mountPath"]) for mount in node(manifests)["volumeMounts"]]
     named = set(paths(settings(manifests)))
     assert named
     assert {path for path in named if not any(mount in path.parents for mount in mounts)} == set()
@@ -184,7 +184,7 @@ async def test_a_pod_that_has_an_ipv6_address_alone_answers_its_probes(
     assert api.port == node(helm.render(program))["ports"][0]["containerPort"]
     server = await asyncio.get_running_loop().create_server(asyncio.Protocol, api.host, await free_port())
     async with server:
-        families = {one.family for one in server.sockets}
+        families = {socket.family for socket in server.sockets}
     assert families == {socket.AF_INET, socket.AF_INET6}
 
 
@@ -284,7 +284,7 @@ def test_a_journal_is_one_pod_s_and_stays_when_the_release_goes(helm: Helm, exam
     assert claim["metadata"]["labels"]["velero.io/exclude-from-backup"] == "true"
     annotations = spec["template"]["metadata"]["annotations"]
     assert annotations["backup.velero.io/backup-volumes-excludes"] == claim["metadata"]["name"]
-    (mount,) = (one for one in node(manifests)["volumeMounts"] if one["name"] == "journal")
+    (mount,) = (mount for mount in node(manifests)["volumeMounts"] if mount["name"] == "journal")
     journal = getattr(settings(manifests), "journal", None)
     assert journal == Path(mount["mountPath"]) / "journal.sqlite"
 
@@ -328,18 +328,18 @@ def test_an_operator_s_key_is_never_given_to_several_pods(helm: Helm) -> None:
 def test_each_aggregator_finds_an_account_of_its_own_and_no_other(helm: Helm) -> None:
     manifests = helm.render("aggregator")
     assert manifests["StatefulSet"]["spec"]["replicas"] == 2
-    (volume,) = (one["projected"] for one in pod(manifests)["volumes"] if one["name"] == "accounts")
+    (volume,) = (volume["projected"] for volume in pod(manifests)["volumes"] if volume["name"] == "accounts")
     folders = [
         {str(Path(item["path"]).parent) for item in source["secret"]["items"]} for source in volume["sources"]
     ]
     assert folders == [{f"{RELEASE}-0"}, {f"{RELEASE}-1"}]
-    (mount,) = (one for one in node(manifests)["volumeMounts"] if one["name"] == "accounts")
+    (mount,) = (mount for mount in node(manifests)["volumeMounts"] if mount["name"] == "accounts")
     assert mount["subPathExpr"] == "$(POD_NAME)"
 
 
 def test_an_aggregator_can_write_its_cache_of_attendance(helm: Helm) -> None:
     manifests = helm.render("aggregator")
-    (mount,) = (one for one in node(manifests)["volumeMounts"] if one["name"] == "cache")
+    (mount,) = (mount for mount in node(manifests)["volumeMounts"] if mount["name"] == "cache")
     assert mount == {"name": "cache", "mountPath": "/var/lib/hourglass/.cache"}
     assert "cache" in {volume["name"] for volume in pod(manifests)["volumes"] if "emptyDir" in volume}
 
@@ -389,19 +389,19 @@ def test_whoever_looks_for_the_pod_finds_it(helm: Helm, example: str) -> None:
     ]
     for selector in selectors:
         assert selector.items() <= labels.items()
-    ports = {one["name"]: one["containerPort"] for one in node(manifests)["ports"]}
-    assert {one["targetPort"]: one["port"] for one in service["ports"]} == ports
+    ports = {port["name"]: port["containerPort"] for port in node(manifests)["ports"]}
+    assert {port["targetPort"]: port["port"] for port in service["ports"]} == ports
 
 
 def test_prometheus_finds_the_service_and_is_let_in(helm: Helm) -> None:
     manifests = helm.render("agent")
     monitor = manifests["ServiceMonitor"]["spec"]
     assert monitor["selector"]["matchLabels"].items() <= manifests["Service"]["metadata"]["labels"].items()
-    port = {one["name"]: one["targetPort"] for one in manifests["Service"]["spec"]["ports"]}[
+    port = {port["name"]: port["targetPort"] for port in manifests["Service"]["spec"]["ports"]}[
         monitor["endpoints"][0]["port"]
     ]
     (rule,) = manifests["NetworkPolicy"]["spec"]["ingress"]
-    assert [one["port"] for one in rule["ports"]] == [port]
+    assert [port["port"] for port in rule["ports"]] == [port]
 
 
 @pytest.mark.parametrize("program", ["agent", "aggregator"])
@@ -409,7 +409,10 @@ def test_a_node_that_is_down_is_one_that_the_alert_asks_for(helm: Helm, program:
     """A job is called like its service otherwise, and that like the release."""
     settings = ("--set", "serviceMonitor.enabled=true", "--set", "networkPolicy.enabled=false")
     monitor = helm.render(program, *settings)["ServiceMonitor"]["spec"]
-    named = {one["targetLabel"]: one.get("replacement") for one in monitor["endpoints"][0]["relabelings"]}
+    named = {
+        relabeling["targetLabel"]: relabeling.get("replacement")
+        for relabeling in monitor["endpoints"][0]["relabelings"]
+    }
     (down,) = (rule.condition for rule in RULES if rule.name == "HourglassNodeDown")
     up = frozenset({("job", named.get("job", RELEASE))})
     numbers = MetricHistory(_values={"up": {up: 0.0}})

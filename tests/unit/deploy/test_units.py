@@ -108,7 +108,7 @@ def test_a_unit_runs_a_command_that_there_is(unit: str) -> None:
     program, group, command, option, _ = service(unit)["ExecStart"].split()
     commands = typer.main.get_command(app).commands[group].commands  # type: ignore[attr-defined]
     assert program == INSTALLED
-    assert option in {spelling for one in commands[command].params for spelling in one.opts}
+    assert option in {spelling for parameter in commands[command].params for spelling in parameter.opts}
 
 
 @each_unit

@@ -51,7 +51,7 @@ def test_each_message_travels_where_the_page_says() -> None:
     verbs = {verb: KINDS[message] for message, verb in VERB_OF.items()}
     assert verbs | {TASK_VERB: KINDS[PhaseRequest]} == rows
     for stream in STREAMS:
-        assert f"| `{stream.name}` | {', '.join(f'`{one}`' for one in stream.subjects)} |" in PAGE
+        assert f"| `{stream.name}` | {', '.join(f'`{subject}`' for subject in stream.subjects)} |" in PAGE
 
 
 # ── The worked example ────────────────────────────────────────────────────────────────────────────────
@@ -98,7 +98,7 @@ def test_the_certificate_is_the_one_that_the_example_shows() -> None:
     assert f"signature{certificate.signature.to_bytes().hex()}" in text
     assert f"apk{certificate.apk.to_bytes().hex()}" in text
     assert f"treeroot{samples.TABLE.root.hex()}" in text
-    assert [one.operator_index for one in certificate.non_signer_witnesses] == [3, 4]
+    assert [witness.operator_index for witness in certificate.non_signer_witnesses] == [3, 4]
     assert f"proof3{samples.TABLE.proof(3).hex()}" in text
     encoded = certificate.encode()
     assert f"abi.encode{len(encoded):,}bytes,keccak{keccak(encoded).hex()}" in text

@@ -45,15 +45,17 @@ FILE = re.compile(r"`([\w./-]+(?:\.py|\.sol|/))`")
 @pytest.mark.parametrize("page", ["architecture", "decisions/README"])
 def test_every_file_that_a_page_names_exists(page: str) -> None:
     named = set(FILE.findall((ROOT / "docs" / f"{page}.md").read_text("utf-8")))
-    parts = (ROOT / one for one in ("hourglass", "agent", "aggregator", "messages", "contracts/src"))
+    parts = (ROOT / name for name in ("hourglass", "agent", "aggregator", "messages", "contracts/src"))
     files = {f"/{path.relative_to(ROOT)}" for part in parts for path in part.rglob("*.*")}
     assert len(named) > 30
     assert {
-        one for one in named if not (ROOT / one).exists() and not any(f.endswith(f"/{one}") for f in files)
+        name
+        for name in named
+        if not (ROOT / name).exists() and not any(f.endswith(f"/{name}") for f in files)
     } == set()
 
 
 def test_the_architecture_names_every_folder_of_the_library() -> None:
     page = (ROOT / "docs" / "architecture.md").read_text("utf-8")
     folders = {path.parent.name for path in (ROOT / "hourglass").glob("*/__init__.py")}
-    assert {one for one in folders if f"| `hourglass/{one}/` |" not in page} == set()
+    assert {folder for folder in folders if f"| `hourglass/{folder}/` |" not in page} == set()

@@ -18,7 +18,7 @@ def functions(contract: str) -> set[str]:
 
 def named() -> set[str]:
     """Every name that stands in code on the page, arguments aside."""
-    return {one.partition("(")[0] for one in CODE.findall(PAGE)}
+    return {code.partition("(")[0] for code in CODE.findall(PAGE)}
 
 
 def test_every_role_is_named() -> None:
@@ -28,16 +28,16 @@ def test_every_role_is_named() -> None:
 
 
 def test_no_function_is_named_that_no_contract_has() -> None:
-    called = {one.partition("(")[0] for one in CODE.findall(PAGE) if re.match(r"[a-z]\w+\(", one)}
+    called = {code.partition("(")[0] for code in CODE.findall(PAGE) if re.match(r"[a-z]\w+\(", code)}
     assert called
     assert called - set().union(*(functions(path.stem) for path in ABIS.glob("*.json"))) == set()
 
 
 def test_every_source_is_named_and_every_named_source_is_there() -> None:
     files = {path.relative_to(SOURCES).as_posix() for path in SOURCES.rglob("*.sol")}
-    shown = {one for one in named() if one.endswith(".sol")}
+    shown = {name for name in named() if name.endswith(".sol")}
     assert shown - files == set()
-    libraries = {Path(one).stem for one in files if one.startswith("libraries/")}
+    libraries = {Path(name).stem for name in files if name.startswith("libraries/")}
     assert libraries - named() == set()
     helpers = {
         "local/Proxy.sol",
@@ -47,7 +47,7 @@ def test_every_source_is_named_and_every_named_source_is_there() -> None:
         "interfaces/IECDSACertificateVerifier.sol",
         "interfaces/IKeyRegistrar.sol",
     }
-    rest = {one for one in files if not one.startswith("libraries/")} - helpers
+    rest = {name for name in files if not name.startswith("libraries/")} - helpers
     assert rest - shown == set()
 
 
@@ -55,8 +55,11 @@ def test_each_call_of_the_state_machine_that_a_page_shows_is_one_of_its_function
     pages = "".join(path.read_text("utf-8") for path in (ROOT / "docs").rglob("*.md"))
     shown = set(re.findall(r'cast (?:call|send) \$STATE_MACHINE "(\w+\([^)]*\))', pages))
     path = ROOT / "hourglass" / "chain" / "abi" / "WorkflowStateMachine.json"
-    functions = [one for one in json.loads(path.read_text("utf-8"))["abi"] if one["type"] == "function"]
-    known = {f"{one['name']}({','.join(each['type'] for each in one['inputs'])})" for one in functions}
+    functions = [entry for entry in json.loads(path.read_text("utf-8"))["abi"] if entry["type"] == "function"]
+    known = {
+        f"{function['name']}({','.join(each['type'] for each in function['inputs'])})"
+        for function in functions
+    }
     assert "setBn254End(uint32)" in shown
     assert shown - known == set()
 

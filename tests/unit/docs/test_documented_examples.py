@@ -94,9 +94,9 @@ def test_the_python_of_a_page_runs_as_it_stands_there(
             file.__dict__.update(module.__dict__)
             monkeypatch.setitem(sys.modules, named[1], file)
     defined = dict(module.__dict__)
-    for workflow in (one for one in defined.values() if isinstance(one, Workflow)):
+    for workflow in (candidate for candidate in defined.values() if isinstance(candidate, Workflow)):
         assert workflow.compile().phases
-    for test in (one for name, one in defined.items() if name.startswith("test_")):
+    for test in (value for name, value in defined.items() if name.startswith("test_")):
         if inspect.iscoroutinefunction(test):
             asyncio.run(test())
         else:
@@ -112,8 +112,8 @@ def test_what_a_page_marks_as_python_is_python(page: Path) -> None:
 def test_the_guides_for_authors_show_every_decorator_and_a_network_in_a_test() -> None:
     pages = ("write-a-workflow.md", "configure-phases.md", "conditions.md", "test-a-workflow.md")
     shown = "".join(block.text for page in pages for block in blocks(GUIDES / page, "python"))
-    for one in ("immediate", "coordination", "continuous", "conditional", "aggregation", "combine"):
-        assert f".{one}(" in shown
+    for name in ("immediate", "coordination", "continuous", "conditional", "aggregation", "combine"):
+        assert f".{name}(" in shown
     assert "async def test_" in shown
     assert "memory_network(" in shown
 
@@ -151,7 +151,9 @@ def _check_command(words: list[str], where: str) -> None:
         assert words, where
         assert words[0] in command.commands, where
         command, words = command.commands[words[0]], words[1:]
-    known = {spelling for one in command.params for spelling in (*one.opts, *one.secondary_opts)}
+    known = {
+        spelling for parameter in command.params for spelling in (*parameter.opts, *parameter.secondary_opts)
+    }
     assert {word for word in words if word.startswith("-")} <= known, where
 
 

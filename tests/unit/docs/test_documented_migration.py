@@ -64,8 +64,8 @@ def commands(command: Any, path: str) -> Iterator[str]:
 @pytest.mark.parametrize("page", [PAGE, DEVKIT], ids=["from-hourglass", "devkit"])
 def test_every_command_that_is_named_is_there(page: str) -> None:
     known = set(commands(typer.main.get_command(app), "hourglass"))
-    shown = {one for one in named(page) if one.startswith("hourglass ")}
-    words = {one.partition(" --")[0] for one in shown}
+    shown = {name for name in named(page) if name.startswith("hourglass ")}
+    words = {name.partition(" --")[0] for name in shown}
     assert len(words) > 2
     assert words - known == set()
 
@@ -81,9 +81,9 @@ def test_every_word_of_a_call_and_every_script_is_on_the_devkit_page() -> None:
 
 def settings(model: type[BaseModel], path: str = "") -> Iterator[str]:
     """Every setting's path; [] behind what there are several of."""
-    for name, one in model.model_fields.items():
-        kinds = (one.annotation, *get_args(one.annotation))
-        several = get_origin(one.annotation) is tuple
+    for name, field in model.model_fields.items():
+        kinds = (field.annotation, *get_args(field.annotation))
+        several = get_origin(field.annotation) is tuple
         here = f"{path}{name}"
         yield here
         for part in kinds:
@@ -95,15 +95,15 @@ def test_every_setting_that_is_named_is_there() -> None:
     known = {path for model in (AgentConfig, AggregatorConfig, ProjectSettings) for path in settings(model)}
     leaves = {path.rpartition(".")[2] for path in known}
     tables = [line for line in section("Settings").splitlines() if line.startswith("| ")]
-    shown = {one for line in tables for one in CODE.findall(line.split(" | ", 1)[1])}
-    ours = {one for one in shown if re.fullmatch(r"[a-z_\d]+(\[\])?(\.[A-Za-z_\d]+(\[\])?)*", one)}
+    shown = {name for line in tables for name in CODE.findall(line.split(" | ", 1)[1])}
+    ours = {name for name in shown if re.fullmatch(r"[a-z_\d]+(\[\])?(\.[A-Za-z_\d]+(\[\])?)*", name)}
     assert len(ours) > 15
-    assert {one for one in ours if one not in known and one not in leaves} == {"release"}
+    assert {name for name in ours if name not in known and name not in leaves} == {"release"}
 
 
 def test_every_reason_that_is_named_is_one() -> None:
     codes = {reason.code for reason in Reason}
-    errors = {one for one in named(PAGE) if re.fullmatch(r"(task|table|certificate|result)_[a-z_]+", one)}
+    errors = {name for name in named(PAGE) if re.fullmatch(r"(task|table|certificate|result)_[a-z_]+", name)}
     shown = errors - {"task_id", "task_mailbox"}
     assert shown
     assert shown - codes == set()

@@ -61,14 +61,16 @@ def test_every_custom_error_of_every_contract_is_on_the_errors_page() -> None:
 
 def test_the_errors_page_reads_each_error_as_the_compiler_does(generator: Any) -> None:
     compiled = dict(compiled_errors())
-    read = {one.signature: one.selector for one in generator.errors.documented()}
+    read = {error.signature: error.selector for error in generator.errors.documented()}
     assert compiled.items() - read.items() == set()
 
 
 def test_every_error_on_the_page_says_what_it_means_in_a_sentence(generator: Any) -> None:
     documented = list(generator.errors.documented())
     assert len(documented) > 100
-    wordless = [one.name for one in documented if len(one.notice.split()) < 4 or not one.notice.endswith(".")]
+    wordless = [
+        error.name for error in documented if len(error.notice.split()) < 4 or not error.notice.endswith(".")
+    ]
     assert wordless == []
 
 

@@ -24,9 +24,9 @@ def as_json(value: Any) -> Any:
         case bytes():
             return value.decode("latin-1")
         case list():
-            return [as_json(one) for one in value]
+            return [as_json(item) for item in value]
         case dict():
-            return {name: as_json(one) for name, one in value.items()}
+            return {name: as_json(item) for name, item in value.items()}
         case plain:
             return plain
 
@@ -40,7 +40,7 @@ def test_the_description_is_valid_asyncapi() -> None:
     if not STANDARD.exists():
         pytest.fail("AsyncAPI's schemas are missing: run `npm ci`.")
     standard = Draft7Validator(json.loads(STANDARD.read_text("utf-8")))
-    assert [f"{one.json_path}: {one.message}" for one in standard.iter_errors(DESCRIPTION)] == []
+    assert [f"{error.json_path}: {error.message}" for error in standard.iter_errors(DESCRIPTION)] == []
     assert not standard.is_valid(DESCRIPTION | {"channels": {"phase": {"place": "phase"}}})
 
 
@@ -48,7 +48,7 @@ def test_the_description_is_valid_asyncapi() -> None:
 def test_each_message_is_as_described_and_no_other_is(kind: str) -> None:
     message = as_json(msgpack.unpackb(bytes.fromhex(GOLDEN[kind]["bytes"])))
     described = payload_of(kind)
-    assert [f"{one.json_path}: {one.message}" for one in described.iter_errors(message)] == []
+    assert [f"{error.json_path}: {error.message}" for error in described.iter_errors(message)] == []
     for name in DESCRIPTION["components"]["messages"][kind]["payload"]["properties"]["b"]["required"]:
         body = {**message["b"], name: {"no": "such value"}}
         assert not described.is_valid({**message, "b": body}), name

@@ -55,8 +55,8 @@ class Story:
     def look(self, broken: Sequence[str], answer: Answer = Answer.TAKEN) -> None:
         self.now += LOOK_S
         family = GaugeMetricFamily("broken", "", labels=("what",))
-        for one in broken:
-            family.add_metric((one,), 1)
+        for violation in broken:
+            family.add_metric((violation,), 1)
         self.numbers.update([family], self.now)
         self.group.evaluate(self.numbers, lambda _label, _value: None)
         notice = self.in_flight or self.group.next_notification(self.now)

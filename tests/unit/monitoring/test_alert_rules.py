@@ -55,8 +55,8 @@ def unexplained(_label: str, _value: str) -> HourglassError | None:
 @pytest.mark.parametrize("test", promtool_tests(), ids=lambda test: str(test["name"]))
 def test_what_promtool_is_told_to_expect_fires_here_too_with_the_same_words(test: dict[str, Any]) -> None:
     groups = {rule.name: AlertGroup(rule, {}) for rule in RULES}
-    lines = {one["series"]: list(values(one["values"])) for one in test["input_series"]}
-    asked = {(seconds(one["eval_time"]), one["alertname"]): one for one in test["alert_rule_test"]}
+    lines = {series["series"]: list(values(series["values"])) for series in test["input_series"]}
+    asked = {(seconds(case["eval_time"]), case["alertname"]): case for case in test["alert_rule_test"]}
     numbers, answered = MetricHistory(), set()
     for step in count():
         now = step * seconds(test["interval"])
@@ -73,13 +73,15 @@ def test_what_promtool_is_told_to_expect_fires_here_too_with_the_same_words(test
 
 
 def fired(group: AlertGroup) -> list[tuple[dict[str, str], dict[str, str]]]:
-    return [(dict(one.labels), dict(one.annotations)) for one in group.alerts.values() if one.is_firing]
+    return [
+        (dict(alert.labels), dict(alert.annotations)) for alert in group.alerts.values() if alert.is_firing
+    ]
 
 
 def expected(asked: dict[str, Any]) -> list[tuple[dict[str, str], dict[str, str]]]:
     return [
-        ({"alertname": asked["alertname"], **one["exp_labels"]}, one["exp_annotations"])
-        for one in asked["exp_alerts"]
+        ({"alertname": asked["alertname"], **case["exp_labels"]}, case["exp_annotations"])
+        for case in asked["exp_alerts"]
     ]
 
 

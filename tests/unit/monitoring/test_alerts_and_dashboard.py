@@ -53,17 +53,19 @@ def test_every_metric_that_is_looked_at_is_exported_with_these_labels(expression
     for name in NAMED.findall(expression):
         assert name in EXPORTED
     for name, matchers in LABELS.findall(expression):
-        labels = {one.split("=")[0].strip().rstrip("!") for one in matchers.split(",")}
+        labels = {matcher.split("=")[0].strip().rstrip("!") for matcher in matchers.split(",")}
         assert labels <= {*EXPORTED[name].labels, *OF_PROMETHEUS}
 
 
 def test_every_reason_that_an_alert_names_exists() -> None:
     codes = {reason.code for reason in Reason}
-    named = [one for rule in rules() for one in re.findall(r'reason=~?"([^"]+)"', rule["expr"])]
+    named = [
+        alternatives for rule in rules() for alternatives in re.findall(r'reason=~?"([^"]+)"', rule["expr"])
+    ]
     assert named
     for pattern in named:
-        for one in pattern.split("|"):
-            assert any(re.fullmatch(one, code) for code in codes), one
+        for alternative in pattern.split("|"):
+            assert any(re.fullmatch(alternative, code) for code in codes), alternative
 
 
 def test_every_alert_that_operators_read_of_exists() -> None:
@@ -76,7 +78,7 @@ def test_every_alert_that_operators_read_of_exists() -> None:
 
 def test_every_alert_is_tested() -> None:
     tested = yaml.safe_load((FOLDER / "alerts_test.yaml").read_text("utf-8"))["tests"]
-    fired = {one["alertname"] for test in tested for one in test["alert_rule_test"] if one["exp_alerts"]}
+    fired = {case["alertname"] for test in tested for case in test["alert_rule_test"] if case["exp_alerts"]}
     assert fired == {rule["alert"] for rule in rules()}
 
 
@@ -94,8 +96,11 @@ def test_alerts_fire_when_they_should_and_not_before() -> None:
 
 @pytest.mark.processes
 def test_prometheus_understands_every_expression_of_the_dashboard(tmp_path: Path) -> None:
-    asked = [one.replace("$__rate_interval", "1m").replace("$instance", ".*") for one in expressions()]
-    recorded = [{"record": f"panel:{number}", "expr": one} for number, one in enumerate(asked)]
+    asked = [
+        expression.replace("$__rate_interval", "1m").replace("$instance", ".*")
+        for expression in expressions()
+    ]
+    recorded = [{"record": f"panel:{number}", "expr": expression} for number, expression in enumerate(asked)]
     file = tmp_path / "rules.yaml"
     file.write_text(yaml.safe_dump({"groups": [{"name": "panels", "rules": recorded}]}), "utf-8")
     ran = subprocess.run(

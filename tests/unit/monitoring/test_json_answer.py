@@ -23,7 +23,7 @@ async def test_data_reads_as_it_was_however_deep_it_is(data: Any) -> None:
 
 async def test_an_asynchronous_iterator_is_a_list() -> None:
     async def each(items: list[Any]) -> AsyncIterator[Any]:
-        for one in items:
-            yield one
+        for item in items:
+            yield item
 
     assert await written({"none": each([]), "some": each([1, DEEP])}) == {"none": [], "some": [1, DEEP]}

@@ -21,18 +21,18 @@ def as_alert(told: dict[str, Any]) -> Alert:
 def plain(notice: dict[str, Any]) -> dict[str, Any]:
     """With times as numbers: Go writes a second's billionths."""
     alerts = [
-        one | {name: datetime.fromisoformat(one[name]) for name in ("startsAt", "endsAt")}
-        for one in notice["alerts"]
+        alert | {name: datetime.fromisoformat(alert[name]) for name in ("startsAt", "endsAt")}
+        for alert in notice["alerts"]
     ]
     return {name: value for name, value in notice.items() if name not in ITS_OWN} | {"alerts": alerts}
 
 
 def test_a_notice_is_the_same_as_alertmanagers_down_to_the_fingerprints() -> None:
     recorded = json.loads(RECORDED.read_text("utf-8"))
-    alerts = {frozenset(one["labels"].items()): as_alert(one) for one in recorded["alerts"]}
+    alerts = {frozenset(alert["labels"].items()): as_alert(alert) for alert in recorded["alerts"]}
     notice = Notification(
-        {labels: one for labels, one in alerts.items() if one.is_firing},
-        {labels: one for labels, one in alerts.items() if not one.is_firing},
+        {labels: alert for labels, alert in alerts.items() if alert.is_firing},
+        {labels: alert for labels, alert in alerts.items() if not alert.is_firing},
     )
     assert len(notice.firing) == len(notice.resolved) == 1
     ours = json.loads(json.dumps(webhook_payload(notice)))

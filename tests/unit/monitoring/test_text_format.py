@@ -30,9 +30,9 @@ HEAD = Metric("node_head", MetricType.GAUGE, "Two\nlines.")
 def read(text: str) -> dict[tuple[object, ...], float]:
     """By kind, name and labels, as a reader of another house finds them."""
     return {
-        (family.type, family.documentation, one.name, *sorted(one.labels.items())): one.value
+        (family.type, family.documentation, sample.name, *sorted(sample.labels.items())): sample.value
         for family in text_string_to_metric_families(text)
-        for one in family.samples
+        for sample in family.samples
     }
 
 

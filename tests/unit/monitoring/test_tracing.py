@@ -110,7 +110,7 @@ async def test_what_a_collector_could_not_take_waits_and_of_too_much_the_oldest_
             await eventually(lambda: len(collector.headers) >= 2)
             collector.status = 200
             await collector.until("10")
-        assert [one.name for one in collector.spans] == [str(number) for number in range(3, 11)]
+        assert [span.name for span in collector.spans] == [str(number) for number in range(3, 11)]
 
 
 @on_virtual_time_with_http
@@ -140,7 +140,7 @@ async def test_a_batch_that_otlp_forbids_to_send_again_does_not_keep_the_others(
             collector.status = 200
             tell(tracer, "right")
             await collector.until("right")
-        assert [one.name for one in collector.spans] == ["right"]
+        assert [span.name for span in collector.spans] == ["right"]
 
 
 async def test_nodes_of_the_same_ratio_tell_of_the_same_executions() -> None:
@@ -149,7 +149,7 @@ async def test_nodes_of_the_same_ratio_tell_of_the_same_executions() -> None:
     chosen = []
     for name in ("0x01", "0x02"):
         async with open_tracer(config, "agent", name) as tracer:
-            chosen.append([one for one in executions if tracer.is_sampled(one)])
+            chosen.append([execution for execution in executions if tracer.is_sampled(execution)])
     assert chosen[0] == chosen[1]
     assert len(chosen[0]) == 64
 

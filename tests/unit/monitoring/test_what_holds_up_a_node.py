@@ -27,7 +27,7 @@ from hourglass.reasons import NODE_BLOCKING_REASONS, Reason
 PHASES = 100
 
 
-@pytest.mark.parametrize("reason", [one for one in Reason if one in NODE_BLOCKING_REASONS])
+@pytest.mark.parametrize("reason", [reason for reason in Reason if reason in NODE_BLOCKING_REASONS])
 async def test_health_and_doctor_name_it_and_the_log_warns_a_few_times_for_a_hundred_phases(
     reason: Reason,
 ) -> None:
@@ -38,7 +38,7 @@ async def test_health_and_doctor_name_it_and_the_log_warns_a_few_times_for_a_hun
         for _ in range(PHASES):
             SessionDriver(session, edges, StepTimes())._log_problem(None, reason, "")
         RefusalLog().record(reason, "")
-    assert {one["log_level"] for one in logged} == {"warning"}
+    assert {entry["log_level"] for entry in logged} == {"warning"}
     assert len(logged) < 20
 
     async def fail() -> None:
@@ -59,7 +59,7 @@ async def test_health_and_doctor_name_it_and_the_log_warns_a_few_times_for_a_hun
         settings = AgentConfig.model_construct(api=SimpleNamespace(**api))
         keys = OpenedResource("its keys", NodeKeys(samples.OPERATORS[0]))
         examined = cast(NodeResources, SimpleNamespace(settings=settings, keys=keys))
-        (found,) = [one async for one in check_running_node(examined)]
+        (found,) = [result async for result in check_running_node(examined)]
     assert said is not None
     assert reason.advice in said
     assert (found.reason, found.remedy) == (reason, reason.advice)

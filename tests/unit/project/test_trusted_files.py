@@ -112,8 +112,8 @@ def test_parent_project_file_owned_by_another_user_is_rejected(code: Path) -> No
 
 def test_a_file_is_allowed_as_it_is_and_a_folder_with_all_that_comes(below: Path) -> None:
     file, other = below / "network.yaml", below / "other.yaml"
-    for one in (file, other):
-        one.write_text("before")
+    for path in (file, other):
+        path.write_text("before")
     trust(file)
     assert (is_trusted(file), is_trusted(other)) == (True, False)
     file.write_text("after")

@@ -144,7 +144,7 @@ def test_a_workflow_may_be_in_a_package(
 
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(sys, "path", [*sys.path])
-    for module in [one for one in sys.modules if one.partition(".")[0] in ("desk", "names")]:
+    for module in [name for name in sys.modules if name.partition(".")[0] in ("desk", "names")]:
         monkeypatch.delitem(sys.modules, module)
     assert load_workflow(spec).name == "packed"
     assert hasattr(sys.modules.get("json", json), "loads")

@@ -50,9 +50,12 @@ def timed_out(attempt: int = 1) -> PhaseTimedOut:
 def test_each_attempt_has_the_events_that_opened_and_ended_it() -> None:
     again = replace(STARTED, attempt=Attempt(2))
     both = found(STARTED, timed_out(), again, timed_out(2), WorkflowFailed(EXECUTION, PHASE))
-    blocks = [(one.started.attempt, one.first.block, one.last and one.last.block) for one in both]
+    blocks = [
+        (attempt.started.attempt, attempt.first.block, attempt.last and attempt.last.block)
+        for attempt in both
+    ]
     assert blocks == [(1, 1, 2), (2, 3, 4)]
-    assert all(one.is_timed_out(EARLY) for one in both)
+    assert all(attempt.is_timed_out(EARLY) for attempt in both)
 
 
 def test_a_deadline_that_has_passed_counts_though_nobody_told_the_contract() -> None:
@@ -66,7 +69,7 @@ def test_phases_side_by_side_all_time_out_though_the_first_ends_the_execution() 
     beside = replace(STARTED, phase_index=PhaseIndex(1))
     longer = replace(STARTED, phase_index=PhaseIndex(2), deadline=ChainTime(DEADLINE + 9))
     all_three = found(STARTED, beside, longer, timed_out(), WorkflowFailed(EXECUTION, PHASE))
-    assert [one.is_timed_out(ChainTime(DEADLINE + 99)) for one in all_three] == [True, True, False]
+    assert [attempt.is_timed_out(ChainTime(DEADLINE + 99)) for attempt in all_three] == [True, True, False]
 
 
 def test_an_attempt_that_completed_or_was_skipped_or_cancelled_did_not_time_out() -> None:

@@ -102,7 +102,7 @@ def test_a_phase_counts_by_its_end_however_long_ago_it_began(since: int, counted
 def test_a_table_that_cannot_be_had_takes_no_other_s_score_along(reason: Reason) -> None:
     asked = reader(reason)
     found = asyncio.run(asked.read_task_attempts(cast(Any, Mailbox())))
-    assert [one.table for one in found] == [samples.TABLE]
+    assert [attempt.table for attempt in found] == [samples.TABLE]
     assert asked.unreadable == {(SOMEBODY_S, reason): 1}
 
 

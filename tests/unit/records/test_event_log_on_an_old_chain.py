@@ -50,7 +50,10 @@ async def test_the_latest_executions_are_found_without_the_rest() -> None:
 
         for _ in range(2):
             await log.read_latest(is_enough)
-            found = [one.execution.execution_id for one in await list_executions(log, ExecutionFilter())]
+            found = [
+                execution.execution.execution_id
+                for execution in await list_executions(log, ExecutionFilter())
+            ]
             assert found == old.executed[:-3:-1]
         # One range more is too large for the endpoint.
         assert old.endpoint.request_counts["events"] <= 3 + 0.2 * BLOCKS / 10_000

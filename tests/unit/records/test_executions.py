@@ -39,11 +39,11 @@ async def test_of_thousands_of_executions_the_endpoint_is_asked_for_the_times_of
         log = EventLog(cast(Chain, counted))
         await log.read()
         assert [
-            one.execution.execution_id for one in await list_executions(log, ExecutionFilter())
+            execution.execution.execution_id for execution in await list_executions(log, ExecutionFilter())
         ] == started[::-1]
         assert counted.blocks == 0
         for latest in (1, 10, MANY):
             found = await list_executions(log, ExecutionFilter(since=times[-latest]))
-            assert [one.execution.execution_id for one in found] == started[::-1][:latest]
+            assert [execution.execution.execution_id for execution in found] == started[::-1][:latest]
         assert await list_executions(log, ExecutionFilter(since=ChainTime(times[-1] + 1))) == []
         assert counted.blocks < MANY // 2

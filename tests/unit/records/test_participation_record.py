@@ -35,10 +35,12 @@ def test_a_file_gives_back_what_was_written_also_several_one_behind_the_other(
 
 def test_all_that_is_proven_can_be_kept() -> None:
     said: dict[Message, int] = {REQUEST: ms(0), answer(0): ms(1), refused(1): ms(1)}
-    for one in (attempt((0,)), attempt(None)):
+    for ended_attempt in (attempt((0,)), attempt(None)):
         seen = samples.observation_message(2, 7)
-        proven = judged(one, {**said, seen: ms(2)}).proven
-        assert proven == ({**said} if one.certified else {answer(0): ms(1), refused(1): ms(1), seen: ms(2)})
+        proven = judged(ended_attempt, {**said, seen: ms(2)}).proven
+        assert proven == (
+            {**said} if ended_attempt.certified else {answer(0): ms(1), refused(1): ms(1), seen: ms(2)}
+        )
         assert decode_record(encode_record(proven)) == proven
 
 

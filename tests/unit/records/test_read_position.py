@@ -80,7 +80,7 @@ def test_a_time_is_a_place_as_well() -> None:
 
 def test_only_the_last_row_has_the_cursor() -> None:
     rows = with_cursor([{"n": 1}, {"n": 2}], ReadPosition(7))
-    assert [one["cursor"] for one in rows] == ["", "c1:7:0:"]
+    assert [row["cursor"] for row in rows] == ["", "c1:7:0:"]
     assert with_cursor([], ReadPosition(7)) == []
 
 
@@ -98,7 +98,7 @@ async def test_executions_that_have_changed_come_once_also_if_there_are_more_tha
         async def page(told: ReadPosition | None, limit: int) -> tuple[list[bytes], ReadPosition]:
             await log.read()
             shown, place = next_page(await list_executions(log, ExecutionFilter()), log, told, limit)
-            return [one.execution.execution_id for one in shown], again(place)
+            return [execution.execution.execution_id for execution in shown], again(place)
 
         old = [await world.execute(workflow) for _ in range(3)]
         shown, place = await page(None, 2)
@@ -114,8 +114,8 @@ async def test_executions_that_have_changed_come_once_also_if_there_are_more_tha
         await world.send(await world.build_result_submission(old[0], PHASE, b"long" * 1_000))
         assert (await page(place, 2))[0] == [old[0]], "it has ended since"
         (first,) = (
-            one
-            for one in await list_executions(log, ExecutionFilter())
-            if one.execution.execution_id == old[0]
+            execution
+            for execution in await list_executions(log, ExecutionFilter())
+            if execution.execution.execution_id == old[0]
         )
         assert first.result == "0x" + b"long".hex() * 1_000

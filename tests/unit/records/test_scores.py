@@ -24,7 +24,7 @@ def parts(
 
 
 def scored(*groups: list[Participation]) -> Score:
-    (score,) = compute_scores([one for group in groups for one in group])
+    (score,) = compute_scores([participation for group in groups for participation in group])
     return score
 
 
@@ -116,7 +116,9 @@ def test_answering_more_or_faster_never_lowers_a_tier(in_time: int, missed: int,
 @given(st.data())
 def test_shares_add_up_and_the_order_of_attempts_does_not_matter(data: st.DataObject) -> None:
     some = data.draw(st.lists(attempts(), min_size=1, max_size=4))
-    found = [part for one in some for part in judged(one, data.draw(honest(one.table))).participations]
+    found = [
+        part for attempt in some for part in judged(attempt, data.draw(honest(attempt.table))).participations
+    ]
     scores = compute_scores(found)
     assert sum(score.assigned_count for score in scores) == len(found)
     for score in scores:

@@ -183,7 +183,7 @@ def heard_later(
 
 
 def test_who_answered_what_the_bus_has_forgotten_is_not_said_to_have_been_silent() -> None:
-    assert {one.operator for one in heard_later().misses} == set(OPERATORS[2:])
+    assert {miss.operator for miss in heard_later().misses} == set(OPERATORS[2:])
     for verdict in (heard_later(RESPONSES.name), heard_later(as_of=STARTED_AT + MAX_AGE_S)):
         assert (verdict.cause, verdict.misses) == (Reason.FORGOTTEN, ())
 
@@ -220,7 +220,7 @@ def test_who_was_asked_again_while_it_worked_and_then_observed_is_not_missing() 
 
 def test_what_the_code_did_wrong_is_the_cause_though_another_workflow_blocked_its_process_later() -> None:
     wrong, blocked = refusal(0, Reason.HANDLER_WRONG_TYPE.code), refusal(0, Reason.HANDLER_TIMED_OUT.code)
-    (miss,) = [one for one in heard_later(answers=(wrong, blocked)).misses if one.operator == OPERATORS[0]]
+    (miss,) = [miss for miss in heard_later(answers=(wrong, blocked)).misses if miss.operator == OPERATORS[0]]
     assert miss.problem.reason is Reason.HANDLER_WRONG_TYPE
 
 
@@ -235,7 +235,7 @@ async def test_a_node_s_log_gives_a_reason_for_the_attempt_in_which_it_was_writt
     verdict = await Sources(names={str(OPERATORS[0]): "operator-1"}, logs=read_logs([log])).build_verdict(
         OPEN
     )
-    assert [one.problem.code for one in verdict.misses] == ([said["reason"]] if seconds > 0 else [])
+    assert [miss.problem.code for miss in verdict.misses] == ([said["reason"]] if seconds > 0 else [])
 
 
 async def test_that_a_phase_was_over_by_then_hides_no_reason_in_a_node_s_log(tmp_path: Path) -> None:
@@ -257,7 +257,7 @@ async def test_that_a_phase_was_over_by_then_hides_no_reason_in_a_node_s_log(tmp
     names = {str(who): log.stem for who, log in zip(OPERATORS[:2], logs, strict=True)}
     ended = replace(OPEN, status=PhaseStatus.TIMED_OUT, as_of=ChainTime(DEADLINE + 2))
     verdict = await Sources(names=names, logs=read_logs(logs)).build_verdict(ended)
-    assert [one.problem.code for one in verdict.misses] == [failed["reason"], cut_off["reason"]]
+    assert [miss.problem.code for miss in verdict.misses] == [failed["reason"], cut_off["reason"]]
 
 
 @pytest.mark.parametrize("about", [{EXECUTION}, {EXECUTION, bytes(32)}, None])
@@ -267,11 +267,11 @@ async def test_of_a_long_log_a_reader_keeps_what_tells_of_the_execution(tmp_path
 
     async def misses_after(*said):
         with log.open("a") as file:
-            for one in said:
+            for row in said:
                 when = datetime.fromtimestamp(STARTED_AT + 1, UTC).isoformat()
-                file.write(json.dumps(one | {"timestamp": when}) + "\n")
+                file.write(json.dumps(row | {"timestamp": when}) + "\n")
         verdict = await Sources(names=names, logs=reader.lines()).build_verdict(OPEN)
-        return [one.problem.code for one in verdict.misses]
+        return [miss.problem.code for miss in verdict.misses]
 
     log.touch()
     signed = {"event": "signed", "execution": other, "phase": 0}

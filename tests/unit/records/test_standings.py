@@ -123,7 +123,10 @@ def test_whoever_was_away_and_says_so_counts_as_late_and_not_as_silent() -> None
 def test_a_refusal_tells_its_reason_and_an_answer_after_it_counts() -> None:
     said = {answer(0): IN_TIME, answer(3): ms(3), refused(3): IN_TIME, refused(4, code="bad"): IN_TIME}
     parts = judged(CERTIFIED, said).participations
-    assert [(one.standing.value, one.reason) for one in parts[3:]] == [("in_time", ""), ("refused", "bad")]
+    assert [(participation.standing.value, participation.reason) for participation in parts[3:]] == [
+        ("in_time", ""),
+        ("refused", "bad"),
+    ]
 
 
 AHEAD = samples.OBSERVATION_SLOT.in_round(FIRST_SPECULATIVE_ROUND)
@@ -147,8 +150,8 @@ def test_of_what_was_signed_ahead_of_its_start_silence_counts_for_those_who_have
     assert latency(ahead, {}) is None, "nobody knows when it was asked"
     again = attempt((3,), round=FIRST_SPECULATIVE_ROUND)
     first, second, third = (
-        [part.standing.value for part in one.participations]
-        for one in classify_attempts([ahead, again, ahead], {}, entropy)
+        [part.standing.value for part in attempt.participations]
+        for attempt in classify_attempts([ahead, again, ahead], {}, entropy)
     )
     assert first == ["in_time", "in_time", "ahead", "ahead", "ahead"]
     assert second == ["absent", "absent", "ahead", "in_time", "ahead"]
@@ -161,7 +164,11 @@ def test_who_has_signed_ahead_for_inputs_that_did_not_come_can_t_sign_again_and_
     signature = sign(samples.KEYS[2], digest, samples.BACKEND).to_bytes()
     in_vain = replace(answer(2, slot=AHEAD), inputs_hash=other, signature=signature)
     found = classify_attempt(ahead, {in_vain: BEFORE_START}, entropy, able=samples.OPERATORS)
-    assert [one.standing.value for one in found.participations[2:]] == ["ahead", "absent", "absent"]
+    assert [participation.standing.value for participation in found.participations[2:]] == [
+        "ahead",
+        "absent",
+        "absent",
+    ]
 
 
 def test_who_was_asked_ahead_of_the_start_in_vain_is_judged_by_what_it_said_after_it() -> None:
@@ -173,7 +180,13 @@ def test_who_was_asked_ahead_of_the_start_in_vain_is_judged_by_what_it_said_afte
         **{answer(number): IN_TIME for number in (0, 1, 2)},
     }
     parts = judged(CERTIFIED, said).participations
-    assert [one.standing.value for one in parts] == ["in_time", "in_time", "in_time", "silent", "silent"]
+    assert [participation.standing.value for participation in parts] == [
+        "in_time",
+        "in_time",
+        "in_time",
+        "silent",
+        "silent",
+    ]
     assert parts[0].latency == Latency(800, samples.TIMEOUT_S * 1_000, True)
     assert standings(attempt(None), said)[3:] == ["silent", "silent"]
 
@@ -231,8 +244,12 @@ def test_ticks_are_counted_beside_the_phase_by_the_values_that_the_series_has() 
         answer(0, series): ms(3),
     }
     parts = judged(ticking, said).participations
-    assert [(one.ticks, one.ticks_certified) for one in parts[:3]] == [(2, 2), (0, 2), (1, 2)]
-    assert [one.standing for one in parts[:2]] == [ParticipationOutcome.IN_TIME] * 2
+    assert [(participation.ticks, participation.ticks_certified) for participation in parts[:3]] == [
+        (2, 2),
+        (0, 2),
+        (1, 2),
+    ]
+    assert [participation.standing for participation in parts[:2]] == [ParticipationOutcome.IN_TIME] * 2
     assert judged(ticking, {}).participations[0].ticks_certified == 0, "nobody remembers any"
 
 
@@ -275,7 +292,10 @@ def test_a_flood_by_an_operator_is_not_read_to_its_end_and_hides_no_answer() -> 
     }
     said: dict[Message, int] = {**flood, answer(0): IN_TIME, answer(3): IN_TIME}
     found = judged(CERTIFIED, said)
-    assert [one.standing.value for one in found.participations][::3] == ["wrong", "in_time"]
+    assert [participation.standing.value for participation in found.participations][::3] == [
+        "wrong",
+        "in_time",
+    ]
     assert len(found.proven) == MAX_DIGESTS_PER_OPERATOR + 1
     assert {answer(0), answer(3)} <= found.proven.keys()
 

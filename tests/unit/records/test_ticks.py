@@ -63,15 +63,17 @@ def snapshot(*ticks: dict[str, Any], tick: int = 0, **changes: Any) -> dict[str,
 
 
 def verdict_of(attempt: PhaseAttempt, *snapshots: dict[str, Any]) -> Verdict:
-    ticks = [explain(one, merge_attempt_responses(snapshots, one)) for one in known_ticks(attempt, snapshots)]
+    ticks = [
+        explain(tick, merge_attempt_responses(snapshots, tick)) for tick in known_ticks(attempt, snapshots)
+    ]
     return add_tick_verdicts(explain(attempt, merge_attempt_responses(snapshots, attempt)), ticks)
 
 
 def missing(verdict: Verdict) -> dict[int, dict[int, str]]:
     return {
-        one.attempt.slot.tick: {OPERATORS.index(miss.operator): miss.problem.code for miss in one.misses}
-        for one in verdict.ticks
-        if one.misses
+        tick.attempt.slot.tick: {OPERATORS.index(miss.operator): miss.problem.code for miss in tick.misses}
+        for tick in verdict.ticks
+        if tick.misses
     }
 
 
@@ -93,7 +95,7 @@ def test_a_completed_series_says_which_ticks_it_lacks_and_for_whose_sake() -> No
         "did not sign: the handler raised an exception. Tick 3 completed with 92.0 % of the stake"
     ) in VerdictText(verdict, NAMES).full_text()
     assert {
-        one["who"]: one["ticks"] for one in VerdictText(verdict, NAMES).detail_rows() if one["ticks"]
+        row["who"]: row["ticks"] for row in VerdictText(verdict, NAMES).detail_rows() if row["ticks"]
     } == {
         "operator-1": "tick 2",
         "operator-5": "tick 3",
@@ -116,14 +118,14 @@ def test_who_signed_another_value_at_a_tick_is_told_with_both_values(cut_short: 
     told = "operator-2 and operator-3 (40.0 %) signed other values (4998, and stop, the others 5001)"
     assert told in VerdictText(verdict, NAMES).full_text()
     details = {
-        one["detail"] for one in VerdictText(verdict, NAMES).detail_rows() if one["reason"] == "disagreed"
+        row["detail"] for row in VerdictText(verdict, NAMES).detail_rows() if row["reason"] == "disagreed"
     }
     assert details == {"it signed 4998, and stop"}
 
 
 def test_ticks_that_were_certified_since_the_newest_block_are_told() -> None:
     told = snapshot(*(known(tick, EVERYBODY) for tick in (1, 2, 3, 4)))
-    assert [one.slot.tick for one in known_ticks(RUNNING, [told])] == [1, 2, 3, 4]
+    assert [tick.slot.tick for tick in known_ticks(RUNNING, [told])] == [1, 2, 3, 4]
 
 
 def test_whoever_was_too_late_for_a_certified_tick_has_not_missed_it() -> None:
@@ -175,7 +177,9 @@ def test_without_any_witness_a_running_series_has_no_ticks_to_tell_of() -> None:
     [([2], "tick 2"), ([2, 3], "ticks 2 and 3"), ([1, 2, 3, 7], "ticks 1 to 3, 7"), ([1, 3], "ticks 1, 3")],
 )
 def test_ticks_in_a_row_are_told_as_a_span(ticks: list[int], told: str) -> None:
-    verdicts = [explain(RUNNING.at_tick(Tick(one), PhaseStatus.TIMED_OUT), NOTHING_KNOWN) for one in ticks]
+    verdicts = [
+        explain(RUNNING.at_tick(Tick(number), PhaseStatus.TIMED_OUT), NOTHING_KNOWN) for number in ticks
+    ]
     assert format_tick_numbers(verdicts) == told
 
 

@@ -99,10 +99,10 @@ def test_every_answer_of_an_operator_is_an_entry_of_its_own() -> None:
     signed = {"digest": "0xaa", "round": 0, "result": "0x05"}
     phases = [{"phase": 0, "attempt": 1, "operators": [operator], "digests": [signed]}]
     said = snapshots_to_entries(EXECUTION, phases, NAMES)
-    assert [one.what for one in said] == ["Observed", "Attested", "NotCounted"]
-    assert {one.who for one in said} == {"operator-1"}
+    assert [entry.what for entry in said] == ["Observed", "Attested", "NotCounted"]
+    assert {entry.who for entry in said} == {"operator-1"}
     assert said[2].detail.startswith("late: " + Reason.LATE.summary)
-    assert all(one.at is None for one in said), "nobody dated them"
+    assert all(entry.at is None for entry in said), "nobody dated them"
 
 
 def test_a_line_of_a_log_is_an_entry_if_it_is_about_an_execution() -> None:
@@ -129,7 +129,7 @@ def test_answers_stand_before_what_ended_their_attempt_and_at_the_end_while_it_i
         return TimelineEntry(None, Source.AGGREGATOR, EXECUTION, PHASE, attempt, "Attested")
 
     timeline = merge_timeline([event(STARTED), TIMED_OUT], [answer(2), answer(1)], [])
-    assert [(one.what, one.attempt) for one in timeline] == [
+    assert [(entry.what, entry.attempt) for entry in timeline] == [
         ("PhaseStarted", 1),
         ("Attested", 1),
         ("PhaseTimedOut", 1),
@@ -144,7 +144,7 @@ def test_lines_stand_by_their_clocks_and_never_before_what_caused_them() -> None
     timeline = merge_timeline(
         [event(STARTED), TIMED_OUT], [], [said(1_700_000_800.0), said(1_700_000_100.0), said(5.0)]
     )
-    assert [one.what for one in timeline] == [
+    assert [entry.what for entry in timeline] == [
         "PhaseStarted",
         "at 5.0",
         "at 1700000100.0",
@@ -157,14 +157,14 @@ def test_what_was_said_in_the_second_of_a_phase_s_end_stands_before_it() -> None
     said = TimelineEntry(1_700_000_701.9, Source.BUS, EXECUTION, PHASE, 1, "Attested")
     later = replace(said, at=1_700_000_702.0, what="Refused")
     timeline = merge_timeline([event(STARTED), TIMED_OUT], [], [later, said])
-    assert [one.what for one in timeline] == ["PhaseStarted", "Attested", "PhaseTimedOut", "Refused"]
+    assert [entry.what for entry in timeline] == ["PhaseStarted", "Attested", "PhaseTimedOut", "Refused"]
 
 
 def test_a_later_attempt_is_not_spoken_of_before_it_has_begun() -> None:
     again = event(replace(STARTED, attempt=Attempt(2)), 1_700_000_702)
     fast = TimelineEntry(1_700_000_701.5, Source.BUS, EXECUTION, PHASE, 2, "Asked")
     timeline = merge_timeline([event(STARTED), TIMED_OUT, again], [], [fast])
-    assert [one.what for one in timeline] == ["PhaseStarted", "PhaseTimedOut", "PhaseStarted", "Asked"]
+    assert [entry.what for entry in timeline] == ["PhaseStarted", "PhaseTimedOut", "PhaseStarted", "Asked"]
 
 
 def test_what_somebody_says_again_is_shown_once_with_its_first_time() -> None:
@@ -180,7 +180,9 @@ def test_of_one_operator_its_own_words_are_shown_and_the_chain_s() -> None:
     mine, theirs = (
         TimelineEntry(1.0, Source.BUS, EXECUTION, PHASE, 1, "Attested", who) for who in ("me", "you")
     )
-    chosen = [one for one in (chain, mine, theirs) if matches_filter(one, frozenset({EXECUTION}), None, "me")]
+    chosen = [
+        entry for entry in (chain, mine, theirs) if matches_filter(entry, frozenset({EXECUTION}), None, "me")
+    ]
     assert chosen == [chain, mine]
 
 
@@ -191,11 +193,13 @@ def test_a_phase_is_shown_with_what_happened_to_its_whole_execution_and_nobody_e
     )
     theirs = TimelineEntry(1.0, Source.CHAIN, OTHER, PHASE, 1, "PhaseStarted")
     chosen = [
-        one for one in (whole, mine, next_, theirs) if matches_filter(one, frozenset({EXECUTION}), PHASE)
+        entry
+        for entry in (whole, mine, next_, theirs)
+        if matches_filter(entry, frozenset({EXECUTION}), PHASE)
     ]
     assert chosen == [whole, mine]
     everything = [
-        one for one in (whole, mine, next_, theirs) if matches_filter(one, frozenset({EXECUTION}), None)
+        entry for entry in (whole, mine, next_, theirs) if matches_filter(entry, frozenset({EXECUTION}), None)
     ]
     assert everything == [whole, mine, next_]
 
@@ -220,7 +224,7 @@ def test_what_was_said_at_a_tick_is_told_as_its_value() -> None:
         observation_message(0, 0, slot=slot, observation=replace(observation(0, 0), value=value)),
         attestation(0, value, slot.in_round(Round(0))),
     )
-    assert [message_to_entry(one, 0.0, {}).detail for one in said] == ["tick 2, 5001", "tick 2, 5001"]
+    assert [message_to_entry(message, 0.0, {}).detail for message in said] == ["tick 2, 5001", "tick 2, 5001"]
 
 
 def test_what_was_said_ahead_of_a_phase_s_start_is_called_so_and_stands_before_it() -> None:
@@ -232,14 +236,14 @@ def test_what_was_said_ahead_of_a_phase_s_start_is_called_so_and_stands_before_i
         attestation(0, INT.encode(5), ahead),
         refusal(1, "not_ahead"),
     )
-    heard = [message_to_entry(one, 1_699_999_990.0 + place, {}) for place, one in enumerate(said)]
-    assert [one.detail for one in heard[:4]] == [
+    heard = [message_to_entry(message, 1_699_999_990.0 + place, {}) for place, message in enumerate(said)]
+    assert [entry.detail for entry in heard[:4]] == [
         "ahead of its start",
         "ahead of its start, 5",
         "ahead of its start, of 1 observations",
         "ahead of its start, 5",
     ]
-    assert all("tick" not in dict(one.data) for one in heard)
+    assert all("tick" not in dict(entry.data) for entry in heard)
     done = event(PhaseCompleted(EXECUTION, PHASE, Attempt(1), ahead.round, b"\x05", 9, 10, OPERATORS[0]))
     assert done.detail.startswith("the round ahead of its start, result")
     assert dict(done.data)["round"] == FIRST_SPECULATIVE_ROUND, "programs read the number"
@@ -257,9 +261,10 @@ def test_the_history_of_a_busy_workflow_is_told_in_no_time() -> None:
             TimelineEntry(at + 9, Source.CHAIN, *phase, 1, "PhaseCompleted"),
         ]
         lines += [
-            TimelineEntry(at + 0.5, Source.LOG, *phase, None, "signed", f"operator-{one}") for one in range(5)
+            TimelineEntry(at + 0.5, Source.LOG, *phase, None, "signed", f"operator-{index}")
+            for index in range(5)
         ]
-    events.sort(key=lambda one: one.at or 0.0)
+    events.sort(key=lambda entry: entry.at or 0.0)
     began = time.process_time()
     assert len(merge_timeline(events, [], lines)) == len(events) + len(lines)
     assert time.process_time() - began < 5 * PATIENCE

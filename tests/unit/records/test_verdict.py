@@ -53,7 +53,7 @@ def result(digest: str, round: int = 0) -> SignedResult:
 def answers(
     signed: dict[str, list[int]], reasons: dict[int, Reason] | None = None, troubles: tuple[Reason, ...] = ()
 ) -> OperatorResponses:
-    problems = {number: Problem(one.code, Source.AGGREGATOR) for number, one in (reasons or {}).items()}
+    problems = {number: Problem(reason.code, Source.AGGREGATOR) for number, reason in (reasons or {}).items()}
     whom = sorted({*problems, *(number for those in signed.values() for number in those)})
     return OperatorResponses(
         {
@@ -63,13 +63,13 @@ def answers(
             )
             for number in whom
         },
-        tuple(Problem(one.code, Source.AGGREGATOR) for one in troubles),
+        tuple(Problem(reason.code, Source.AGGREGATOR) for reason in troubles),
         from_aggregator=True,
     )
 
 
 def problems(verdict: Verdict) -> dict[Address, str]:
-    return {one.operator: one.problem.code for one in verdict.misses}
+    return {miss.operator: miss.problem.code for miss in verdict.misses}
 
 
 def sentence(verdict: Verdict) -> str:
@@ -251,7 +251,7 @@ def test_where_nobody_remembers_nothing_is_said_of_anybody_else() -> None:
     own_log = responses_from_problems({OPERATORS[4]: Problem("handler_failed", Source.LOG)})
     verdict = explain(attempt(), merge_responses((NOTHING_KNOWN, own_log)))
     assert verdict.cause is Reason.FORGOTTEN
-    assert [one.operator for one in verdict.misses] == [OPERATORS[4]], "its own log says so"
+    assert [miss.operator for miss in verdict.misses] == [OPERATORS[4]], "its own log says so"
     assert "the cause is unknown" in sentence(verdict)
 
 
@@ -283,8 +283,8 @@ def test_a_signature_in_a_lost_round_is_no_other_opinion() -> None:
 def test_stake_is_of_the_column_that_was_furthest_from_its_threshold() -> None:
     second = (10, 10, 10, 10, 960)
     rows = [
-        replace(one, weights=(*one.weights, StakeWeight(other)))
-        for one, other in zip(TABLE.operators, second, strict=True)
+        replace(operator, weights=(*operator.weights, StakeWeight(other)))
+        for operator, other in zip(TABLE.operators, second, strict=True)
     ]
     verdict = explain(attempt(table=replace(TABLE, operators=tuple(rows))), answers({A: [0, 1, 2, 3]}))
     assert (verdict.stake_signed, verdict.stake_total, verdict.stake_short) == (40, 1_000, 627)
@@ -306,7 +306,7 @@ def test_whoever_is_in_the_set_is_accounted_for_once_and_stake_adds_up(
         {n: Reason.HANDLER_FAILED for n, word in enumerate(said) if word == "refuses"},
     )
     verdict = explain(attempt(status=status), heard)
-    assert sorted((*verdict.signed, *(one.operator for one in verdict.misses))) == sorted(OPERATORS)
+    assert sorted((*verdict.signed, *(miss.operator for miss in verdict.misses))) == sorted(OPERATORS)
     signed = StakeWeight(sum(WEIGHTS[OPERATORS.index(who)] for who in verdict.signed))
     assert verdict.stake_signed == signed
     assert verdict.stake_short == missing_stake(signed, verdict.stake_total, THRESHOLD)
@@ -316,7 +316,7 @@ def test_whoever_is_in_the_set_is_accounted_for_once_and_stake_adds_up(
     assert sentence(verdict).endswith(".")
 
 
-@pytest.mark.parametrize("reason", [one for one in Reason if one is not Reason.NO_ANSWER])
+@pytest.mark.parametrize("reason", [reason for reason in Reason if reason is not Reason.NO_ANSWER])
 def test_every_reason_makes_a_sentence_and_a_line_of_proof(reason: Reason) -> None:
     teller = VerdictText(explain(attempt(), answers({A: [1]}, {0: reason})), NAMES)
     assert "operator-1 (40.0 %)" in teller.summary_sentence()

@@ -35,7 +35,7 @@ def heard(monkeypatch: pytest.MonkeyPatch) -> list[Event]:
 def repeating(times: int) -> RecordedAttempt:
     """One operator says the same so often, an hour apart, and nobody else says anything."""
     (attempt, *_) = recorded_attempts(decode_recording(RECORDING.read_bytes()))
-    first = next(one for one in attempt.messages if isinstance(one.message, Attestation))
+    first = next(message for message in attempt.messages if isinstance(message.message, Attestation))
     messages = tuple(RecordedMessage(first.at_ms + HOUR_MS * count, first.message) for count in range(times))
     return replace(attempt, messages=messages)
 

@@ -38,9 +38,9 @@ def code(example: str, name: str = "workflow") -> tuple[str, str]:
 def test_a_recorded_run_of_each_example_replays_to_the_bit(example: str) -> None:
     exit_code, found = command(example)
     assert exit_code == 0
-    assert {one["verdict"] for one in found} == {"exact"}
+    assert {row["verdict"] for row in found} == {"exact"}
     assert {"definition", "inputs", "signatures", "value", "decision", "certificate"} <= {
-        one["what"] for one in found
+        row["what"] for row in found
     }
 
 
@@ -49,13 +49,13 @@ def test_each_example_still_signs_what_was_signed(example: str) -> None:
     exit_code, found = command(example, *code(example))
     assert exit_code == 0
     assert found
-    assert all(one["verdict"] == "exact" and one["recorded"] == one["now"] for one in found)
+    assert all(row["verdict"] == "exact" and row["recorded"] == row["now"] for row in found)
 
 
 def test_new_code_that_would_sign_something_else_is_told_value_by_value() -> None:
     exit_code, found = command("price_agreement", *code("price_agreement", "broken"))
     assert exit_code == 1
-    assert [(one["phase"], one["recorded"], one["now"]) for one in found] == [
+    assert [(row["phase"], row["recorded"], row["now"]) for row in found] == [
         ("0 agree", "499806", "549786"),
         ("1 update", "b'ETH/USD=4998.06'", "b'broken'"),
     ]

@@ -36,8 +36,8 @@ def differences(recording: Recording) -> list[ReplayFinding]:
     """After it has become a file, with a hash of its own."""
     read = decode_recording(encode_recording(recording))
     attempts = asyncio.run(replay(read, BACKEND, lambda size: b"\x5e" * size))
-    found = [replay_definition(read), *(one for attempt in attempts for one in attempt.findings)]
-    return [one for one in found if one.verdict is not ReplayVerdict.EXACT]
+    found = [replay_definition(read), *(finding for attempt in attempts for finding in attempt.findings)]
+    return [finding for finding in found if finding.verdict is not ReplayVerdict.EXACT]
 
 
 def with_events(change: Callable[[RecordedEvent], RecordedEvent]) -> Recording:
@@ -47,7 +47,9 @@ def with_events(change: Callable[[RecordedEvent], RecordedEvent]) -> Recording:
 def with_messages(change: Callable[[Message], Message]) -> Recording:
     return replace(
         RECORDING,
-        messages=tuple(RecordedMessage(one.at_ms, change(one.message)) for one in RECORDING.messages),
+        messages=tuple(
+            RecordedMessage(message.at_ms, change(message.message)) for message in RECORDING.messages
+        ),
     )
 
 
@@ -105,7 +107,9 @@ def test_another_payload_does_not_hash_to_the_pinned_inputs() -> None:
             else one
         )
 
-    first = next(one for one in differences(with_events(change)) if one.verdict is ReplayVerdict.DIFFERS)
+    first = next(
+        finding for finding in differences(with_events(change)) if finding.verdict is ReplayVerdict.DIFFERS
+    )
     assert first.what == "inputs"
     assert "the contract pinned 0x" in first.detail
 
@@ -117,7 +121,7 @@ def test_another_result_is_neither_what_the_proposal_gives_nor_what_the_certific
             return one
         return replace(one, event=replace(event, result=(499_807).to_bytes(32, "big")))
 
-    found = {one.what: one.detail for one in differences(with_events(change))}
+    found = {finding.what: finding.detail for finding in differences(with_events(change))}
     assert found["value"] == "the proposal reduces to 499806, but a quorum signed 499807"
     assert found["decision"].endswith("the contract accepted 499807")
     assert found["certificate"].startswith("the certificate signs 0x")
@@ -139,17 +143,17 @@ def proposing(*some: slice) -> Recording:
     """In place of each proposal these, of a part of its observations each, by one aggregator."""
     by = AGGREGATORS[0]
     said: list[RecordedMessage] = []
-    for one in RECORDING.messages:
-        taken = one.message
+    for message in RECORDING.messages:
+        taken = message.message
         if not isinstance(taken, Proposal):
-            said.append(one)
+            said.append(message)
             continue
         for part in some:
             seen = taken.observations[part]
             digest = proposal_digest(taken.slot, taken.operator_set, taken.inputs_hash, seen)
             signature = sign_digest(by.secret, digest)
             made = replace(taken, observations=seen, aggregator=by.address, signature=signature)
-            said.append(RecordedMessage(one.at_ms, made))
+            said.append(RecordedMessage(message.at_ms, made))
     return replace(RECORDING, aggregators=(by.address,), messages=tuple(said))
 
 
@@ -170,16 +174,20 @@ def test_whose_turn_it_was_cannot_be_told_once_the_contract_lists_other_aggregat
 
 
 def test_an_attestation_that_its_operator_has_not_signed_is_named() -> None:
-    forged = next(one.message for one in RECORDING.messages if isinstance(one.message, Attestation))
+    forged = next(
+        message.message for message in RECORDING.messages if isinstance(message.message, Attestation)
+    )
     other = next(
-        one.message
-        for one in RECORDING.messages
-        if isinstance(one.message, Attestation) and one.message.operator != forged.operator
+        message.message
+        for message in RECORDING.messages
+        if isinstance(message.message, Attestation) and message.message.operator != forged.operator
     )
     found = differences(
-        with_messages(lambda one: replace(forged, signature=other.signature) if one == forged else one)
+        with_messages(
+            lambda change: replace(forged, signature=other.signature) if change == forged else change
+        )
     )
-    assert {one.what for one in found} == {"signatures", "certificate"}
+    assert {finding.what for finding in found} == {"signatures", "certificate"}
     assert str(forged.operator) in found[0].detail
 
 

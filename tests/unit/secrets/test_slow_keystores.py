@@ -76,7 +76,7 @@ async def test_a_node_works_on_while_a_keystore_is_opened_and_logs_why_it_takes_
         async with open_keys(SignerConfig.model_validate(settings), default_backend()) as opened:
             assert len(opened.bls) == 1
         working.cancel()
-    assert [(one["log_level"], one["file"]) for one in logs] == [("warning", account), ("warning", bls)]
+    assert [(entry["log_level"], entry["file"]) for entry in logs] == [("warning", account), ("warning", bls)]
     assert "scrypt" in logs[0]["cause"]
 
 

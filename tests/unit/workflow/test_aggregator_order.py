@@ -35,7 +35,7 @@ def test_every_aggregator_gets_its_round(listed: list[Address], execution: Execu
 
 
 def test_different_executions_begin_with_different_aggregators() -> None:
-    listed = [one.address for one in samples.AGGREGATORS]
+    listed = [aggregator.address for aggregator in samples.AGGREGATORS]
     first = {submission_order(listed, ExecutionId(bytes([n]) * 32), PhaseIndex(0))[0] for n in range(32)}
     assert first == set(listed)
 

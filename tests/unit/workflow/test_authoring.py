@@ -455,8 +455,8 @@ def test_the_same_workflow_is_worked_by_other_operator_sets() -> None:
     assert [phase.operator_set_id for phase in moved.phases] == [11, 3, 12, 2]
     assert [phase.operator_set_id for phase in before.phases] == [1, 3, 2, 2]
     back = [
-        replace(one, operator_set_id=old.operator_set_id)
-        for one, old in zip(moved.phases, before.phases, strict=True)
+        replace(phase, operator_set_id=old.operator_set_id)
+        for phase, old in zip(moved.phases, before.phases, strict=True)
     ]
     assert replace(moved, phases=tuple(back)) == before
     theirs = workflow.with_operator_sets({2: 5}, avs=str(OTHER_AVS)).compile()

@@ -51,8 +51,8 @@ def rules(phase: str, *lines: str) -> list[str]:
     """What is found in a handler with these lines."""
     body = "\n".join(f"    {line}" for line in lines)
     return [
-        one.rule.name
-        for one in reviewed(f"{phase}\nasync def handler(ctx: Context) -> int:\n{body}\n    return 1")
+        finding.rule.name
+        for finding in reviewed(f"{phase}\nasync def handler(ctx: Context) -> int:\n{body}\n    return 1")
     ]
 
 
@@ -222,7 +222,7 @@ async def fourth(ctx: Context) -> int:
     return both(ctx) if ctx.has_result(third) else 1
 """
     )
-    assert [(one.phase, one.code, one.rule.name) for one in found] == [
+    assert [(finding.phase, finding.code, finding.rule.name) for finding in found] == [
         (2, "ctx.result(second)", "not_in_after"),
         (3, "ctx.has_result(third)", "not_in_after"),
     ]
@@ -253,7 +253,11 @@ async def task(ctx: TaskContext) -> bytes:
     return os.urandom(4)
 """
     )
-    assert [(one.phase, one.rule.name) for one in found] == [(0, "chance"), (1, "clock"), (None, "chance")]
+    assert [(finding.phase, finding.rule.name) for finding in found] == [
+        (0, "chance"),
+        (1, "clock"),
+        (None, "chance"),
+    ]
 
 
 def test_functions_that_look_at_events_are_read_too() -> None:
@@ -263,7 +267,7 @@ def test_functions_that_look_at_events_are_read_too() -> None:
             f"from hourglass import chain_event\n@wf.conditional(when={when}, **common)\n"
             "async def handler(ctx: Context) -> int:\n    return 1"
         )
-        assert [one.rule.name for one in found] == ["chance"]
+        assert [finding.rule.name for finding in found] == ["chance"]
 
 
 @pytest.mark.parametrize(
@@ -283,7 +287,7 @@ def test_an_event_whose_indexed_arguments_are_not_marked_is_found(call: str, is_
         f"SWAP = 'Swap(address,uint256,uint256,address)'\n{COMPUTES}\nasync def handler(ctx: Context) -> int:\n"
         f"    {call}\n    return 1"
     )
-    assert [one.rule.name for one in found] == ["indexed"] * is_found
+    assert [finding.rule.name for finding in found] == ["indexed"] * is_found
 
 
 def test_a_finding_names_line_and_remedy_and_a_comment_silences_it() -> None:

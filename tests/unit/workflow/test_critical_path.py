@@ -96,6 +96,7 @@ def test_a_row_of_phases_takes_the_sum_of_its_timeouts_times_their_attempts(
     timeouts: list[int], attempts: int
 ) -> None:
     row = [
-        lasting(one, *([index - 1] if index else []), attempts=attempts) for index, one in enumerate(timeouts)
+        lasting(timeout_s, *([index - 1] if index else []), attempts=attempts)
+        for index, timeout_s in enumerate(timeouts)
     ]
     assert max_duration_s(of(*row)) == sum(timeouts) * attempts

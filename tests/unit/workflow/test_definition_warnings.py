@@ -47,12 +47,17 @@ ALICE = "0x" + "a1" * 20
 def warnings(workflow: Workflow) -> list[tuple[str, str | None]]:
     """Rules and the phases that they are about."""
     found = find_definition_warnings(workflow, workflow.compile())
-    assert all(one.severity is Severity.WARNING for one in found)
-    return [(one.rule, None if one.phase is None else workflow.phases[one.phase].name) for one in found]
+    assert all(finding.severity is Severity.WARNING for finding in found)
+    return [
+        (finding.rule, None if finding.phase is None else workflow.phases[finding.phase].name)
+        for finding in found
+    ]
 
 
 def text_of(workflow: Workflow, rule: str) -> str:
-    (found,) = [one for one in find_definition_warnings(workflow, workflow.compile()) if one.rule == rule]
+    (found,) = [
+        finding for finding in find_definition_warnings(workflow, workflow.compile()) if finding.rule == rule
+    ]
     return found.text
 
 
@@ -322,7 +327,7 @@ def test_a_handler_s_helpers_are_looked_at_too(helper: object, expected: object)
 
         @workflow.immediate(after=[maybe], operator_set=1, threshold=6_667, timeout=60)
         async def reader(ctx: Context) -> int:
-            return [_read(ctx, one) for one in (maybe,)][0]  # noqa: RUF015 - a function within a function
+            return [_read(ctx, phase) for phase in (maybe,)][0]  # noqa: RUF015 - a function within a function
     else:
 
         @workflow.immediate(after=[maybe], operator_set=1, threshold=6_667, timeout=60, name="reader")
@@ -460,7 +465,7 @@ def test_a_finding_says_which_phase_it_is_about() -> None:
         (int, union, "not iterable"),
         (
             int,
-            Reducer("average/1", lambda seen: sum(one.value for one in seen) / len(seen)),
+            Reducer("average/1", lambda seen: sum(observation.value for observation in seen) / len(seen)),
             "returned float",
         ),
     ],

@@ -95,12 +95,12 @@ def definitions(draw: st.DrawFn) -> WorkflowDefinition:
     names = draw(st.lists(NAMES, min_size=1, max_size=8, unique=True))
     phases: list[PhaseDefinition] = []
     for index, name in enumerate(names):
-        usable = [one for one in range(index) if not any(_stands_in(phases, one))]
+        usable = [position for position in range(index) if not any(_stands_in(phases, position))]
         after = draw(st.lists(st.sampled_from(usable), unique=True)) if usable else []
         free = [
-            one
-            for one in range(index)
-            if phases[one].options.on_failure is FailurePolicy.FAIL_EXECUTION
+            position
+            for position in range(index)
+            if phases[position].options.on_failure is FailurePolicy.FAIL_EXECUTION
             and not any(_needed(phases, index))
         ]
         wanted = draw(st.booleans())
@@ -116,13 +116,13 @@ def definitions(draw: st.DrawFn) -> WorkflowDefinition:
 
 def _stands_in(phases: Sequence[PhaseDefinition], index: int) -> list[bool]:
     return [
-        one.options.on_failure is FailurePolicy.FALLBACK and one.options.fallback_phase == index
-        for one in phases
+        phase.options.on_failure is FailurePolicy.FALLBACK and phase.options.fallback_phase == index
+        for phase in phases
     ]
 
 
 def _needed(phases: Sequence[PhaseDefinition], index: int) -> list[bool]:
-    return [index in one.dependencies for one in phases]
+    return [index in phase.dependencies for phase in phases]
 
 
 # ── What is said ──────────────────────────────────────────────────────────────────────────────────────
@@ -214,7 +214,7 @@ def test_whatever_a_name_holds_the_notation_stays_the_notation_and_the_name_is_r
     assert units.encode("utf-16", "surrogatepass").decode("utf-16") == definition.name
     nodes = [found for line in lines if (found := NODE.fullmatch(line))]
     assert [_from_entities(node["name"] or node["other"]) for node in nodes] == [
-        one.name for one in definition.phases
+        phase.name for phase in definition.phases
     ]
     edges = [line for line in lines if EDGE.fullmatch(line)]
     assert len(edges) == len(build_drawing(definition).edges)
@@ -239,17 +239,17 @@ class Drawn:
 
 def drawn(text: str) -> Drawn:
     root = Xml.fromstring(text)
-    groups = [one for one in root.iter(f"{SVG}g") if one.get("data-phase") is not None]
+    groups = [group for group in root.iter(f"{SVG}g") if group.get("data-phase") is not None]
     return Drawn(
-        [root.findtext(f"{SVG}title") or "", *(one.findtext(f"{SVG}title") or "" for one in groups)],
+        [root.findtext(f"{SVG}title") or "", *(group.findtext(f"{SVG}title") or "" for group in groups)],
         {
-            int(one.get("data-phase", "")): [line.text or "" for line in one.iter(f"{SVG}text")]
-            for one in groups
+            int(group.get("data-phase", "")): [line.text or "" for line in group.iter(f"{SVG}text")]
+            for group in groups
         },
         [
-            (one.get("data-edge", ""), "fallback" in one.get("class", ""))
-            for one in root.iter(f"{SVG}path")
-            if one.get("data-edge")
+            (path.get("data-edge", ""), "fallback" in path.get("class", ""))
+            for path in root.iter(f"{SVG}path")
+            if path.get("data-edge")
         ],
     )
 
@@ -277,10 +277,10 @@ def test_whatever_a_name_holds_the_svg_is_well_formed_and_says_the_name(
 ) -> None:
     found = drawn(render_svg(definition))
     assert found.titles[0] == _visible(definition.name)
-    for index, one in enumerate(definition.phases):
-        assert found.titles[index + 1].startswith(_visible(one.name) + "; ")
+    for index, phase in enumerate(definition.phases):
+        assert found.titles[index + 1].startswith(_visible(phase.name) + "; ")
         said = "".join(found.texts[index]).replace(" ", "")
-        assert said.startswith(_visible(one.name).replace(" ", "")[:16])
+        assert said.startswith(_visible(phase.name).replace(" ", "")[:16])
 
 
 def _visible(name: str) -> str:

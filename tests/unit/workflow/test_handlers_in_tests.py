@@ -56,7 +56,7 @@ async def test_a_test_gives_no_result_that_operators_could_not_read() -> None:
 
 
 def test_a_test_sees_that_a_reducer_gives_what_nobody_can_sign() -> None:
-    mean = Reducer[int]("mean/1", lambda seen: sum(one.value for one in seen) / len(seen))  # type: ignore[arg-type,return-value]
+    mean = Reducer[int]("mean/1", lambda seen: sum(observation.value for observation in seen) / len(seen))  # type: ignore[arg-type,return-value]
     other = Workflow("other")
 
     @other.coordination(operator_set=1, threshold="66.67%", timeout=60, reduce=mean)

@@ -41,8 +41,8 @@ def perps(*names: str, **options: Any) -> Workflow:
 @pytest.mark.parametrize("max_keys", [None, 500])
 def test_the_definition_says_that_a_stream_is_keyed_also_in_a_release(max_keys: int | None) -> None:
     definition = perps(max_keys=max_keys).compile()
-    for one in (definition, with_release(definition, bytes(32))):
-        plan = keyed_plan_of(one.phases[0])
+    for variant in (definition, with_release(definition, bytes(32))):
+        plan = keyed_plan_of(variant.phases[0])
         assert plan is not None
         assert (plan.max_keys, plan.reducer.split()[0]) == (max_keys or 0, "stake_weighted_median")
 

@@ -153,7 +153,7 @@ def test_names_differ_so_that_rules_cannot_be_confused_on_chain() -> None:
 def test_an_author_s_own_rule_is_a_reducer_of_that_name() -> None:
     @reducer("first/1")
     def first(observations: Sequence[Weighed[int]]) -> int:
-        return min(one.value for one in observations)
+        return min(observation.value for observation in observations)
 
     assert first.name == "first/1"
     assert first.reduce(seen((4, 1), (3, 1))) == 3
@@ -173,17 +173,21 @@ def test_a_minority_of_stake_cannot_move_a_median_or_trimmed_mean_out_of_the_oth
     honest: list[Weighed[int]], liars: list[Weighed[int]], case: tuple[Reducer[int], int, int]
 ) -> None:
     rule, share, of = case
-    others = sum(one.weight for one in honest)
+    others = sum(observation.weight for observation in honest)
     lying: list[Weighed[int]] = []
     for liar in liars:
         # Its stake, cut to what still makes the liars together less than their share of all.
-        most = (share * others - 1) // (of - share) - sum(one.weight for one in lying)
+        most = (share * others - 1) // (of - share) - sum(observation.weight for observation in lying)
         if most > 0:
             lying.append(Weighed(liar.value, StakeWeight(min(liar.weight, most))))
-    stake = sum(one.weight for one in lying)
+    stake = sum(observation.weight for observation in lying)
     assert of * stake < share * (others + stake)
     agreed = rule.reduce([*honest, *lying])
-    assert min(one.value for one in honest) <= agreed <= max(one.value for one in honest)
+    assert (
+        min(observation.value for observation in honest)
+        <= agreed
+        <= max(observation.value for observation in honest)
+    )
 
 
 @pytest.mark.parametrize(
@@ -207,12 +211,14 @@ def test_fewer_than_half_of_the_heads_cannot_move_the_plain_median_however_much_
 def test_a_majority_is_never_what_only_a_minority_observed(
     honest: list[Weighed[int]], liars: list[Weighed[int]]
 ) -> None:
-    assume(sum(one.weight for one in liars) <= sum(one.weight for one in honest))
+    assume(
+        sum(observation.weight for observation in liars) <= sum(observation.weight for observation in honest)
+    )
     try:
         agreed = majority.reduce([*honest, *liars])
     except ValueError:
         return
-    assert agreed in {one.value for one in honest}
+    assert agreed in {observation.value for observation in honest}
 
 
 # ── Rule by rule ──────────────────────────────────────────────────────────────────────────────────────
@@ -222,7 +228,7 @@ def test_a_majority_is_never_what_only_a_minority_observed(
 def test_a_rule_that_chooses_gives_what_somebody_observed(
     observations: list[Weighed[int]], rule: Reducer[int]
 ) -> None:
-    assert rule.reduce(observations) in {one.value for one in observations}
+    assert rule.reduce(observations) in {observation.value for observation in observations}
 
 
 @given(
@@ -233,7 +239,7 @@ def test_a_rule_that_chooses_gives_what_somebody_observed(
 def test_the_weighted_median_is_the_median_of_one_value_per_unit_of_stake(
     observations: list[Weighed[int]],
 ) -> None:
-    units = [one.value for one in observations for _ in range(one.weight)]
+    units = [observation.value for observation in observations for _ in range(observation.weight)]
     assert stake_weighted_median.reduce(observations) == median.reduce(seen(*((unit, 1) for unit in units)))
 
 
@@ -273,5 +279,5 @@ def test_a_majority_has_more_than_half_of_the_observing_stake() -> None:
 
 @given(weighed(INTEGERS))
 def test_minimum_and_maximum_bound_all_observations(observations: list[Weighed[int]]) -> None:
-    values = [one.value for one in observations]
+    values = [observation.value for observation in observations]
     assert all(minimum.reduce(observations) <= value <= maximum.reduce(observations) for value in values)

@@ -24,10 +24,10 @@ def seen(*values: Any) -> list[Weighed[Any]]:
 
 @given(LISTS)
 def test_union_and_intersection_are_sorted_sets(lists: list[list[Any]]) -> None:
-    items = [item for one in lists for item in one]
+    items = [item for items in lists for item in items]
     joined, common = union.reduce(seen(*lists)), intersection.reduce(seen(*lists))
     assert joined == sorted(set(items))
-    assert common == [item for item in joined if all(item in one for one in lists)]
+    assert common == [item for item in joined if all(item in items for items in lists)]
 
 
 def test_sets_are_sorted_as_their_items_are() -> None:
@@ -46,16 +46,16 @@ def test_what_one_operator_leaves_out_is_not_common_and_nothing_may_be() -> None
 @example([[1, 1, 0, 1], [1, 1, 0]])  # The longer one seems to stand first, too.
 def test_concatenation_keeps_every_item_and_each_list_s_own_order(lists: list[list[Any]]) -> None:
     joined = concatenation.reduce(seen(*lists))
-    assert any(joined == [item for one in order for item in one] for order in permutations(lists))
+    assert any(joined == [item for items in order for item in items] for order in permutations(lists))
 
 
 def test_concatenation_goes_by_the_encoded_bytes() -> None:
     assert concatenation.reduce(seen([9, 1], [-1], [2])) == [2, -1, 9, 1]
     assert concatenation.reduce(seen(b"b", b"ab", b"")) == b"abb"
     assert concatenation.reduce(seen("z", "ä", "a")) == "azä"
-    encodings = sorted(INTS.encode(one) for one in ([9, 1], [-1], [2]))
+    encodings = sorted(INTS.encode(items) for items in ([9, 1], [-1], [2]))
     assert concatenation.reduce(seen([9, 1], [-1], [2])) == [
-        item for one in encodings for item in INTS.decode(one)
+        item for encoding in encodings for item in INTS.decode(encoding)
     ]
 
 
@@ -73,7 +73,7 @@ def test_results_are_values_of_the_observations_type() -> None:
 
 @given(LISTS)
 def test_the_observed_lists_stay_as_they_are(lists: list[list[Any]]) -> None:
-    before = [list(one) for one in lists]
+    before = [list(items) for items in lists]
     for rule in (union, intersection, concatenation):
         rule.reduce(seen(*lists))
     assert lists == before

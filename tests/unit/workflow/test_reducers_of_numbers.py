@@ -29,12 +29,12 @@ observations = st.lists(
 
 @given(observations)
 def test_means_are_exact_and_rounded_down(given_values: list[Weighed[int]]) -> None:
-    stake = sum(one.weight for one in given_values)
+    stake = sum(observation.weight for observation in given_values)
     assert mean.reduce(given_values) == floor(
-        Fraction(sum(one.value for one in given_values), len(given_values))
+        Fraction(sum(observation.value for observation in given_values), len(given_values))
     )
     assert stake_weighted_mean.reduce(given_values) == floor(
-        sum(Fraction(one.weight, stake) * one.value for one in given_values)
+        sum(Fraction(observation.weight, stake) * observation.value for observation in given_values)
     )
 
 
@@ -42,8 +42,8 @@ def test_means_are_exact_and_rounded_down(given_values: list[Weighed[int]]) -> N
 def test_the_trimmed_mean_is_that_of_the_middle_third_of_one_value_per_third_of_a_unit_of_stake(
     given_values: list[Weighed[int]],
 ) -> None:
-    stake = sum(one.weight for one in given_values)
-    thirds = sorted(one.value for one in given_values for _ in range(3 * one.weight))
+    stake = sum(observation.weight for observation in given_values)
+    thirds = sorted(observation.value for observation in given_values for _ in range(3 * observation.weight))
     assert trimmed_mean.reduce(given_values) == floor(Fraction(sum(thirds[stake : 2 * stake]), stake))
 
 
@@ -74,7 +74,7 @@ def test_the_plain_mean_counts_heads_and_the_weighted_one_stake() -> None:
 
 @given(observations)
 def test_a_sum_is_right_or_refused(given_values: list[Weighed[int]]) -> None:
-    expected = sum(one.value for one in given_values)
+    expected = sum(observation.value for observation in given_values)
     if SMALLEST <= expected <= LARGEST:
         assert total.reduce(given_values) == expected
     else:

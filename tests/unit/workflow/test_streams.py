@@ -188,7 +188,7 @@ def test_its_result_is_read_as_the_latest_value() -> None:
 def test_any_reducer_will_do() -> None:
     @reducer("longest")
     def longest(seen: Any) -> str:
-        return max(one.value for one in seen)
+        return max(observation.value for observation in seen)
 
     workflow = Workflow("news")
 

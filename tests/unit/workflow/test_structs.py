@@ -207,9 +207,14 @@ def test_the_name_and_the_tolerance_follow_the_parts() -> None:
     custom: Reducer[Any] = Reducer("median,b=mode", median.reduce)
     many = {f"field_{number}": stake_weighted_median for number in range(60)}
     reducers = [by_field(a=median, b=mode), by_field(a=custom), by_field(**many), by_field(**many, last=mode)]
-    assert len({one.name for one in reducers}) == len(reducers)
-    assert max(len(one.name) for one in reducers) < 100
-    assert [one.tolerance and one.tolerance.share for one in reducers] == [0, None, Fraction(1, 2), 0]
+    assert len({reducer.name for reducer in reducers}) == len(reducers)
+    assert max(len(reducer.name) for reducer in reducers) < 100
+    assert [reducer.tolerance and reducer.tolerance.share for reducer in reducers] == [
+        0,
+        None,
+        Fraction(1, 2),
+        0,
+    ]
 
 
 @pytest.mark.parametrize("share", ["0/3", "3/3", "1/0", "100%", "third", 0.3])

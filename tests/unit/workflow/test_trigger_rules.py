@@ -94,9 +94,9 @@ def test_not_is_the_opposite_and_all_and_any_are_logic(chance: Random) -> None:
     cases = TriggerCases(chance)
     facts = cases.facts()
     conditions = [cases.leaf(chance.randrange(9)) for _ in range(3)]
-    datas = [cases.data(one, facts) for one in conditions]
+    datas = [cases.data(condition, facts) for condition in conditions]
     try:
-        each = [judged(one, data, facts) for one, data in zip(conditions, datas, strict=True)]
+        each = [judged(condition, data, facts) for condition, data in zip(conditions, datas, strict=True)]
     except TriggerDataError:
         for combined in (all_of(*conditions), any_of(*conditions), not_(any_of(*conditions))):
             with pytest.raises(TriggerDataError):
@@ -104,9 +104,9 @@ def test_not_is_the_opposite_and_all_and_any_are_logic(chance: Random) -> None:
         return
     assert judged(all_of(*conditions), parts(*datas), facts) == all(each)
     assert judged(any_of(*conditions), parts(*datas), facts) == any(each)
-    assert [judged(not_(one), data, facts) for one, data in zip(conditions, datas, strict=True)] == [
-        not one for one in each
-    ]
+    assert [
+        judged(not_(condition), data, facts) for condition, data in zip(conditions, datas, strict=True)
+    ] == [not outcome for outcome in each]
 
 
 # ── The chain's own facts ─────────────────────────────────────────────────────────────────────────────
@@ -294,7 +294,7 @@ def test_what_was_found_is_never_malformed(chance: Random) -> None:
     condition, facts = cases.condition(), cases.facts()
     for value in (None, cases.word(5_000)):
         data = build_trigger_data(
-            condition, value, signed(*SIGNERS[:3]), lambda one: encode_log(one.emitter, one.topics, b"")
+            condition, value, signed(*SIGNERS[:3]), lambda log: encode_log(log.emitter, log.topics, b"")
         )
         assert judged(condition, data, facts) in (True, False)
 

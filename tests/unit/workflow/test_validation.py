@@ -13,7 +13,7 @@ from hourglass.workflow.validation import MAX_OPERATOR_SET_ID, MAX_STAKE, valida
 
 
 @pytest.mark.parametrize(
-    ("rule", "definition"), [(rule, one) for rule, broken in IMPOSSIBLE.items() for one in broken]
+    ("rule", "definition"), [(rule, violation) for rule, broken in IMPOSSIBLE.items() for violation in broken]
 )
 def test_a_definition_that_breaks_a_rule_is_refused_by_the_rule_s_name(
     rule: str, definition: WorkflowDefinition

@@ -66,12 +66,12 @@ def test_the_winner_has_quorum_and_majority(
 ) -> None:
     rule = weighted_vote_with(quorum_bps=quorum_bps, majority_bps=majority_bps)
     stake = {
-        choice: sum(one.weight for one in ballots if one.value == choice)
+        choice: sum(ballot.weight for ballot in ballots if ballot.value == choice)
         for choice in ("yes", "no", "abstain")
     }
     voting = stake["yes"] + stake["no"]
     taken_part = voting > 0 and 10_000 * voting >= quorum_bps * (voting + stake["abstain"])
-    expected = [one for one in ("yes", "no") if taken_part and 10_000 * stake[one] > majority_bps * voting]
+    expected = [name for name in ("yes", "no") if taken_part and 10_000 * stake[name] > majority_bps * voting]
     assert winner(rule, ballots) == (expected[0] if expected else None)
     assert len(expected) < 2
 

@@ -62,7 +62,7 @@ async def test_consumers_are_named_once_and_follow_the_definition(shared_chain: 
                 "nothing is left to say"
             )
             found = [await deliveries.get_consumer(workflow_id, PhaseIndex(index)) for index in range(2)]
-            assert [(one.account, one.gas_limit) for one in found if one] == [
+            assert [(consumer.account, consumer.gas_limit) for consumer in found if consumer] == [
                 (FEED, 500_000),
                 (GUARD, 90_000),
             ]

@@ -158,7 +158,10 @@ async def completed(world: ChainUnderTest) -> tuple[WorkflowId, ExecutionId]:
 
 def price_feed(certified: ReportedResult, before: Sequence[ReportedResult]) -> None:
     """As the contract of that name."""
-    feed, latest = load_contract("PriceFeed"), max((one.execution_number for one in before), default=0)
+    feed, latest = (
+        load_contract("PriceFeed"),
+        max((delivery.execution_number for delivery in before), default=0),
+    )
     if certified.workflow_name != ONE_PHASE.name:
         raise ConsumerReverted(
             feed.encode_revert("OtherWorkflow", str(certified.creator), certified.workflow_name)
@@ -204,16 +207,16 @@ async def test_it_tells_of_starts_results_consumers_and_deliveries_in_order(scen
 
     told_by = AllEvents(chain, (deliveries,))
     logged = await told_by.events(BlockNumber(first.number + 1), head.number)
-    told = [one.event for one in logged]
+    told = [entry.event for entry in logged]
     assert told[0] == ConsumerSet(scene.workflow, FIRST, Consumer(feed, GAS_LIMIT))
     expected = [WorkflowExecutionStarted, PhaseStarted, PhaseCompleted, WorkflowCompleted]
-    assert [type(one) for one in told[1:5]] == expected
+    assert [type(event) for event in told[1:5]] == expected
     assert told[5:] == [Delivered(arguments.execution_id, FIRST, feed)]
-    assert [one.event for one in await deliveries.events_in_block(head)] == told[5:]
-    for one in logged:
-        block = await chain.block(one.block)
+    assert [logged.event for logged in await deliveries.events_in_block(head)] == told[5:]
+    for logged_event in logged:
+        block = await chain.block(logged_event.block)
         assert block is not None
-        assert (block.hash, one.log_index >= 0) == (one.block_hash, True)
+        assert (block.hash, logged_event.log_index >= 0) == (logged_event.block_hash, True)
 
     topics = load_contract("Deliveries").event_topic("Delivered"), arguments.execution_id, bytes(32)
     (log,) = await chain.logs_matching(deliveries.address, topics, BlockNumber(0), head.number)

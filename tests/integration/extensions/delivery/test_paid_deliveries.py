@@ -110,10 +110,10 @@ async def test_the_day_s_budget_counts_what_is_not_paid_back(scene: Scene) -> No
     spending = SpendingLimits(budget=Budget(100 * MILLI_ETHER))
     sender = TransactionSender(scene.chain, THIRD_PARTY, timeout_s=TIMEOUT_S, spending=spending)
     receipts = [await scene.delivered(sender) for _ in range(2)]
-    spent = sum(one.cost_wei - one.credited_wei for one in receipts)
+    spent = sum(receipt.cost_wei - receipt.credited_wei for receipt in receipts)
     assert sender.budget_left_wei == 100 * MILLI_ETHER - spent
-    assert 0 < spent < sum(one.cost_wei for one in receipts) // 10
-    assert spending.credited_wei == sum(one.credited_wei for one in receipts)
+    assert 0 < spent < sum(receipt.cost_wei for receipt in receipts) // 10
+    assert spending.credited_wei == sum(receipt.credited_wei for receipt in receipts)
 
 
 async def test_whoever_delivers_only_what_is_paid_for_waits_until_it_is(scene: Scene) -> None:

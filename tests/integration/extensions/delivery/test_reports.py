@@ -87,7 +87,7 @@ class Scene:
         which = expiring_report_id(report_id(terms.operator_set, told), int.from_bytes(report[-32:], "big"))
         slot = report_slot(self.chain.chain_id, self.reports.address, which, timestamp).in_round(Round(0))
         about = message_hash(slot, terms.operator_set, NO_INPUTS, report)
-        keys = {one.operator: one.key for one in MEMBERS[terms.operator_set]}
+        keys = {member.operator: member.key for member in MEMBERS[terms.operator_set]}
         chosen = [table.operators[index].address for index in signers]
         signatures = {who: sign(keys[who], table.digest(about), default_backend()) for who in chosen}
         return certify(table, about, signatures, default_backend())

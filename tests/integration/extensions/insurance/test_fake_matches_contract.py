@@ -70,7 +70,9 @@ async def scene(request: pytest.FixtureRequest, shared_chain: SharedChain) -> As
 
             async def kept() -> tuple[int, int, bool, int, int]:
                 own = ledger.latest_block.state.cover
-                owed = (own.owed_wei.get(one, 0) for one in (world.admin.address, THIRD_PARTY.address))
+                owed = (
+                    own.owed_wei.get(account, 0) for account in (world.admin.address, THIRD_PARTY.address)
+                )
                 (offer,) = own.offers
                 return offer.free_wei, offer.covered_wei, offer.is_suspended, *owed
 
@@ -88,7 +90,7 @@ async def scene(request: pytest.FixtureRequest, shared_chain: SharedChain) -> As
         async def read() -> tuple[int, int, bool, int, int]:
             _, free, _, _, _, covered, rests, _ = await chain.view(contract, at, "offers", 0)
             people = world.admin.address, THIRD_PARTY.address
-            (first,), (second,) = [await chain.view(contract, at, "owed", str(one)) for one in people]
+            (first,), (second,) = [await chain.view(contract, at, "owed", str(account)) for account in people]
             return free, covered, rests, first, second
 
         (account,) = await chain.view(contract, at, "accountOf", str(THIRD_PARTY.address))

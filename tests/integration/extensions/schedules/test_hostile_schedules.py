@@ -49,7 +49,7 @@ async def test_terms_that_cannot_be_read_or_shown_hide_no_other_schedule(
         await world.advance(120)
         for _ in range(2):
             timed = await schedules.list_served_schedules(for_events=False)
-            assert [(one.workflow, one.is_creator_owned) for one in timed] == [
+            assert [(schedule.workflow, schedule.is_creator_owned) for schedule in timed] == [
                 (ONE_PHASE.name, True),
                 ("late", False),
             ]

@@ -81,7 +81,9 @@ async def test_it_pays_for_a_start_after_its_first_result_and_is_never_asked_for
         assert isinstance(ready, StartOccurrence)
         assert not ready.is_paid
         receipt = await world.send(ready)
-        (started,) = (one.event for one in receipt.events if isinstance(one.event, WorkflowExecutionStarted))
+        (started,) = (
+            logged.event for logged in receipt.events if isinstance(logged.event, WorkflowExecutionStarted)
+        )
         again = await schedules.prepare_start(event, me)
         assert isinstance(again, StartRejection)
         assert (again.is_over, again.may_restart) == (True, False)
@@ -117,10 +119,10 @@ async def test_schedules_are_found_where_the_whole_list_is_too_much_for_the_endp
         fresh = EvmSchedules(schedules.chain, schedules.address)
         for _ in range(2):
             assert await event_schedules(fresh) == (made,)
-        assert [one.schedule for one in await fresh.list_event_overviews()] == [made.address]
+        assert [schedule.schedule for schedule in await fresh.list_event_overviews()] == [made.address]
         found: set[Address] = set()
         for _ in range(100):
-            found |= {one.schedule for one in await fresh.list_served_schedules(for_events=False)}
+            found |= {schedule.schedule for schedule in await fresh.list_served_schedules(for_events=False)}
         assert found == {timed}
 
 

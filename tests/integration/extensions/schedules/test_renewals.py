@@ -103,7 +103,9 @@ class World:
         """Send a call, and return the execution that it started."""
         receipt = await TransactionSender(self.home, self.account(who)).send(call)
         events = (logged.event for logged in receipt.events)
-        return next((one.execution_id for one in events if isinstance(one, WorkflowExecutionStarted)), None)
+        return next(
+            (event.execution_id for event in events if isinstance(event, WorkflowExecutionStarted)), None
+        )
 
     async def execute(self, who: int, creator: int, payload: bytes) -> ExecutionId:
         workflow = await self.home.latest_workflow(self.account(creator).address, "ticker")
@@ -214,7 +216,11 @@ def scans(monkeypatch: pytest.MonkeyPatch) -> list[Any]:
 
 
 def replacements(node: aggregator_node.AggregatorNode, account: RenewalAccount) -> list[Any]:
-    return [one for one in node.source.history.executions.values() if one.initiator == account.address]
+    return [
+        execution
+        for execution in node.source.history.executions.values()
+        if execution.initiator == account.address
+    ]
 
 
 @pytest.fixture
@@ -244,10 +250,10 @@ async def test_aggregators_replace_each_rejected_stream_once(tmp_path: Path, sca
             other = await start_aggregator(world, AGGREGATORS[1], stack)
 
             def payloads_of(account: RenewalAccount) -> list[bytes]:
-                return [one.payload for one in replacements(other, account)]
+                return [execution.payload for execution in replacements(other, account)]
 
             def rejections() -> list[list[int]]:
-                return [one["rejected_on"] for one in other.report.streams() if one["rejected_on"]]
+                return [stream["rejected_on"] for stream in other.report.streams() if stream["rejected_on"]]
 
             await eventually(lambda: len(node.report.streams()) == len(other.report.streams()) == 2)
             await source.disable(await source.newest(world.home))
@@ -329,7 +335,9 @@ async def test_a_renewal_account_pays_once_for_each_stream_and_table(tmp_path: P
         replacement = await renew(original)
         spent = account.balance_wei - (await world.renewal_account(ALICE)).balance_wei
         assert abs(await world.home.balance(caller) - before) < spent / 20, "the gas is reimbursed"
-        assert [await refusal(one, AGGREGATORS[1]) for one in (original, twin)] == ["NoNewerTable"] * 2
+        assert [await refusal(execution, AGGREGATORS[1]) for execution in (original, twin)] == [
+            "NoNewerTable"
+        ] * 2
 
         await world.transport(source)
         assert await refusal(replacement) == "NotRenewable"
@@ -376,9 +384,9 @@ async def test_an_upgrade_ends_a_replacement(tmp_path: Path, monkeypatch: pytest
         moved = await hand_over_streams(
             payer, [await world.home.latest_workflow(payer.address, "ticker")], None, 1
         )
-        assert {one.old: one.state for one in moved} == {original: "replaced", replacement: "replaced"}
+        assert {move.old: move.state for move in moved} == {original: "replaced", replacement: "replaced"}
         assert (await world.home.execution(replacement)).status is ExecutionStatus.CANCELLED
-        (new,) = {one.new for one in moved}
+        (new,) = {move.new for move in moved}
         assert str((await world.home.execution(new)).initiator) == row["schedule"]
         assert await renew(new), "the account also covers the new version"
 
@@ -390,8 +398,8 @@ async def test_both_operator_sets_of_a_workflow_are_replaced(tmp_path: Path) -> 
         members = [Member(operator(number), (10,), key) for number, key in keys(2).items()]
         script = await DeploymentScript.for_account(source.anvil, world.account(ALICE))
         script.call("LocalCore", source.core, GAS, "setMembers", sets[1], [str(m.operator) for m in members])
-        for one in members:
-            script.call("LocalCore", source.core, GAS, "setMember", sets[1], *one.as_call())
+        for member in members:
+            script.call("LocalCore", source.core, GAS, "setMember", sets[1], *member.as_call())
         await script.run()
         (info,) = await world.home.view(
             load_contract("LocalCore"), source.core, "calculateOperatorTable", OperatorSetId(LOCAL_AVS, 2)
@@ -432,7 +440,7 @@ async def test_both_operator_sets_of_a_workflow_are_replaced(tmp_path: Path) -> 
 
         await eventually(lambda: len(node.report.streams()) == 6)
         await eventually(
-            lambda: all(world.home.chain_id not in one["rejected_on"] for one in node.report.streams())
+            lambda: all(world.home.chain_id not in stream["rejected_on"] for stream in node.report.streams())
         )
         assert len(replacements(node, account)) == 2
         answer = await world.renewals.prepare_renewal(account, original, world.account(3).address)

@@ -98,7 +98,7 @@ async def test_the_contract_reads_cron_expressions_as_cron_does(shared_chain: Sh
             await sender.send(call)
             made = await schedules.latest_schedule_of_owner(deployed.admin.address)
             since = datetime.fromtimestamp((await schedules.chain.head()).timestamp, UTC)
-            expected = [int(one.timestamp()) for one in islice(CronSim(expression, since), COMING)]
+            expected = [int(moment.timestamp()) for moment in islice(CronSim(expression, since), COMING)]
             view = await schedules.view(made, COMING)
             assert list(view.upcoming) == expected, expression
             if "both" not in view.schedule.when:
@@ -220,7 +220,7 @@ async def test_its_latest_runs_need_no_block_from_before_its_creation(
         await sender.send(schedules.build_owner_call(made, "startNow"))
         await sender.send(schedules.build_owner_call(made, "setLimits", LIMITS.as_tuple()))
         runs = await EvmSchedules(cast(EvmChain, watched), schedules.address).latest_runs(made, 10)
-        assert [one.outcome for one in runs] == ["started"]
+        assert [run.outcome for run in runs] == ["started"]
         assert min(watched.asked) > before.number - 10
 
 

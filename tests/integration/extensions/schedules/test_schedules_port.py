@@ -112,7 +112,11 @@ class Scene:
         if isinstance(self.schedules, EvmSchedules):
             return await due_occurrences(self.schedules)
         found = await self.schedules.list_timed_overviews()
-        return tuple(Occurrence(one.schedule, one.due_at) for one in found if one.due_at is not None)
+        return tuple(
+            Occurrence(occurrence.schedule, occurrence.due_at)
+            for occurrence in found
+            if occurrence.due_at is not None
+        )
 
     async def by_owner(self, which: Address, function: str, *arguments: object) -> None:
         data = load_contract("TimedSchedule").encode_call(function, *arguments)
@@ -139,7 +143,7 @@ class Scene:
 
 
 def begun_by(receipt: Receipt) -> ExecutionId | None:
-    begun = [one.event for one in receipt.events if isinstance(one.event, WorkflowExecutionStarted)]
+    begun = [logged.event for logged in receipt.events if isinstance(logged.event, WorkflowExecutionStarted)]
     return begun[0].execution_id if begun else None
 
 
@@ -478,7 +482,7 @@ async def test_the_schedule_pays_for_its_owner_and_listed_aggregators_alone(scen
         await world.send(ready, who)
         paid.append(before - await world.chain.balance(made.address))
     assert paid[0] == 0
-    assert all(0 < one < ETHER // 100 for one in paid[1:])
+    assert all(0 < amount_wei < ETHER // 100 for amount_wei in paid[1:])
 
 
 async def test_an_event_whose_execution_failed_without_a_result_is_started_again(scene: Scene) -> None:

@@ -165,7 +165,7 @@ def test_a_server_that_has_no_other_name_listens_on_this_machine_alone(tmp_path:
     def listens(*options: str) -> str:
         answer("init", str(tmp_path), *NAMED, *options)
         line = next(
-            one for one in (tmp_path / "links.conf").read_text().splitlines() if one.startswith("listen")
+            line for line in (tmp_path / "links.conf").read_text().splitlines() if line.startswith("listen")
         )
         return line.removeprefix("listen: ")
 
@@ -257,7 +257,7 @@ def test_nodes_know_every_server_of_a_cluster_and_a_site_s_nodes_their_own(tmp_p
     everywhere = ",".join(f"tls://{name}.example.org:4222" for name in "abc")
     assert settings_of(tmp_path, f"aggregator-{AGGREGATOR[2:]}")["url"] == everywhere
     assert settings_of(tmp_path)["url"] == "tls://site.example.org:4222"
-    assert {one.name for one in (tmp_path / "servers").iterdir()} == {"a", "b", "c", "site"}
+    assert {path.name for path in (tmp_path / "servers").iterdir()} == {"a", "b", "c", "site"}
     answer("init", str(tmp_path), *NAMED, "--behind", "")
     assert settings_of(tmp_path)["url"] == everywhere
 

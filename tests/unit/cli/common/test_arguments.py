@@ -113,7 +113,7 @@ async def known(text: str, user: str = "") -> str:
         if user and request.headers.get("Authorization") != "Basic dXNlcjp0b3Agc2VjcmV0":
             return web.Response(status=401)
         method = (await request.json())["method"]
-        logs = [{"topics": ["0x", one]} for one in (ONE, OTHER, THIRD)]
+        logs = [{"topics": ["0x", suffix]} for suffix in (ONE, OTHER, THIRD)]
         return web.json_response({"result": "0x10" if method == "eth_blockNumber" else logs})
 
     async with listening(web.post("/", answer)) as url:

@@ -56,7 +56,7 @@ def near(tmp_path: Path) -> Path:
         (["workflow", "validate", "flows/"], ["flows/deep/oracle.py:prices"]),
         (["why", "0x"], []),
     ],
-    ids=lambda one: " ".join(one) or "nothing",
+    ids=lambda words: " ".join(words) or "nothing",
 )
 def test_the_shell_completes_what_is_known_near_by_and_is_silent_about_the_rest(
     words: list[str], offered: list[str], near: Path
@@ -166,7 +166,7 @@ def test_no_command_that_is_completed_often_waits_for_slow_libraries() -> None:
 def test_every_command_is_where_the_table_says() -> None:
     commands = typer.main.get_command(app).commands  # type: ignore[attr-defined]
     assert [command.name for command in commands.values()] == list(COMMANDS)
-    summaries = {name: " ".join(one.help.split("\n\n")[0].split()) for name, one in commands.items()}
+    summaries = {name: " ".join(command.help.split("\n\n")[0].split()) for name, command in commands.items()}
     assert summaries == {name: entry.summary for name, entry in COMMANDS.items()}
 
 
@@ -174,5 +174,8 @@ def test_executions_are_found_by_the_contract_s_own_event() -> None:
     compiled = json.loads(
         files("hourglass.chain").joinpath("abi", "WorkflowStateMachine.json").read_text("utf-8")
     )
-    (event,) = (one for one in compiled["abi"] if one.get("name") == "WorkflowExecutionStarted")
-    assert f"{event['name']}({','.join(one['type'] for one in event['inputs'])})" == EXECUTION_STARTED_EVENT
+    (event,) = (entry for entry in compiled["abi"] if entry.get("name") == "WorkflowExecutionStarted")
+    assert (
+        f"{event['name']}({','.join(parameter['type'] for parameter in event['inputs'])})"
+        == EXECUTION_STARTED_EVENT
+    )

@@ -26,7 +26,7 @@ from hourglass.reasons import Reason
         (SignerError(Reason.SIGNER_REFUSED), Exit.USAGE),
         (RevertedError(Reason.FEE_NOT_MET, "FeeNotPaid"), Exit.USAGE),
     ],
-    ids=lambda one: type(one).__name__,
+    ids=lambda error: type(error).__name__,
 )
 def test_what_the_user_can_correct_is_told_apart_from_what_can_t_be_reached(
     error: HourglassError, code: Exit

@@ -170,7 +170,7 @@ def test_every_setting_that_names_a_file_or_a_variable_counts_as_a_secret_from_e
         NetworkConfig,
         *filter(
             None,
-            (section_model(annotation_at(NetworkConfig, one)) for one in iter_setting_paths(NetworkConfig)),
+            (section_model(annotation_at(NetworkConfig, name)) for name in iter_setting_paths(NetworkConfig)),
         ),
     ]
     checked = 0

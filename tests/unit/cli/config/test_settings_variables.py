@@ -221,7 +221,7 @@ def test_variables_of_others_are_left_alone_and_a_likely_mistake_is_mentioned(
     monkeypatch.setenv("HOURGLASS_API_PORT", "tcp://10.0.0.1:9000")
     with capture_logs() as logs:
         load_node_settings(file_with(tmp_path, AGGREGATOR), AggregatorConfig)
-    assert [(one["variable"], one["advice"]) for one in logs] == [
+    assert [(entry["variable"], entry["advice"]) for entry in logs] == [
         ("HOURGLASS_API_PORT", "unknown setting; did you mean HOURGLASS_API__PORT?")
     ]
 

@@ -33,12 +33,12 @@ def project(monkeypatch: pytest.MonkeyPatch) -> ProjectSettings:
 
 
 def test_the_templates_settings_fit_the_context_that_a_new_project_has(project: ProjectSettings) -> None:
-    assert {one.id for one in project.operatorSets} >= {
+    assert {operator_set.id for operator_set in project.operatorSets} >= {
         project.aggregator.operatorSetId,
         project.executor.operatorSetId,
     }
-    for one in (*project.aggregator.operators, *project.executor.operators):
-        assert read().operator(one.address).address in OPERATORS
+    for operator in (*project.aggregator.operators, *project.executor.operators):
+        assert read().operator(operator.address).address in OPERATORS
 
 
 def test_operator_sets_are_listed_as_devkit_reads_them(project: ProjectSettings) -> None:

@@ -93,7 +93,9 @@ def test_the_aggregator_serves_the_avss_tasks_if_there_is_a_mailbox(
 def test_a_set_on_ecdsa_has_that_keystore_and_a_performer_is_handed_on(
     project: ProjectSettings, tmp_path: Path
 ) -> None:
-    sets = tuple(one.model_copy(update={"curve_type": "ECDSA"}) for one in project.operatorSets)
+    sets = tuple(
+        operator_set.model_copy(update={"curve_type": "ECDSA"}) for operator_set in project.operatorSets
+    )
     other = changed(project, performer={"address": "127.0.0.1:8080"}, modules=())
     node = prepare_agents(read(), other.model_copy(update={"operatorSets": sets}), tmp_path, BUS)[0]
     config = load_settings(settings_of(node), AgentConfig)
@@ -116,7 +118,7 @@ def test_other_commands_find_the_network_and_act_as_the_application(project: Pro
 
 
 def test_an_operator_without_keystores_for_the_set_is_named(project: ProjectSettings, tmp_path: Path) -> None:
-    operators = [one | {"keystores": []} for one in context()["operators"]]
+    operators = [operator | {"keystores": []} for operator in context()["operators"]]
     with pytest.raises(ConfigError) as refused:
         prepare_agents(read(operators=operators), project, tmp_path, BUS)
     assert OPERATORS[0] in refused.value.detail

@@ -60,7 +60,7 @@ def test_a_workflow_s_name_may_look_like_markup() -> None:
         effects.message_for_event(Delivered(RUN, UPDATE, FEED)),
         effects.message_for_event(WorkflowFailed(RUN, UPDATE)),
     )
-    assert [parse_markup(one or "").plain for one in told] == [
+    assert [parse_markup(text or "").plain for text in told] == [
         "✓ quote[/b]: Feed[/b] has acted on `update`: its result",
         "✗ quote[/b] failed: hourglass why 0x02020202",
     ]

@@ -306,8 +306,8 @@ def agent_settings(operator_sets: list[dict[str, Any]]) -> None:
         "operator_key": {"file": "operator"},
         "journal": "journal",
         "operator_sets": [
-            {"avs": REGISTRATION["avs"], "number": REGISTRATION["operator_set_id"], **one}
-            for one in operator_sets
+            {"avs": REGISTRATION["avs"], "number": REGISTRATION["operator_set_id"], **number}
+            for number in operator_sets
         ],
         "workflows": ["workflow.py:it"],
     }

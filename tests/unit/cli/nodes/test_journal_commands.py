@@ -53,7 +53,7 @@ def test_a_journal_is_exported_without_ever_being_in_memory_as_a_whole(tmp_path:
         large = replace(entry.attestation, result=bytes(MAX_RESULT_BYTES))
         slots = (large.slot._replace(round=Round(number)) for number in range(2, 1_000))
         journal.record_all(
-            (JournalEntry(entry.digest, replace(large, slot=one)) for one in slots),
+            (JournalEntry(entry.digest, replace(large, slot=slot)) for slot in slots),
             (),
             ChainTime(0),
             ChainTime(0),

@@ -52,7 +52,7 @@ def test_an_operator_is_named_as_the_network_s_file_has_it_or_by_address() -> No
 def test_people_see_columns_for_what_there_is_and_programs_everything() -> None:
     said = {REQUEST: ms(0), answer(0): IN_TIME, refused(3): IN_TIME}
     parts = judged(attempt((0, 1)), said).participations
-    scores = {one.operator: one for one in compute_scores(parts)}
+    scores = {score.operator: score for score in compute_scores(parts)}
     first, second, fourth = (
         format_score_table([scores[OPERATORS[number]]], NAMES)[0] for number in (0, 1, 3)
     )
@@ -85,7 +85,11 @@ def test_one_by_one_only_what_lowers_a_score_is_listed(
 ) -> None:
     said = {REQUEST: ms(0), answer(0): IN_TIME, refused(3): IN_TIME}
     ended = [judged(attempt(signers), said) for signers in ((0, 1, 2), None)]
-    unjudged = {one.standing for one in ended[1].participations if not one.standing.counts}
+    unjudged = {
+        participation.standing
+        for participation in ended[1].participations
+        if not participation.standing.counts
+    }
     assert unjudged == {ParticipationOutcome.UNDECIDED}
     monkeypatch.setattr(
         "hourglass.cli.operators.score._classify_participation", AsyncMock(return_value=ended)
@@ -96,7 +100,7 @@ def test_one_by_one_only_what_lowers_a_score_is_listed(
     (tmp_path / "network.yaml").write_text(json.dumps({"chain": chain}))
     arguments = ["operator", "score", "--each", "--network", str(tmp_path / "network.yaml"), "-o", "json"]
     listed = json.loads(CliRunner().invoke(app, arguments).stdout)
-    assert {one["standing"] for one in listed} == {"refused", "silent"}
+    assert {row["standing"] for row in listed} == {"refused", "silent"}
 
 
 @pytest.mark.processes

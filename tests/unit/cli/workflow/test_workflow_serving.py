@@ -19,7 +19,10 @@ DEFINITION = WorkflowDefinition("w", (samples.phase(),))
 def found(*answers: bool | None) -> list[tuple[str, str]]:
     """Rules and texts. The operators have 40, 25, 15, 12 and 8 % of the stake, and two thirds are needed."""
     serving = dict(zip(OPERATORS, answers, strict=True))
-    return [(one.rule, one.text) for one in evaluate_serving_stake(DEFINITION, [SET], {SET: TABLE}, serving)]
+    return [
+        (finding.rule, finding.text)
+        for finding in evaluate_serving_stake(DEFINITION, [SET], {SET: TABLE}, serving)
+    ]
 
 
 def test_a_workflow_that_nobody_serves_is_a_warning_with_what_to_do() -> None:
@@ -73,4 +76,4 @@ async def bus() -> AsyncIterator[MemoryBus]:
 
 async def test_agents_tell_what_they_serve_where_they_listen(bus: MemoryBus) -> None:
     serving = await query_serving_operators(bus, OPERATORS, DEFINITION)
-    assert [serving[one] for one in OPERATORS] == [True, False, True, None, False]
+    assert [serving[operator] for operator in OPERATORS] == [True, False, True, None, False]

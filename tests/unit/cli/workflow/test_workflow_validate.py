@@ -132,11 +132,14 @@ def test_a_scheduled_workflow_gets_the_cost_of_a_month(author: Author) -> None:
 def test_a_program_reads_phases_with_their_findings(author: Author) -> None:
     report = json.loads(author.validates(FINE, ODD, output="json").stdout)
     assert report["workflow"] == "[bold]w[/bold]"
-    assert [(one["phase"], one["name"], one["type"]) for one in report["phases"]] == [
+    assert [(phase["phase"], phase["name"], phase["type"]) for phase in report["phases"]] == [
         (0, "plain", "IMMEDIATE"),
         (1, "gate", "CONDITIONAL"),
     ]
-    assert [one["rule"] for one in report["phases"][1]["findings"]] == ["any_stake", "no_trigger_source"]
+    assert [finding["rule"] for finding in report["phases"][1]["findings"]] == [
+        "any_stake",
+        "no_trigger_source",
+    ]
     assert (report["network"], report["creator"], report["costs"]) == (None, None, None)
 
 
@@ -175,7 +178,7 @@ def test_the_table_has_the_stake_that_can_move_each_reduced_result(author: Autho
 def test_a_phase_says_what_is_stored_of_its_result(author: Author) -> None:
     hashed = FINE.replace("timeout=60", 'timeout=60, stored="hash"').replace("plain", "hashed")
     report = json.loads(author.validates(FINE, hashed, output="json").stdout)
-    assert [one["stored"] for one in report["phases"]] == ["bytes", "hash"]
+    assert [phase["stored"] for phase in report["phases"]] == ["bytes", "hash"]
     assert author.validates(FINE, hashed).stdout.count("long results stored by hash") == 1
 
 

@@ -25,7 +25,9 @@ async def test_a_transaction_is_read_once_unless_its_block_is_replaced() -> None
             emitter = await world.log([MOVED], bytes([number]))
         waiting = (EventSchedule(THIRD_PARTY.address, "service", emitter, (MOVED,), BlockNumber(0)),)
         first = await events.scan_events(waiting, None)
-        assert [one.event.data for one in first.occurrences if one.event] == [bytes([n]) for n in range(9)]
+        assert [occurrence.event.data for occurrence in first.occurrences if occurrence.event] == [
+            bytes([n]) for n in range(9)
+        ]
         assert await events.scan_events(waiting, None) == first
         assert asked["logs_of"] == 9
         world.chain.ledger.reorg(1)
@@ -45,8 +47,8 @@ async def test_events_that_are_too_small_cost_no_request_of_their_own() -> None:
         await world.log([MOVED], b"\xff")
         waits = EventSchedule(THIRD_PARTY.address, "service", emitter, (MOVED,), BlockNumber(0), at_least=100)
         found = await MemorySchedules(MemoryChain(world.chain.ledger, count)).scan_events((waits,), None)
-        data = [one.event.data for one in found.occurrences if one.event]
-        assert [int.from_bytes(one, "big") for one in data] == [100, 2**255]
+        data = [occurrence.event.data for occurrence in found.occurrences if occurrence.event]
+        assert [int.from_bytes(word, "big") for word in data] == [100, 2**255]
         assert asked["logs_of"] == 2
 
 
@@ -63,5 +65,5 @@ async def test_very_many_events_are_read_a_part_at_a_time_and_none_is_left_out()
             assert len(happened.occurrences) < 2 * MAX_EVENTS_PER_SCAN
             found += happened.occurrences
             since = BlockNumber(happened.through + 1)
-        data = [int.from_bytes(one.event.data, "big") for one in found if one.event]
+        data = [int.from_bytes(occurrence.event.data, "big") for occurrence in found if occurrence.event]
         assert data == list(range(3 * MAX_EVENTS_PER_SCAN))

@@ -41,7 +41,7 @@ class Contract:
         self.asked.append(len(which))
         if self.costly & set(which):
             raise RevertedError(Reason.CALL_REFUSED, "unknown")
-        return [self.schedules[one] for one in which]
+        return [self.schedules[address] for address in which]
 
     async def is_registered(self, creator: Address, workflow: str) -> bool:
         self.checked.append((creator, workflow))
@@ -58,7 +58,7 @@ def made(
 
 
 def of(*schedules: ScheduleOverview, costly: Sequence[int] = ()) -> Contract:
-    return Contract({one.schedule: one for one in schedules}, frozenset(map(numbered, costly)))
+    return Contract({schedule.schedule: schedule for schedule in schedules}, frozenset(map(numbered, costly)))
 
 
 def test_every_page_of_a_long_list_has_its_turn_and_the_newest_is_always_read() -> None:
@@ -97,14 +97,14 @@ async def test_one_balance_does_not_count_in_full_for_each_of_its_schedules() ->
     many = [sponsored(number, STRANGER, 3 * 10**18) for number in range(1, MAX_TRACKED + 1)]
     many[0] = replace(many[0], is_paused=True)
     found = await of(*many, sponsored(9_999, numbered(7), 2 * 10**18)).listed().poll()
-    assert [one.schedule for one in found[:3]] == [numbered(2), numbered(9_999), numbered(3)]
+    assert [schedule.schedule for schedule in found[:3]] == [numbered(2), numbered(9_999), numbered(3)]
 
 
 async def test_a_schedule_that_no_endpoint_can_answer_for_hides_no_other() -> None:
     contract = of(*(made(number, STRANGER, 1) for number in range(1, 3 * PAGE_SIZE)), costly=(123,))
     listed = contract.listed()
     found = await listed.poll()
-    assert {one.schedule for one in found} == contract.schedules.keys() - contract.costly
+    assert {schedule.schedule for schedule in found} == contract.schedules.keys() - contract.costly
     contract.asked.clear()
     assert await listed.poll() == found
     assert sum(contract.asked) == len(found), "it is not tried each time"
@@ -122,7 +122,7 @@ async def test_a_schedule_that_a_reorg_has_removed_is_forgotten() -> None:
     assert len(await listed.poll()) == 2
     del contract.schedules[numbered(2)]
     contract.costly = frozenset({numbered(2)})
-    assert [one.schedule for one in await listed.poll()] == [numbered(1)]
+    assert [schedule.schedule for schedule in await listed.poll()] == [numbered(1)]
 
 
 async def test_a_workflow_that_is_registered_is_asked_about_once() -> None:
@@ -132,7 +132,7 @@ async def test_a_workflow_that_is_registered_is_asked_about_once() -> None:
         found = await listed.poll()
     assert contract.checked.count((CREATOR, "service")) == 1
     assert contract.checked.count((STRANGER, "service")) == 3, "it may be registered later"
-    assert [one.is_registered for one in found] == [True, True, False]
+    assert [schedule.is_registered for schedule in found] == [True, True, False]
 
 
 async def test_an_endpoint_that_is_down_is_an_error() -> None:

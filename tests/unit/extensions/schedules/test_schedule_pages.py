@@ -23,6 +23,7 @@ class Schedules(EvmSchedules):
 
 async def test_a_schedule_that_takes_too_much_gas_hides_no_other() -> None:
     found = [
-        int.from_bytes(one, "big") for one in await Schedules(None, Address(bytes(20)))._all_timed_schedules()
+        int.from_bytes(address, "big")
+        for address in await Schedules(None, Address(bytes(20)))._all_timed_schedules()
     ]
     assert found == [number for number in range(1, COUNT + 1) if number != COSTLY]

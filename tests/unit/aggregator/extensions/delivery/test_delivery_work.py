@@ -134,7 +134,9 @@ class Chain:
         return AGGREGATORS
 
     async def count_executions_before(self, block: BlockNumber) -> int:
-        return sum(isinstance(one, WorkflowExecutionStarted) for told in self.blocks[:block] for one in told)
+        return sum(
+            isinstance(event, WorkflowExecutionStarted) for told in self.blocks[:block] for event in told
+        )
 
     async def get_workflow_id(self, execution: ExecutionId) -> WorkflowId | None:
         return WORKFLOW
@@ -222,7 +224,7 @@ def test_of_two_aggregators_one_delivers_and_the_next_one_if_it_is_gone() -> Non
 
     together = play(story)
     first = submission_order(AGGREGATORS, ExecutionId(WORKFLOW), PHASE)[0]
-    assert [(who, number) for _, who, number in together.sent] == [(first, one) for one in range(1, 9)]
+    assert [(who, number) for _, who, number in together.sent] == [(first, number) for number in range(1, 9)]
     for alone in AGGREGATORS:
         assert play(story, (alone,)).delivered() == list(range(1, 9)), "in order"
 
@@ -307,7 +309,7 @@ def test_a_delivery_that_a_reorg_takes_back_is_made_again() -> None:
         chain.complete(1)
         await asyncio.sleep(30)
         assert chain.delivered() == [1]
-        (block,) = [number for number, one in enumerate(chain.blocks) if chain.delivered([one])]
+        (block,) = [number for number, event in enumerate(chain.blocks) if chain.delivered([event])]
         chain.reorg(len(chain.blocks) - block)
         assert chain.delivered() == []
         await asyncio.sleep(60)
@@ -347,7 +349,9 @@ def test_where_nobody_else_keeps_the_order_an_aggregator_does_and_says_so_once()
 
     with capture_logs() as logs:
         play(story, AGGREGATORS[:1])
-    assert [one["consumer"] for one in logs if one["event"] == "a consumer obeys strangers"] == [str(FEED)]
+    assert [entry["consumer"] for entry in logs if entry["event"] == "a consumer obeys strangers"] == [
+        str(FEED)
+    ]
 
 
 @pytest.mark.parametrize(
@@ -388,8 +392,8 @@ def test_third_party_results_have_lower_priority_and_are_dropped_without_an_aler
     assert numbers.index(100) < 10, "a few at once, and the creator's first"
     (work,) = chain.works
     assert work.given_up == 0
-    refused = [one for one in work.pending.deliveries.values() if one.arguments.number == 2]
-    assert [one.progress.state for one in refused] == [WorkState.DECLINED]
+    refused = [delivery for delivery in work.pending.deliveries.values() if delivery.arguments.number == 2]
+    assert [delivery.progress.state for delivery in refused] == [WorkState.DECLINED]
 
 
 def test_a_consumer_that_spends_gas_on_strangers_results_gets_no_more_of_them() -> None:

@@ -34,7 +34,9 @@ from hourglass.workflow.streams.series import decode_continuous_metadata
 
 CREATOR, FEED = Address(b"\1" * 20), Address(b"\3" * 20)
 STREAM = (b"\x0f" * 32, 0, keccak(b""))
-ORDER = submission_order([one.address for one in samples.AGGREGATORS], samples.EXECUTION, STREAM[1])
+ORDER = submission_order(
+    [aggregator.address for aggregator in samples.AGGREGATORS], samples.EXECUTION, STREAM[1]
+)
 NAMES = {key_id(name): name for name in "abcdefgz"}
 RULE = moved_by("1%", or_older_than="100s", keys=list("abcdefg"))
 CALM = dict.fromkeys(NAMES.values(), 1_000)
@@ -110,7 +112,7 @@ class Scene:
 
         async def send(call: Any) -> Any:
             proof = proof_in(call)
-            assert all(one.root == proof.signed.value for one in proof.keyed)
+            assert all(leaf.root == proof.signed.value for leaf in proof.keyed)
             due_at = self.paid_at + self.deposit_interval_s if self.stored else 0
             self.paid_at = max(due_at, proof.signed.time)
             halts = {} if self.rejected_at is None else self.rejected_at
@@ -120,7 +122,7 @@ class Scene:
                 else:
                     self.stored[NAMES[entry.id]] = entry.value, proof.signed.time
                     halts.pop(NAMES[entry.id], None)
-            self.updates.append((turn, "".join(sorted(NAMES[one.id] for one in proof.keyed))))
+            self.updates.append((turn, "".join(sorted(NAMES[leaf.id] for leaf in proof.keyed))))
             return SimpleNamespace(gas_used=0, block=1)
 
         fake = cast("Any", self)

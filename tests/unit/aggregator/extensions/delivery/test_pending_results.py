@@ -68,7 +68,7 @@ class Chain:
         return one
 
     def numbers(self) -> list[int]:
-        return [one.arguments.number for one in self.owed.iter_undelivered()]
+        return [delivery.arguments.number for delivery in self.owed.iter_undelivered()]
 
 
 @pytest.fixture
@@ -81,9 +81,9 @@ def test_results_are_owed_from_the_naming_of_a_consumer_on(chain: Chain) -> None
     chain.name()
     chain.run(2, QUIET)
     chain.run(3)
-    assert [(one.arguments.number, one.arguments.result) for one in chain.owed.iter_undelivered()] == [
-        (3, b"3")
-    ]
+    assert [
+        (delivery.arguments.number, delivery.arguments.result) for delivery in chain.owed.iter_undelivered()
+    ] == [(3, b"3")]
 
 
 def test_what_is_delivered_is_not_owed_whoever_did_it(chain: Chain) -> None:
@@ -91,7 +91,7 @@ def test_what_is_delivered_is_not_owed_whoever_did_it(chain: Chain) -> None:
     chain.run(1)
     chain.say(Delivered(execution(1), PHASE, FEED.account))
     assert chain.numbers() == []
-    assert [one.state for one in chain.owed.deliveries_for_execution(execution(1))] == ["delivered"]
+    assert [delivery.state for delivery in chain.owed.deliveries_for_execution(execution(1))] == ["delivered"]
 
 
 def test_nothing_is_owed_before_it_is_known_how_many_executions_came_before(chain: Chain) -> None:
@@ -155,7 +155,7 @@ def test_what_is_over_is_forgotten_in_time_strangers_results_first(chain: Chain)
         latest.progress.mark_terminal(WorkState.DECLINED, "")
         if number % 4 == 0:
             chain.say(Delivered(execution(number), PHASE, FEED.account))
-    states = [one.state for one in chain.owed.deliveries.values()]
+    states = [delivery.state for delivery in chain.owed.deliveries.values()]
     assert states.count("failing") == 1
     assert states.count("delivered") <= MAX_REWIND_BLOCKS
     assert states.count("declined") <= 2 * MAX_ABANDONED
@@ -234,18 +234,20 @@ def test_reading_the_past_last_gives_what_reading_all_in_order_gives(
     whole = PendingDeliveries(started_before=0, is_backfill_complete=True)
     for block, event in events:
         whole.add(block, event, 0.0)
-    begun = [one.execution_id for _, one in events if isinstance(one, WorkflowExecutionStarted)]
-    before = [one for block, one in events if block < start and isinstance(one, WorkflowExecutionStarted)]
+    begun = [event.execution_id for _, event in events if isinstance(event, WorkflowExecutionStarted)]
+    before = [
+        event for block, event in events if block < start and isinstance(event, WorkflowExecutionStarted)
+    ]
     book = PendingDeliveries(BlockNumber(start), started_before=len(before))
     for block, event in events:
         if block >= start:
             book.add(block, event, 0.0)
-    for one in book.unknown_executions:
-        book.record_execution(one, WORKFLOW, begun.index(one) + 1)
+    for started_execution in book.unknown_executions:
+        book.record_execution(started_execution, WORKFLOW, begun.index(started_execution) + 1)
     for place in book.phases_with_unknown_consumer:
         book.record_consumer(place, named)
     for last in range(start, -size, -size):
-        part = [(block, one) for block, one in events if last - size <= block < last]
+        part = [(block, event) for block, event in events if last - size <= block < last]
         book.add_backfilled(part, 0.0, is_last=last - size <= 0)
     assert book.is_backfill_complete
     assert _owed(book) == _owed(whole)
@@ -253,8 +255,8 @@ def test_reading_the_past_last_gives_what_reading_all_in_order_gives(
 
 def _owed(book: PendingDeliveries) -> list[tuple[Any, ...]]:
     return [
-        (one.arguments, one.completed, book.get_consumer(*one.workflow_phase))
-        for one in book.iter_undelivered()
+        (delivery.arguments, delivery.completed, book.get_consumer(*delivery.workflow_phase))
+        for delivery in book.iter_undelivered()
     ]
 
 
@@ -305,7 +307,7 @@ def test_a_reorg_soon_after_a_restart_leaves_a_result_owed(
     for block, event in mined:
         if block >= first:
             owed.add(block, event, 0.0)
-    owed.add_backfilled([one for one in mined if one[0] < first], 0.0, is_last=True)
+    owed.add_backfilled([block for block in mined if block[0] < first], 0.0, is_last=True)
     owed.set_execution_count(started_before)
     assert not list(owed.iter_undelivered())
 
@@ -313,4 +315,4 @@ def test_a_reorg_soon_after_a_restart_leaves_a_result_owed(
     for block, event in mined[:-1]:
         if block >= first_removed:
             owed.add(BlockNumber(8), event, 0.0)
-    assert [one.arguments.number for one in owed.iter_undelivered()] == [1]
+    assert [delivery.arguments.number for delivery in owed.iter_undelivered()] == [1]

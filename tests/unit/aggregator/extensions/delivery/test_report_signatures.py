@@ -52,8 +52,8 @@ class Scene:
         request = decode(data)
         assert isinstance(request, ReportRequest)
         self.asked.append(request)
-        for one in self.answers(request):
-            if (reason := self.signatures.receive(one)) is not None:
+        for message in self.answers(request):
+            if (reason := self.signatures.receive(message)) is not None:
                 self.refused.append(reason)
 
     async def certified(self) -> CertifiedReport:
@@ -82,7 +82,7 @@ def test_who_asks_for_the_same_meanwhile_gets_the_same() -> None:
 def test_those_who_are_missing_are_asked_again() -> None:
     scene = Scene(lambda request: [signed(len(scene.asked) - 1)])
     run_simulated(scene.certified, 1)
-    assert [len(one.wanted) for one in scene.asked] == [0, 4, 3]
+    assert [len(request.wanted) for request in scene.asked] == [0, 4, 3]
 
 
 def test_a_bad_signature_is_dropped() -> None:

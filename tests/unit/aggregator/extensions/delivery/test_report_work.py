@@ -140,7 +140,9 @@ class Home:
         return (ME,)
 
     async def count_executions_before(self, block: BlockNumber) -> int:
-        return sum(isinstance(one, WorkflowExecutionStarted) for told in self.blocks[:block] for one in told)
+        return sum(
+            isinstance(event, WorkflowExecutionStarted) for told in self.blocks[:block] for event in told
+        )
 
     async def is_sponsored_initiator(self, *_: object) -> bool:
         return True
@@ -239,7 +241,7 @@ def play(story: Story, home: Home | None = None) -> Elsewhere:
                 feed.run(),
                 turns.poll_allowlist(here.aggregators, int),
             )
-            tasks = [group.create_task(one) for one in running]
+            tasks = [group.create_task(task) for task in running]
             await story(here, there, work)
             for task in tasks:
                 task.cancel()
@@ -357,7 +359,7 @@ def test_a_chain_that_is_down_gets_its_results_later_and_says_so_meanwhile() -> 
         await asyncio.sleep(120)
         (told,) = work.status(ExecutionId((1).to_bytes(32, "big")))
         assert "Chain 8453: no answer." in told["error"]
-        waits = {one.name: one.samples for one in remote_delivery_metric_families([work])}
+        waits = {family.name: family.samples for family in remote_delivery_metric_families([work])}
         assert waits["hourglass_aggregator_remote_delivery_wait_seconds"][0].value > 100
         there.is_down = False
         await asyncio.sleep(300)
@@ -409,7 +411,7 @@ def test_after_a_restart_nobody_signs_again_what_has_taken_effect() -> None:
 
     play(before, home)
     there = play(after, home)
-    assert [one.number for one in there.asked] == [2]
+    assert [request.number for request in there.asked] == [2]
 
 
 def test_a_contract_that_believes_somebody_else_gets_nothing() -> None:

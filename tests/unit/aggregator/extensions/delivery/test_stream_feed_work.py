@@ -41,7 +41,9 @@ from hourglass.workflow.streams.latest import StreamFormat, StreamValue
 
 CREATOR, STRANGER, FEED = (Address(bytes([n]) * 20) for n in (1, 2, 3))
 KEY = (b"\x0f" * 32, 0, keccak(b""))
-ORDER = submission_order([one.address for one in samples.AGGREGATORS], samples.EXECUTION, KEY[1])
+ORDER = submission_order(
+    [aggregator.address for aggregator in samples.AGGREGATORS], samples.EXECUTION, KEY[1]
+)
 RULE = moved_by("0.5%", or_older_than="100s")
 
 
@@ -316,7 +318,7 @@ def test_a_feed_that_gets_nothing_is_told_with_the_cause(changes: Any, state: st
     async def story() -> None:
         await scene.stream(1, 2, 3)
         family, *_ = feed_metric_families(scene.works[:1])
-        assert {one.labels["state"] for one in family.samples if one.value} == {state}
+        assert {sample.labels["state"] for sample in family.samples if sample.value} == {state}
 
     play(scene, story)
     assert not scene.updates

@@ -25,8 +25,10 @@ def due(*occurrences: Occurrence, looks: int = 0, may_restart: bool = False) -> 
     """`looks`: since they were started; 0: nobody has."""
     stand = WorkState.SENT if looks else WorkState.DUE
     return {
-        one: DueStart(one, RetryState(0.0, SCHEDULE_RETRY_POLICY, stand, rechecks=looks), may_restart)
-        for one in occurrences
+        occurrence: DueStart(
+            occurrence, RetryState(0.0, SCHEDULE_RETRY_POLICY, stand, rechecks=looks), may_restart
+        )
+        for occurrence in occurrences
     }
 
 
@@ -73,7 +75,9 @@ def test_what_is_no_longer_due_is_forgotten_unless_it_is_under_way() -> None:
     (begun,) = starts.by_schedule[FIRST].values()
     begun.progress.is_in_flight = True
     starts.update_timed_occurrences([FIRST, SECOND], [Occurrence(SECOND, 10)], 1.0)
-    assert {one.at for one in starts.by_schedule[FIRST]} | {one.at for one in starts.by_schedule[SECOND]} == {
+    assert {start.at for start in starts.by_schedule[FIRST]} | {
+        start.at for start in starts.by_schedule[SECOND]
+    } == {
         5,
         10,
     }

@@ -79,7 +79,7 @@ def test_what_is_mined_after_a_restart_is_paid_for_once_it_is_vouched_for() -> N
         contract.vouched = True
 
     collected(contract, start, vouch, lambda _: None)
-    assert {one.execution_id for one in contract.started} == set(contract.paid)
+    assert {start.execution_id for start in contract.started} == set(contract.paid)
     assert len(contract.paid) <= 2 * len(contract.started), "again only where no event tells of a payment"
 
 

@@ -94,13 +94,13 @@ class Contract:
 
     async def list_served_schedules(self, for_events: bool) -> tuple[ScheduleOverview, ...]:
         self._answer(for_events)
-        return tuple(one for one in self.schedules if one.is_for_events == for_events)
+        return tuple(schedule for schedule in self.schedules if schedule.is_for_events == for_events)
 
     async def read_overviews(
         self, which: Sequence[Address], for_events: bool = False
     ) -> tuple[ScheduleOverview, ...]:
         self.asked.update(which)
-        return tuple(one for one in self.schedules if one.schedule in which)
+        return tuple(schedule for schedule in self.schedules if schedule.schedule in which)
 
     async def scan_events(self, waiting: Sequence[EventSchedule], since: BlockNumber | None) -> EventScan:
         (one,) = waiting
@@ -138,11 +138,17 @@ class Contract:
         await asyncio.sleep(self.starts_take_s)
         assert isinstance(call, StartOccurrence)
         if call.data != b"pay":
-            waiting = [one for _, one in self.calls if one.schedule == call.to and one not in self.started]
+            waiting = [
+                stream_call
+                for _, stream_call in self.calls
+                if stream_call.schedule == call.to and stream_call not in self.started
+            ]
             self.started.append(waiting[0])
             self.schedules = [
-                replace(one, due_at=None, next_at=9_000) if one.schedule == call.to and one.next_at else one
-                for one in self.schedules
+                replace(schedule, due_at=None, next_at=9_000)
+                if schedule.schedule == call.to and schedule.next_at
+                else schedule
+                for schedule in self.schedules
             ]
         which = ExecutionId(len(self.started).to_bytes(32, "big"))
         event = WorkflowExecutionStarted(which, WorkflowId(bytes(32)), call.to, b"")
@@ -169,7 +175,7 @@ def work(contract: Contract, *who: Address, turn_s: float = NEVER_S, for_s: floa
     """Be these aggregators for a while."""
 
     async def working() -> list[StartWork]:
-        workers = [aggregator(contract, one, turn_s) for one in who]
+        workers = [aggregator(contract, operator, turn_s) for operator in who]
         async with asyncio.TaskGroup() as group:
             kinds = [kind for worker in workers for kind in (worker, worker.payments)]
             tasks = [group.create_task(kind.run(group)) for kind in kinds]
@@ -275,15 +281,15 @@ def test_a_list_that_cannot_be_read_stops_no_schedule_of_the_other_kind(for_even
         [timed(), waits], {waits.schedule: events(waits.schedule, 1)}, fails=frozenset({for_events_fails})
     )
     work(contract, ME, turn_s=0.0)
-    assert [one.event is None for one in contract.started] == [for_events_fails]
+    assert [start.event is None for start in contract.started] == [for_events_fails]
 
 
 def test_events_that_cannot_be_read_stop_no_other_schedule() -> None:
     """Somebody waits for more topics than any event has, say."""
     ill = [for_events(numbered(1 + number), STRANGER, wei=9) for number in range(MAX_WATCHED - 1)]
     well = for_events(numbered(1_000), STRANGER)
-    happen = {one.schedule: events(one.schedule, 1) for one in (*ill, well)}
-    contract = Contract([*ill, well], happen, fails=frozenset(one.schedule for one in ill))
+    happen = {schedule.schedule: events(schedule.schedule, 1) for schedule in (*ill, well)}
+    contract = Contract([*ill, well], happen, fails=frozenset(schedule.schedule for schedule in ill))
     work(contract, ME, turn_s=0.0)
     assert contract.started == list(happen[well.schedule])
 
@@ -335,7 +341,7 @@ def test_what_another_aggregator_was_faster_with_keeps_nothing_back() -> None:
     contract.send = lose  # type: ignore[method-assign]
     (worker,) = work(contract, ME, turn_s=0.0)
     assert worker._revert_backoff._by_address == {}
-    assert all(one.is_started and not one.progress.error for one in worker.starts.iter_occurrences())
+    assert all(start.is_started and not start.progress.error for start in worker.starts.iter_occurrences())
 
 
 # ── Schedules of the first release ────────────────────────────────────────────────────────────────────
