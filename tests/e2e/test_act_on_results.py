@@ -24,8 +24,10 @@ from hourglass.cli.common.network import load_network, load_paying_account
 from hourglass.common.keccak import keccak
 
 GUIDE, DELIVERIES, CLIENT, UNGUARDED = PAGES = [
-    ROOT / "docs" / "developers" / f"{name}.md"
-    for name in ("act-on-results", "deliveries", "python-client", "unguarded-consumers")
+    ROOT / "docs" / "developers" / "act-on-results.md",
+    ROOT / "docs" / "reference" / "consumers.md",
+    ROOT / "docs" / "developers" / "python-client.md",
+    ROOT / "docs" / "reference" / "earlier" / "consumers.md",
 ]
 OWNER = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed"
 REGISTER, EXECUTE = "hourglass workflow register prices.py", "hourglass workflow execute prices"
@@ -163,7 +165,8 @@ def test_the_guide_quotes_the_selector_of_an_unpinned_payload() -> None:
 
 
 def test_the_unguarded_consumers_deploy_and_receive_a_price(reader: Reader) -> None:
-    deploy_feed, fixed_call, starter, install, create = commands(UNGUARDED)
+    deploy_feed, fixed_call, install, create = commands(UNGUARDED)
+    *_, starter = commands(DELIVERIES)
     reader.restore_workflow()
     feed = address_in(reader.run(deploy_feed))
     reader.deliver_to(feed)
@@ -209,7 +212,7 @@ def test_a_guarded_fixed_call_deploys_for_a_registered_alarm(reader: Reader) -> 
 
 
 def test_a_phase_of_the_guide_waits_for_a_delivery(reader: Reader) -> None:
-    _, register, deploy_policy, deploy_feed = (
+    _, register, deploy_policy, deploy_feed, _ = (
         line for line in commands(DELIVERIES) if not line.startswith("hourglass fees")
     )
     reader.run(register)

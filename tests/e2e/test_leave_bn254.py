@@ -29,7 +29,9 @@ from hourglass.workflow.identifiers import ChainTime, ExecutionId
 
 pytestmark = [pytest.mark.network, pytest.mark.timeout(300)]
 
-PAGE = (Path(__file__).parents[2] / "docs" / "operators" / "leave-bn254.md").read_text("utf-8")
+DOCS = Path(__file__).parents[2] / "docs"
+PAGE = (DOCS / "operators" / "leave-bn254.md").read_text("utf-8")
+PAGE += (DOCS / "reference" / "earlier" / "networks.md").read_text("utf-8")  # Step 3 without an AVS file.
 BLOCKS = re.findall(r"^```([^\n]*)\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
 """Fenced ones: how each is marked, and what it says."""
 SHELL = "".join(text for marked, text in BLOCKS if marked == "sh").splitlines()

@@ -99,7 +99,7 @@ def test_every_kind_and_phase_type_has_a_case() -> None:
 
 @pytest.mark.parametrize("kind", Kind)
 def test_the_guide_and_the_operators_terms_state_each_rule(kind: Kind) -> None:
-    rule, guide = rule_of(kind), (ROOT / "docs/developers/slashing-and-rewards.md").read_text()
+    rule, guide = rule_of(kind), (ROOT / "docs/reference/slashing.md").read_text()
     (row,) = (line for line in guide.splitlines() if line.startswith(f"| {kind} |"))
     who = {Liable.SIGNERS: "The signers", Liable.TICK_SIGNERS: "The tick's signers", Liable.NOBODY: "Nobody"}
     assert row.endswith(
