@@ -1,6 +1,6 @@
 """The callbacks through which an operation reports what it is doing."""
 
-from collections.abc import Awaitable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from typing import TypeVar
 
@@ -10,6 +10,8 @@ from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.review.definition_warnings import Finding, Severity
 
 T = TypeVar("T")
+Confirm = Callable[[str], None]
+"""Receives a question before an operation sends anything that is hard to undo. It raises an exception to decline."""
 
 
 class Progress:

@@ -9,19 +9,15 @@ import typer
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.deployed_contract import DeployedContract
 from hourglass.chain.destination_config import OtherChainConfig
-from hourglass.chain.encoding.codec import load_contract
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, print_error, print_rows
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import create_payer
 from hourglass.errors import HourglassError
-from hourglass.extensions.delivery.contracts.guards import find_guard, read_guard_address
 from hourglass.operations.payer import Payer
 from hourglass.secrets.redaction import redact
-from hourglass.workflow.identifiers import Address
 
 Row = dict[str, Any]
 ChainsOption = Annotated[
@@ -51,18 +47,9 @@ class AdminSite:
         """True for the state machine's chain."""
         return self.chain.chain_id == self.context.network.chain.chain_id
 
-    async def guard(self) -> DeployedContract | None:
-        """Return the guard that the network file names, or else the guard of the chain's deliveries contract."""
-        address = await find_guard(self.chain, self._config)
-        return None if address is None else DeployedContract(self.chain, address, load_contract("Guard"))
-
-    async def deliveries_guard(self) -> Address | None:
-        """Return the guard that the chain's deliveries contract obeys, if any."""
-        deliveries = self._config.deliveries
-        return None if deliveries is None else await read_guard_address(self.chain, Address.parse(deliveries))
-
     @property
-    def _config(self) -> ChainConfig | OtherChainConfig:
+    def config(self) -> ChainConfig | OtherChainConfig:
+        """The chain's settings in the network file."""
         context = self.context
         return context.network.chain if self.is_source else context.destination_chain(self.chain.chain_id)
 

@@ -1,6 +1,5 @@
 """`hourglass guardian`: stops and resumes deliveries and feeds, and vetoes new versions."""
 
-from contextlib import suppress
 from typing import Annotated
 
 import typer
@@ -10,8 +9,6 @@ from hourglass.avs.log_cache import LogCache
 from hourglass.avs.proposals import find_proposals
 from hourglass.chain.block_time import first_block_since
 from hourglass.chain.contracts.timelock import Timelock
-from hourglass.chain.deployed_contract import DeployedContract
-from hourglass.chain.encoding.codec import load_contract
 from hourglass.cli.admin.every_chain import AdminSite, ChainsOption, Row, finish, on_every_chain, payer_on
 from hourglass.cli.common.arguments import parse_address_argument, parse_since
 from hourglass.cli.common.context import AccountContext, Context
@@ -20,10 +17,13 @@ from hourglass.cli.common.pending_check import CheckOption, IgnoreOption, parse_
 from hourglass.cli.common.screen import print_note
 from hourglass.common.amounts import ETHER_DECIMALS, format_units
 from hourglass.common.timestamps import format_timestamp
-from hourglass.errors import ChainError, RevertedError
-from hourglass.operations.safe_mode import add_caveat
-from hourglass.operations.timelocked import send_as_owner
-from hourglass.reasons import Reason
+from hourglass.operations.admin.guard import (
+    replace_guardian,
+    require_guard,
+    resume_guard,
+    stop_guard,
+    veto_policy,
+)
 from hourglass.settings.hex_text import parse_hex_option
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import WORD_BYTES, Address
@@ -42,15 +42,8 @@ async def stop(context: AccountContext, chain: ChainsOption = None, output: Outp
     _ = context.account  # ask for a keystore's password once, before the chains start
 
     async def step(site: AdminSite) -> Row:
-        guard = await _require_guard(site)
-        if not (was_stopped := await guard.read_one("stopped")):
-            await payer_on(site).send(guard.build_call("stop"), "Stopping")
-        if (obeyed := await site.deliveries_guard()) not in (None, guard.address):
-            raise invalid_config_error(
-                f"Guard {guard.address} is stopped, but the deliveries contract obeys guard {obeyed}. Remove this "
-                "chain's `guard` from the network file, and run the command again."
-            )
-        return {"state": "already stopped" if was_stopped else "stopped", "guard": str(guard.address)}
+        stopped = await stop_guard(payer_on(site), site.config)
+        return {"state": "already stopped" if stopped.was_stopped else "stopped", "guard": str(stopped.guard)}
 
     finish(await on_every_chain(context, chain, step), output)
 
@@ -66,12 +59,8 @@ async def resume(context: AccountContext, chain: ChainsOption = None, output: Ou
     _ = context.account
 
     async def step(site: AdminSite) -> Row:
-        guard = await _require_guard(site)
-        if not await guard.read_one("stopped"):
+        if (taken := await resume_guard(payer_on(site), site.config)) is None:
             return {"state": "already running"}
-        taken = await send_as_owner(
-            payer_on(site), await guard.read_one("owner"), [guard.build_call("resume")]
-        )
         return taken.fields() | ({"state": "running"} if taken.is_done else {})
 
     finish(await on_every_chain(context, chain, step), output)
@@ -88,11 +77,8 @@ async def replace(
     address, _ = parse_address_argument(guardian), context.account
 
     async def step(site: AdminSite) -> Row:
-        guard = await _require_guard(site)
-        if await guard.read_one("guardian") == address:
-            return {"state": "unchanged"}
-        call = guard.build_call("setGuardian", str(address))
-        return (await send_as_owner(payer_on(site), await guard.read_one("owner"), [call])).fields()
+        taken = await replace_guardian(payer_on(site), site.config, address)
+        return {"state": "unchanged"} if taken is None else taken.fields()
 
     finish(await on_every_chain(context, chain, step), output)
 
@@ -123,10 +109,13 @@ async def veto(
         raise invalid_config_error(f"--revoke {revoke}: expected 0x and 64 hexadecimal digits.")
 
     async def step(site: AdminSite) -> Row:
-        found = await site.chain.view_or_none(load_contract("GuardedPriceFeed"), address, "policy") or address
-        if await site.chain.view_or_none(load_contract("TrustPolicy"), found, "guard") is None:
+        if (done := await veto_policy(payer_on(site), address, revoked)) is None:
             return {"state": NO_POLICY}
-        return await _veto(site, DeployedContract(site.chain, found, load_contract("TrustPolicy")), revoked)
+        return {
+            "state": "revoked" if done.has_revoked else "vetoed",
+            "policy": str(done.policy),
+            "dropped": "" if done.dropped is None else "0x" + done.dropped.hex(),
+        }
 
     rows = await on_every_chain(context, chain, step)
     if all(row["state"] == NO_POLICY for row in rows):
@@ -158,7 +147,7 @@ async def status(
     cache, ignored = LogCache.of_user(print_note), parse_ignored(ignore)
 
     async def step(site: AdminSite) -> Row:
-        guard = await _require_guard(site)
+        guard = await require_guard(site.chain, site.config)
         stopped, guardian, owner, resumed_at = [
             await guard.read_one(view) for view in ("stopped", "guardian", "owner", "resumedAt")
         ]
@@ -206,46 +195,3 @@ async def _read_proposals(history: History, guardian: Address, since: str, ignor
         }
         for proposal in proposals
     ]
-
-
-async def _veto(site: AdminSite, policy: DeployedContract, revoked: bytes | None) -> Row:
-    before, (pending, admitted_at) = await policy.read_one("current"), await policy.read("pending")
-    payer, receipt, state = payer_on(site), None, "vetoed"
-    # `revoke` reverts for a hash that is neither pending nor trusted by then, and the veto must happen anyway.
-    if revoked and any(revoked) and (revoked == pending or await policy.read_one("isTrusted", revoked)):
-        with suppress(RevertedError):
-            receipt, state = await payer.send(policy.build_call("revoke", revoked), "Revoking"), "revoked"
-    receipt = receipt or await payer.send(policy.build_call("veto"), "Vetoing")
-    if any(current := await policy.read_one("current")) and current != before:
-        raise ChainError(
-            Reason.TRANSACTION_FAILED,
-            f"The policy {policy.address} admitted 0x{current.hex()} before the veto was mined. Run the command "
-            f"again with `--revoke 0x{current.hex()}`.",
-        )
-    if state == "vetoed" and revoked and await policy.read_one("isTrusted", revoked):
-        raise ChainError(
-            Reason.TRANSACTION_FAILED,
-            f"The policy {policy.address} still trusts 0x{revoked.hex()}. Run the command again.",
-        )
-    if any(pending) and revoked != pending:
-        add_caveat(
-            site.chain.chain_id,
-            f"Execute this batch before {format_timestamp(admitted_at)}. From then on, the policy trusts "
-            f"0x{pending.hex()}, and only `--revoke` with that hash removes it.",
-        )
-    topic, logs = policy.contract.event_topic("Vetoed"), await site.chain.transaction_logs(receipt.tx_hash)
-    dropped = next(log.topics[1] for log in logs if log.topics[:1] == (topic,))
-    return {
-        "state": state,
-        "policy": str(policy.address),
-        "dropped": "0x" + dropped.hex() if any(dropped) else "",
-    }
-
-
-async def _require_guard(site: AdminSite) -> DeployedContract:
-    if (guard := await site.guard()) is None:
-        raise invalid_config_error(
-            f"Chain {site.chain.chain_id} has no guard: its deliveries contract has none, and the network file "
-            "sets no `guard` for it."
-        )
-    return guard

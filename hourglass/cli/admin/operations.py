@@ -8,7 +8,6 @@ import typer
 from hourglass.avs.history import History
 from hourglass.avs.log_cache import LogCache
 from hourglass.chain.block_time import first_block_since
-from hourglass.chain.contracts.call_descriptions import describe_call
 from hourglass.chain.contracts.timelock import DONE, Operation, Timelock
 from hourglass.cli.admin.every_chain import AdminSite, payer_on
 from hourglass.cli.common.arguments import parse_address_argument, parse_since
@@ -20,9 +19,11 @@ from hourglass.cli.common.pending_check import CheckOption, require_complete_vie
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.common.timestamps import format_timestamp
+from hourglass.operations.admin.guard import open_guard
+from hourglass.operations.admin.timelocks import OpenOperation, describe_operation, earliest_scheduling
 from hourglass.settings.hex_text import parse_hex_option
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.identifiers import WORD_BYTES, Address, ChainTime
+from hourglass.workflow.identifiers import WORD_BYTES, Address
 
 ChainOption = Annotated[
     int | None,
@@ -63,7 +64,7 @@ async def operations(
             "timelock": str(contract.address),
             "state": "ready" if operation.ready_at <= now else "waiting",
             "ready at": format_timestamp(operation.ready_at),
-            "calls": _describe(contract, operation),
+            "calls": describe_operation(contract, operation),
         }
         async for contract in _timelocks(site, timelock, history)
         for operation in await _open_operations(contract, since, history)
@@ -95,24 +96,16 @@ async def execute(
     """Execute a timelock operation whose delay has passed."""
     given_salt = None if salt is None else _parse_word(salt, "--salt", "a salt")
     site = await AdminSite.connect(context, chain)
-    contract, operation_id = await _timelock_with(site, timelock, operation)
-    ready_at, now = await contract.read_one("getTimestamp", operation_id), (await site.chain.head()).timestamp
-    if ready_at > now:
-        raise invalid_config_error(f"Operation {operation} is not ready until {format_timestamp(ready_at)}.")
-    search = contract.find_operation(operation_id, ready_at, await _earliest(contract, since, now))
-    if (logged := await await_with_progress("Reading the operation", search)) is None:
+    waiting, now = await _find_open(site, timelock, operation), (await site.chain.head()).timestamp
+    if (
+        ready := await waiting.find_ready(now, parse_since(since, now), given_salt, context.progress)
+    ) is None:
         raise invalid_config_error(
             f"Operation {operation} is older than --since {since}: pass an earlier time."
         )
-    if (found := contract.with_salt(logged, given_salt)) is None:
-        problem = "the timelock's logs do not show it" if salt is None else f"--salt {salt} gives another ID"
-        raise invalid_config_error(
-            f"The salt of operation {operation} is unknown: {problem}. Pass --salt with the `salt` argument of "
-            "the transaction that scheduled the operation."
-        )
-    calls = _describe(contract, found)
+    calls = describe_operation(waiting.timelock, ready)
     require_consent(f"Execute {calls}?", yes)
-    receipt = await payer_on(site).send(contract.build_execute_call(found), "Executing the operation")
+    receipt = await waiting.execute(payer_on(site), ready)
     show_record(output, {"executed": operation, "calls": calls, "gas used": receipt.gas_used})
 
 
@@ -125,10 +118,8 @@ async def cancel(
 ) -> None:
     """Cancel a timelock operation. The account needs the timelock's canceller role, which proposers have."""
     site = await AdminSite.connect(context, chain)
-    contract, operation_id = await _timelock_with(site, timelock, operation)
-    receipt = await payer_on(site).send(
-        contract.build_call("cancel", operation_id), "Cancelling the operation"
-    )
+    waiting = await _find_open(site, timelock, operation)
+    receipt = await waiting.cancel(payer_on(site))
     show_record(output, {"cancelled": operation, "gas used": receipt.gas_used})
 
 
@@ -152,7 +143,7 @@ async def _candidates(site: AdminSite, given: str | None, history: History) -> A
     if given is not None:
         yield parse_address_argument(given)
         return
-    if (guard := await site.guard()) is not None:
+    if (guard := await open_guard(site.chain, site.config)) is not None:
         yield await guard.read_one("owner")
     if site.is_source:
         holders = await await_with_progress(
@@ -168,29 +159,21 @@ def _parse_word(text: str, name: str, kind: str) -> bytes:
     return word
 
 
-async def _timelock_with(site: AdminSite, given: str | None, operation: str) -> tuple[Timelock, bytes]:
-    """Return the timelock in which an operation is open, and the operation's ID. Raises ConfigError."""
+async def _find_open(site: AdminSite, given: str | None, operation: str) -> OpenOperation:
+    """Find the timelock in which an operation is open. Raises ConfigError."""
     operation_id = _parse_word(operation, "OPERATION", "an operation ID")
     # With --safe, the chain is a simulation, whose logs must not be cached.
     async for timelock in _timelocks(site, given, History(site.chain)):
         if await timelock.read_one("getTimestamp", operation_id) > DONE:
-            return timelock, operation_id
+            return OpenOperation(timelock, operation_id)
     raise invalid_config_error(
         f"Operation {operation} is not open on chain {site.chain.chain_id}. See `hourglass admin operations`."
     )
 
 
-async def _earliest(timelock: Timelock, since: str, now: ChainTime) -> int:
-    """Return the time at which an operation was scheduled whose minimum delay ended at `since`."""
-    return max(0, parse_since(since, now) - await timelock.delay_s())
-
-
 async def _open_operations(timelock: Timelock, since: str, history: History) -> list[Operation]:
     head = await timelock.chain.head()
-    first = await first_block_since(timelock.chain, head, await _earliest(timelock, since, head.timestamp))
+    earliest = await earliest_scheduling(timelock, parse_since(since, head.timestamp))
+    first = await first_block_since(timelock.chain, head, earliest)
     logs = await await_with_progress("Reading the operations", history.timelock_logs(first, timelock.address))
     return await timelock.open_operations(logs)
-
-
-def _describe(timelock: Timelock, operation: Operation) -> str:
-    return "; ".join(describe_call(call, timelock.chain)[1] for call in operation.calls)

@@ -1,20 +1,14 @@
 """`hourglass deploy load-pricer` and `execution-cover`: deploy the dynamic pricing and insurance contracts."""
 
-from dataclasses import replace
 from typing import Annotated, Any
 
 import typer
 
-from hourglass.chain.encoding.codec import load_contract
-from hourglass.chain.fees.at_cost import MAX_PHASE_FEE_WEI, AtCostVault
-from hourglass.chain.fees.tokens import read_currency
-from hourglass.chain.fees.vault import FeeVault
 from hourglass.cli.common.context import AccountContext
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.screen import print_note
-from hourglass.extensions.fees.earlier.vault import EarlierVault
-from hourglass.extensions.insurance.contract import creation_code
-from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.operations.deploying.extensions import deploy_execution_cover
+from hourglass.operations.deploying.load_pricer import deploy_load_pricer
 
 
 async def load_pricer(
@@ -51,33 +45,9 @@ async def load_pricer(
     which pays for gas out of the fee, the price also rises while gas is expensive.
     """
     payer = await context.payer()
-    vault = await FeeVault.find_or_raise(payer.chain)
-    schedule, contract = await vault.fee_schedule(), load_contract("LoadPricer")
-    currency = await read_currency(payer.chain, schedule.token)
-    lowest, highest = currency.parse_amount(floor, "--floor"), currency.parse_amount(ceiling, "--ceiling")
-    if highest < lowest or highest == 0:
-        raise invalid_config_error("--ceiling must be above 0 and at least --floor.")
-    at_cost = await AtCostVault.at(payer.chain, vault.address)
-    if at_cost is not None and highest > MAX_PHASE_FEE_WEI:
-        raise invalid_config_error(
-            f"--ceiling is {ceiling}, but a phase costs at most {MAX_PHASE_FEE_WEI // 10**18} ETH in this vault."
-        )
-    # With gas in the price, the payer would pay for it twice, and a quote would change with the base fee.
-    priced_gas = gas if at_cost is None else 0
-    code = contract.encode_creation_code(str(vault.address), lowest, highest, busy * highest, priced_gas)
-    address, gas_used = await payer.deploy("LoadPricer", code)
-    if charge and schedule.pricer != address:
-        # Keep the rest of the fee schedule unchanged.
-        if at_cost is None:
-            call = EarlierVault.of(vault).build_set_schedule_call(replace(schedule, pricer=address))
-        else:
-            call = at_cost.build_set_terms_call(replace(await at_cost.terms(), pricer=address))
-        await payer.send(call, "Changing the price")
-    (phase_price,) = await payer.chain.view(contract, address, "perPhase")
-    fields: dict[str, Any] = {"load pricer": str(address), "fee vault": str(vault.address)}
-    show_record(
-        output, fields | {"a phase costs now": currency.format_amount(phase_price), "gas used": gas_used}
-    )
+    pricer = await deploy_load_pricer(payer, floor, ceiling, busy, gas, charges=charge)
+    fields: dict[str, Any] = {"load pricer": str(pricer.address), "fee vault": str(pricer.vault)}
+    show_record(output, fields | {"a phase costs now": pricer.phase_price, "gas used": pricer.gas_used})
     if not charge:
         print_note(
             "→ The fee vault does not use this pricer yet: a fee manager must run the same command with "
@@ -91,6 +61,6 @@ async def execution_cover(context: AccountContext, output: Output = Format.table
     The contract only reads from the state machine. No settings need to change.
     """
     payer = await context.payer()
-    address, gas_used = await payer.deploy("ExecutionCover", creation_code(payer.chain))
-    fields = {"execution cover": str(address), "state machine": str(payer.chain.state_machine)}
-    show_record(output, fields | {"gas used": gas_used})
+    deployed = await deploy_execution_cover(payer)
+    fields = {"execution cover": str(deployed.address), "state machine": str(payer.chain.state_machine)}
+    show_record(output, fields | {"gas used": deployed.gas_used})

@@ -9,9 +9,6 @@ from typing import Annotated
 import typer
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.config import ChainConfig
-from hourglass.chain.contracts.releases import open_releases
-from hourglass.chain.encoding.codec import load_contract
 from hourglass.cli.common.arguments import (
     DeployOnChain,
     FeedDescription,
@@ -33,7 +30,6 @@ from hourglass.cli.common.policy_options import (
     StaleAfterOption,
     require_policy_for,
 )
-from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.deploy.adapters import execution_cover, load_pricer
 from hourglass.cli.deploy.consumers import ConsumedWorkflow, print_deployment
@@ -43,29 +39,29 @@ from hourglass.cli.deploy.policy import deploy_policy
 from hourglass.cli.deploy.site import select_site
 from hourglass.cli.deploy.stream_feed import DecimalsOption, stream_feed
 from hourglass.cli.deploy.upgrade import upgrade
-from hourglass.extensions.delivery.contracts.client import EvmDeliveries, open_deliveries
-from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules
+from hourglass.extensions.delivery.contracts.client import open_deliveries
+from hourglass.operations.deploying.extensions import (
+    ExtensionDeployment,
+    deploy_deliveries,
+    deploy_releases,
+    deploy_schedules,
+)
 from hourglass.operations.feeds.bounds import BoundOptions, parse_period
 from hourglass.operations.feeds.consumers import (
     ConsumerDeployer,
     check_call_permission,
     check_starter_balance,
-    execution_fee,
 )
 from hourglass.operations.feeds.subscribing import PolicyOptions
-from hourglass.operations.project.changes import changed_contract_message, changed_contracts
+from hourglass.operations.payer import Payer
 from hourglass.operations.project.contracts import (
     DeployOptions,
-    deploy_contracts,
-    deploy_destination_contracts,
 )
-from hourglass.operations.project.outlines import Outlines
+from hourglass.operations.project.deploying import deploy_project
 from hourglass.operations.project.published_policies import find_published_policies
-from hourglass.operations.project.references import read_references
-from hourglass.operations.project.resolved import ResolvedProject
-from hourglass.operations.project.settings import load_project, require_project
+from hourglass.operations.project.settings import require_project
 from hourglass.settings.abi_values import build_calldata
-from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
+from hourglass.settings.usage_errors import invalid_config_error
 
 app = typer.Typer()
 
@@ -185,9 +181,7 @@ async def fixed_call(
     options = _policy_options(context, on_chain, policy, phase, payload, connect, max_age_s)
     deployer = await _consumer_deployer(context, source, on_chain, creator_there, options)
     chain = deployer.payer.chain
-    if not await chain.has_code(target_address):
-        raise unknown_name_error(f"--target {target_address} has no contract code.")
-    guard = await deployer.deploy("FixedCall", str(target_address), data)
+    guard = await deployer.deploy_fixed_call(target_address, data)
     print_deployment(
         source,
         deployer,
@@ -236,19 +230,8 @@ async def workflow_starter(
     deployer = await _consumer_deployer(context, source, on_chain, creator_there)
     chain, account = deployer.payer.chain, deployer.payer.address
     async with EvmChain.connect(network.model_copy(update=overrides), monotonic=True) as target_chain:
-        is_same_machine = target_chain.state_machine == chain.state_machine
-        started_workflow = await resolve_workflow(target_chain, starts, lambda: account)
-        if is_same_machine and (started_workflow.creator, started_workflow.definition.name) == (
-            source.creator,
-            source.name,
-        ):
-            raise invalid_config_error(f"{source.name!r} would start itself endlessly.")
-        fee = await execution_fee(target_chain, started_workflow, source.creator)
-    starter = await deployer.deploy(
-        "WorkflowStarter", str(target_chain.state_machine), started_workflow.workflow_id, fee
-    )
-    if is_same_machine and started_workflow.creator == account:
-        await deployer.authorize_starter(starter.deployed.address)
+        started = await resolve_workflow(target_chain, starts, lambda: account)
+        starter, fee = await deployer.deploy_starter(target_chain, started)
     print_deployment(
         source, deployer, starter, await check_starter_balance(chain, starter.deployed.address, fee), output
     )
@@ -314,27 +297,13 @@ async def contracts(
     """
     folder, source, payer = require_project(), await context.chain(), await context.payer(chain)
     published = await find_published_policies(await context.payer() if chain else payer, folder, payer.chain)
-    outlines, options = Outlines(folder), DeployOptions(published, shows_terms=True, is_dry_run=dry_run)
     if chain is None:
         deliveries_contract = await open_deliveries(payer.chain, payer.network.chain)
         deliveries_address = None if deliveries_contract is None else deliveries_contract.address
-        deploying = deploy_contracts(folder, payer.chain, payer.sender, deliveries_address, outlines, options)
     else:
         deliveries_address = parse_address_argument(context.destination_chain(chain).deliveries)
-        deploying = deploy_destination_contracts(
-            folder, source, payer.sender, deliveries_address, outlines, options
-        )
-    deployed = await await_with_progress(
-        f"{'Planning' if dry_run else 'Deploying'} the project's contracts", deploying
-    )
-    if chain is None and load_project(folder).destination_contracts:
-        print_note(
-            "→ Run this command with --chain ID for each chain that needs the `destination_contracts`."
-        )
-    references = await read_references(source, payer.address, deliveries_address, payer.chain)
-    resolved = await ResolvedProject.read(folder, source, payer.chain, outlines)
-    for name, address in changed_contracts(folder, payer.chain.chain_id, references, resolved).items():
-        print_note(f"! {changed_contract_message(name, address, resolved.config)}")
+    options = DeployOptions(published, shows_terms=True, is_dry_run=dry_run)
+    deployed = await deploy_project(payer, source, folder, deliveries_address, options)
     rows = [
         {"contract": contract.name, "address": str(contract.address), "gas used": contract.gas_used}
         for contract in deployed
@@ -348,7 +317,7 @@ async def deliveries(context: AccountContext, output: Output = Format.table) -> 
 
     Deploys the Deliveries contract and prints the setting to add to your configuration.
     """
-    await _deploy_extension(context, "Deliveries", open_deliveries, output)
+    await _deploy_extension(context, "deliveries", deploy_deliveries, output)
 
 
 @app.command()
@@ -357,7 +326,7 @@ async def schedules(context: AccountContext, output: Output = Format.table) -> N
 
     Deploys the Schedules contract and prints the setting to add to your configuration.
     """
-    await _deploy_extension(context, "Schedules", open_schedules, output)
+    await _deploy_extension(context, "schedules", deploy_schedules, output)
 
 
 @app.command()
@@ -367,17 +336,14 @@ async def releases(context: AccountContext, output: Output = Format.table) -> No
     Deploys the Releases contract, in which authors announce their code to operators, and prints the setting to add to
     your configuration. The contract has no owner, and its address is the same whoever deploys it.
     """
-    payer = await context.payer()
-    if (known := await open_releases(payer.chain, payer.network.chain)) is not None:
+    deployed = await deploy_releases(await context.payer())
+    if deployed.is_configured:
         print_note(f"{context.network_file_path} already lists this contract. Nothing was sent.")
-        address, gas_used = known.address, 0
-    else:
-        address, gas_used = await payer.deploy("Releases", load_contract("Releases").encode_creation_code())
-    show_record(output, {"releases": str(address), "gas used": gas_used})
-    if known is None:
+    show_record(output, {"releases": str(deployed.address), "gas used": deployed.gas_used})
+    if not deployed.is_configured:
         print_note(
             f"→ Add this to `chain` in {context.network_file_path}, and in the settings of every "
-            f'agent: releases: "{address}"'
+            f'agent: releases: "{deployed.address}"'
         )
 
 
@@ -393,32 +359,23 @@ app.command()(upgrade)
 
 
 async def _deploy_extension(
-    context: Context,
-    contract: str,
-    open_known: Callable[[EvmChain, ChainConfig], Awaitable[EvmDeliveries | EvmSchedules | None]],
-    output: Format,
+    context: Context, setting: str, deploy: Callable[[Payer], Awaitable[ExtensionDeployment]], output: Format
 ) -> None:
-    """Deploy an extension contract for the state machine, unless an up-to-date deployment is already configured."""
-    file, payer, setting = context.network_file_path, await context.payer(), contract.lower()
-    machine = payer.chain.state_machine
-    current = configured = await open_known(payer.chain, payer.network.chain)
-    if isinstance(current, EvmDeliveries) and not current.protects_cre_consumers:
-        current = None
-    if current is not None:
+    """Deploy an extension contract for the state machine, and print the setting that names it."""
+    file, payer = context.network_file_path, await context.payer()
+    deployed, machine = await deploy(payer), payer.chain.state_machine
+    if deployed.is_configured:
         print_note(f"{file} already lists this contract. Nothing was sent.")
-        address, gas_used = current.address, 0
-    else:
-        address, gas_used = await payer.deploy(
-            contract, load_contract(contract).encode_creation_code(str(machine))
-        )
-    show_record(output, {setting: str(address), "state machine": str(machine), "gas used": gas_used})
-    if current is None and configured is not None:
+    show_record(
+        output, {setting: str(deployed.address), "state machine": str(machine), "gas used": deployed.gas_used}
+    )
+    if deployed.replaces is not None:
         print_note(
-            f"→ {file} lists an earlier contract, {configured.address}. Follow the migration order in "
+            f"→ {file} lists an earlier contract, {deployed.replaces}. Follow the migration order in "
             "docs/contracts.md#deliveries, or results may be delivered twice."
         )
-    elif current is None:
+    elif not deployed.is_configured:
         print_note(
             f"→ Add this to `chain` in {file}, and in the settings of every aggregator and agent: "
-            f'{setting}: "{address}"'
+            f'{setting}: "{deployed.address}"'
         )

@@ -1,10 +1,9 @@
 """`hourglass deploy keyed-feed` and `key-adapter`: deploy the contracts that serve a keyed stream's values."""
 
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 
-from hourglass.chain.encoding.codec import load_contract
 from hourglass.cli.common.arguments import (
     CreatorOption,
     DeployOnChain,
@@ -32,13 +31,10 @@ from hourglass.cli.deploy.stream_feed import (
     TableAgeOption,
     show_feed,
 )
-from hourglass.extensions.delivery.contracts.consumer_kinds import ConsumerKind, identify_consumer
 from hourglass.operations.arguments import select_stream_phase
 from hourglass.operations.feeds.bounds import BoundOptions
+from hourglass.operations.feeds.key_adapters import deploy_key_adapters
 from hourglass.operations.feeds.stream_feeds import DEFAULT_MAX_AGE_S, FeedOptions, deploy_keyed_feed
-from hourglass.operations.payer import Payer
-from hourglass.settings.usage_errors import unknown_name_error
-from hourglass.workflow.identifiers import Address
 
 
 async def keyed_feed(
@@ -103,15 +99,13 @@ async def key_adapter(
     """
     chosen, address = parse_keys(keys), parse_address_argument(feed)
     payer = await context.payer(on_chain)
-    if await identify_consumer(payer.chain, address) is not ConsumerKind.KEYED_FEED:
-        raise unknown_name_error(
-            f"Chain {payer.chain.chain_id} has no KeyedFeed at {address}: check the address, or select the feed's "
-            "chain with --chain."
-        )
-    print_rows(output, "", [await _deploy_adapter(payer, address, id, key) for id, key in chosen.items()])
-
-
-async def _deploy_adapter(payer: Payer, feed: Address, id: bytes, key: str) -> dict[str, Any]:
-    code = load_contract("KeyedFeedAdapter").encode_creation_code(str(feed), id, key)
-    address, gas_used = await payer.deploy("KeyedFeedAdapter", code)
-    return {"key": key, "adapter": str(address), "price id": "0x" + id.hex(), "gas used": gas_used}
+    rows = [
+        {
+            "key": each.key,
+            "adapter": str(each.address),
+            "price id": "0x" + each.id.hex(),
+            "gas used": each.gas_used,
+        }
+        for each in await deploy_key_adapters(payer, address, chosen)
+    ]
+    print_rows(output, "", rows)

@@ -6,23 +6,19 @@ import typer
 
 from hourglass.chain.config import EndpointConfig
 from hourglass.chain.destination_config import OtherChainConfig
-from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.advice import with_error_advice
 from hourglass.chain.endpoints.opening import chain_id_of, open_endpoint
-from hourglass.chain.endpoints.urls import is_endpoint, mask_url
+from hourglass.chain.endpoints.urls import is_endpoint
 from hourglass.chain.quorum_limits import DAY_S, DEFAULT_TABLE_AGE_S
-from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import create_payer
-from hourglass.extensions.delivery.contracts.consumers import require_deliveries
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
-from hourglass.extensions.delivery.contracts.reports_port import RemoteLimits
-from hourglass.operations.feeds.limits import avs_table_age, choose_min_stake, parse_table_age
-from hourglass.operations.feeds.verifiers import find_verifier, require_verifier
+from hourglass.operations.deploying.extensions import deploy_reports
+from hourglass.operations.deploying.remote_deliveries import choose_remote_trust, deploy_remote_deliveries
 from hourglass.operations.payer import Payer
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import ZERO_ADDRESS, OperatorSetId
@@ -38,24 +34,17 @@ async def reports(context: AccountContext, output: Output = Format.table) -> Non
     destination chain.
     """
     payer = await context.payer()
-    existing = await open_reports(payer.chain, payer.network.chain)
-    if existing is not None:
+    deployed, machine = await deploy_reports(payer), payer.chain.state_machine
+    if deployed.is_configured:
         print_note(f"{context.network_file_path} already lists this contract. Nothing was sent.")
-        address, gas_used = existing.address, 0
-    else:
-        deliveries = await require_deliveries(payer.chain, payer.network.chain)
-        code = load_contract("Reports").encode_creation_code(
-            str(payer.chain.state_machine), str(deliveries.address)
-        )
-        address, gas_used = await payer.deploy("Reports", code)
     show_record(
         output,
-        {"reports": str(address), "state machine": str(payer.chain.state_machine), "gas used": gas_used},
+        {"reports": str(deployed.address), "state machine": str(machine), "gas used": deployed.gas_used},
     )
-    if existing is None:
+    if not deployed.is_configured:
         print_note(
             f"→ Add this to `chain` in {context.network_file_path}, and in the settings of every agent and aggregator: "
-            f'reports: "{address}"'
+            f'reports: "{deployed.address}"'
         )
 
 
@@ -103,44 +92,23 @@ async def remote_deliveries(
         if avs
         else (await source_chain.view(source_chain.machine, source_chain.state_machine, "avs"))[0]
     )
-    verifier, is_ecdsa = await find_verifier(source_chain, avs_address, operator_set)
-    state = await operator_set_state(
-        source_chain, OperatorSetId(avs_address, operator_set), with_members=False
+    key = OperatorSetId(avs_address, operator_set)
+    trust = await choose_remote_trust(
+        source_chain, reports_contract.address, key, threshold_bps, min_stake, max_table_age, context.progress
     )
-    limits = RemoteLimits(choose_min_stake(min_stake, state), parse_table_age(max_table_age))
-    if (await source_chain.head()).timestamp > (state.reference_timestamp or 0) + limits.max_table_age_s:
-        print_note(
-            "! The latest operator table is older than --max-table-age. Results cannot be delivered until a new "
-            "table is published."
-        )
-    if limits.max_table_age_s < (avs_age_s := avs_table_age(state)):
-        print_note(
-            f"! If a table is missed, deliveries stop before the AVS does. `--max-table-age {avs_age_s}s` matches it."
-        )
     payer = await _connect_payer(context, rpc_url)
-    destination = payer.chain
-    if destination.chain_id == source_chain.chain_id:
-        raise invalid_config_error(
-            f"{mask_url(rpc_url)} serves the state machine's own chain, {source_chain.chain_id}. Pass an RPC "
-            "endpoint of the destination chain."
-        )
-    await require_verifier(destination, verifier)
-    trust_parameters = str(verifier), is_ecdsa, (str(avs_address), operator_set), threshold_bps
-    code = load_contract("RemoteDeliveriesWithLimits").encode_creation_code(
-        source_chain.chain_id, str(reports_contract.address), *trust_parameters, tuple(limits)
-    )
-    address, gas_used = await payer.deploy("RemoteDeliveries", code)
+    deployed = await deploy_remote_deliveries(payer, trust, rpc_url)
     fields = {
-        "chain id": destination.chain_id,
-        "deliveries": str(address),
+        "chain id": payer.chain.chain_id,
+        "deliveries": str(deployed.address),
         "operator set": f"{avs_address}/{operator_set}",
         "threshold": f"{threshold_bps / 100:g} %",
-        "min stake": str(limits.min_stake),
-        "max table age": f"{limits.max_table_age_s / DAY_S:g} days",
-        "gas used": gas_used,
+        "min stake": str(trust.limits.min_stake),
+        "max table age": f"{trust.limits.max_table_age_s / DAY_S:g} days",
+        "gas used": deployed.gas_used,
     }
     show_record(output, fields)
-    entry = f'{{chain_id: {destination.chain_id}, rpc_url: "…", deliveries: "{address}"}}'
+    entry = f'{{chain_id: {payer.chain.chain_id}, rpc_url: "…", deliveries: "{deployed.address}"}}'
     print_note(
         f"→ Add this to `chains` in {context.network_file_path}, and in the settings of every aggregator: {entry}"
     )

@@ -5,12 +5,10 @@ from typing import Annotated, Any
 
 import typer
 
-from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.upgrades import (
     Implementation,
     UpgradePlan,
-    current_implementation,
     plan_upgrade,
 )
 from hourglass.cli.common.arguments import parse_address_argument
@@ -20,12 +18,7 @@ from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.common.amounts import ETHER_DECIMALS, format_gwei, format_units
-from hourglass.errors import ChainError
-from hourglass.operations.payer import Payer
-from hourglass.operations.timelocked import choose_owner, send_as_owner
-from hourglass.reasons import Reason
-from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.identifiers import Address
+from hourglass.operations.admin.upgrading import Upgrade, apply_upgrade, choose_upgrader
 
 
 async def upgrade(
@@ -66,9 +59,7 @@ async def upgrade(
         )
         print_note("The state machine already runs this implementation. Nothing was sent.")
         return
-    if plan.blocker:
-        raise invalid_config_error(plan.blocker)
-    own_upgrader = await choose_owner(payer, plan.upgraders)
+    own_upgrader = await choose_upgrader(payer, plan)
     is_upgrader = own_upgrader is not None
     fields |= {
         "implementation now": _format_implementation(plan.now),
@@ -85,15 +76,7 @@ async def upgrade(
         require_consent(
             "Upgrade the state machine?" if is_upgrader else "Deploy the new implementation?", yes
         )
-    for name, code in plan.missing.items():
-        await payer.deploy(name, code)
-    upgrader = own_upgrader or plan.upgraders[0]
-    call = await plan.build_upgrade_call(chain, upgrader)
-    fields |= (
-        await _send_upgrade(payer, plan, upgrader, call)
-        if is_upgrader
-        else _manual_call_fields(upgrader, call)
-    )
+    fields |= _upgrade_fields(await apply_upgrade(payer, plan, own_upgrader))
     show_record(output, fields | _rollback_fields(command, plan.now))
     if plan.is_irreversible:
         print_note(
@@ -114,28 +97,17 @@ async def _estimate_cost(chain: EvmChain, plan: UpgradePlan) -> str:
     )
 
 
-async def _send_upgrade(
-    payer: Payer, plan: UpgradePlan, upgrader: Address, call: CallContract
-) -> dict[str, Any]:
-    """Send the upgrade call, and verify the implementation as of the block that included the transaction."""
-    step = await send_as_owner(payer, upgrader, [call])
+def _upgrade_fields(applied: Upgrade) -> dict[str, Any]:
+    if (step := applied.step) is None:
+        return {
+            "to do": f"Send this call from {applied.upgrader}, then run the command again to verify the upgrade.",
+            "to": str(applied.call.to),
+            "value": 0,
+            "data": "0x" + applied.call.data.hex(),
+        }
     if not step.is_done or (receipt := step.receipt) is None:
         return step.fields()
-    block = await payer.chain.block(receipt.block)
-    implementation = None if block is None else await current_implementation(payer.chain, block)
-    if implementation != plan.then:
-        detail = f"In block {receipt.block} the implementation is {implementation}. Another account may have upgraded."
-        raise ChainError(Reason.TRANSACTION_FAILED, detail)
     return {"upgraded in block": receipt.block, "transaction": "0x" + receipt.tx_hash.hex()}
-
-
-def _manual_call_fields(upgrader: Address, call: CallContract) -> dict[str, Any]:
-    return {
-        "to do": f"Send this call from {upgrader}, then run the command again to verify the upgrade.",
-        "to": str(call.to),
-        "value": 0,
-        "data": "0x" + call.data.hex(),
-    }
 
 
 def _rollback_fields(command: str, former: Implementation | None) -> dict[str, str]:

@@ -1,98 +1,17 @@
 """`hourglass keys change`: rotates an operator's BLS key in an operator set, one step per run."""
 
-from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Any
 
-from hourglass.bls.curve import G1Point
-from hourglass.bls.signatures import LocalBlsSigner, SecretKey, default_backend
-from hourglass.certificate.key_registration import bn254_registration
-from hourglass.chain.block_time import measure_block_time_s
-from hourglass.chain.calls import CallContract
-from hourglass.chain.client import EvmChain
+from hourglass.bls.signatures import SecretKey
 from hourglass.chain.contracts.operator_keys import (
-    KeyChangeStep,
-    OperatorKeys,
-    OperatorKeyState,
     open_operator_keys,
 )
-from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.cli.common.arguments import parse_operator_set
 from hourglass.cli.common.confirmation import require_consent
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.output import Format, show_record
-from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.sending import create_payer
-from hourglass.common.timestamps import format_timestamp
-from hourglass.errors import ChainError
-from hourglass.settings.usage_errors import unusable_key_error
-
-DAY_S = 86_400
-
-
-@dataclass(frozen=True, slots=True)
-class KeyRotation:
-    """The rotation of an operator's BLS key in one operator set."""
-
-    keys: OperatorKeys
-    machine: EvmChain
-    new: SecretKey
-    """The new BLS secret key."""
-
-    @property
-    def public_key(self) -> G1Point:
-        """The new public key."""
-        return self.new.public_key(default_backend()).g1
-
-    async def build_step_calls(self, state: OperatorKeyState, step: KeyChangeStep) -> Sequence[CallContract]:
-        """Return the contract calls that perform this step. Empty if the step needs no transaction."""
-        if step is KeyChangeStep.LEAVE:
-            return [self.keys.build_deregister_call()]
-        if step is not KeyChangeStep.EXCHANGE:
-            return []
-        keys, signer = self.keys, LocalBlsSigner(self.new, default_backend())
-        registration_args = keys.registrar, keys.chain.chain_id, keys.operator, keys.operator_set
-        return await keys.build_key_rotation_calls(
-            state, bn254_registration(*registration_args, signer), self.public_key
-        )
-
-    async def describe_step(self, step: KeyChangeStep) -> str:
-        """Describe a rotation step for the user, including which key the node should use."""
-        head = await self.keys.chain.head()
-        block_s = await measure_block_time_s(self.keys.chain, head)
-        match step:
-            case KeyChangeStep.LEAVE:
-                days = await self.keys.deallocation_delay_blocks() * block_s / DAY_S
-                return (
-                    f"Leave the operator set. For {days:.1f} days after that the operator can still be slashed, and "
-                    "EigenLayer accepts no new key. Keep the node running with the old key: phases that have "
-                    "already started, which last a week at most, still use it."
-                )
-            case KeyChangeStep.WAIT:
-                last = await self.keys.last_slashable_block(head)
-                estimated_time = format_timestamp(int(head.timestamp + (last - head.number) * block_s))
-                return (
-                    f"Wait until block {last + 1}, about {estimated_time}, and run the command again. Keep the node "
-                    "running with the old key."
-                )
-            case KeyChangeStep.EXCHANGE:
-                return "Register the new key in place of the old one, and join the operator set again."
-            case KeyChangeStep.JOINED:
-                outlook = "The next operator table will contain the new key."
-                try:
-                    if await self._is_key_in_operator_table():
-                        return "Nothing: the latest operator table contains the new key."
-                except ChainError as error:
-                    outlook = f"Whether the latest operator table contains the new key is unknown. {error}"
-                return (
-                    "Give the node the new key now, as `bls_key` in agent.yaml or signer.yaml, and restart it with "
-                    f"its existing journal. {outlook}"
-                )
-
-    async def _is_key_in_operator_table(self) -> bool:
-        table = (await operator_set_state(self.machine, self.keys.operator_set)).table
-        rows = () if table is None else table.operators
-        return any(getattr(row, "pubkey_g1", None) == self.public_key for row in rows)
+from hourglass.operations.key_rotation import KeyRotation
 
 
 async def rotate_key(
@@ -104,13 +23,8 @@ async def rotate_key(
     set_id = parse_operator_set(operator_set, str(default_avs))
     async with open_operator_keys(config.chain, operator_address, set_id) as keys:
         change = KeyRotation(keys, machine, new)
-        state = await keys.read()
+        state = await change.read_state()
         step = state.next_step(change.public_key)
-        if state.key != change.public_key and await keys.was_registered(change.public_key):
-            raise unusable_key_error(
-                "The new key was registered before, and EigenLayer does not accept a key twice: generate another "
-                "key."
-            )
         fields: dict[str, Any] = {
             "operator": str(operator_address),
             "operator set": str(set_id),
@@ -127,9 +41,8 @@ async def rotate_key(
                 show_record(output, fields)
                 fields = {}
             require_consent("Do this now?", yes)
-            sender = create_payer(context.account, keys.chain, config, context.progress).sender
-            for number, call in enumerate(calls, 1):
-                await await_with_progress(f"Sending transaction {number} of {len(calls)}", sender.send(call))
-            step = (await keys.read()).next_step(change.public_key)
+            step = await change.take_step(
+                create_payer(context.account, keys.chain, config, context.progress), calls
+            )
             fields |= {"done": True, "next": await change.describe_step(step)}
         show_record(output, fields)

@@ -4,7 +4,6 @@ from typing import Annotated
 
 import typer
 
-from hourglass.certificate.digests import definition_hash
 from hourglass.cli.common.arguments import CreatorOption, parse_address_argument
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.exit_codes import Exit
@@ -14,14 +13,14 @@ from hourglass.cli.common.policy_argument import require_policy
 from hourglass.cli.common.policy_fields import describe_policy
 from hourglass.cli.common.policy_options import ReleaseOption, parse_release
 from hourglass.cli.common.progress import await_with_progress
-from hourglass.cli.common.screen import print_note
-from hourglass.common.keccak import keccak
 from hourglass.common.timestamps import format_timestamp
-from hourglass.operations.policies.causes import require_safe_starters
-from hourglass.operations.policies.objections import objection_to_proposal
-from hourglass.operations.timelocked import send_as_owner
+from hourglass.operations.policies.governing import (
+    add_starter,
+    propose_definition,
+    remove_starter,
+    set_proposer,
+)
 from hourglass.project.workflow_files import load_workflow
-from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import ZERO_ADDRESS
 from hourglass.workflow.release import release_of, with_release
@@ -110,30 +109,24 @@ async def propose(
     does not name, such as a pull feed's, or in which only the owner proposes.
     """
     definition = await _definition_to_propose(context, workflow, creator, parse_release(release))
-    payer, digest = await context.payer(on_chain), definition_hash(definition)
+    payer = await context.payer(on_chain)
     policy = await require_policy(payer.chain, address)
-    if await policy.read_one("workflowNameHash") != keccak(definition.name.encode()):
-        raise invalid_config_error(f"Policy {policy} belongs to another workflow than {definition.name!r}.")
-    state, fields = await policy.state(), {"policy": str(policy.address), "definition": "0x" + digest.hex()}
-    if digest in (state.current, state.pending):
-        print_note("The definition has already been proposed. Nothing was sent.")
-    elif not state.rules.delay_s:
-        raise invalid_config_error(f"Policy {policy} takes no proposal: {state.obstacle_for(payer.address)}.")
+    proposed = await propose_definition(
+        payer,
+        policy,
+        definition,
+        context.address(creator),
+        context.chain,
+        allows_interval_change=allow_interval_change,
+    )
+    fields = {"policy": str(policy.address), "definition": "0x" + proposed.digest.hex()}
+    if proposed.delayed is not None:
+        fields |= proposed.delayed.fields()
+    elif proposed.admitted_at is not None:
+        fields |= {"state": "pending", "admitted at": format_timestamp(proposed.admitted_at)}
     else:
-        source, creators = await context.chain(), (context.address(creator), state.proposer)
-        sender = state.owner if state.obstacle_for(payer.address) else payer.address
-        if objection := await objection_to_proposal(
-            source, creators, policy, state, sender, definition, allows_interval_change=allow_interval_change
-        ):
-            raise invalid_config_error(f"The definition was not proposed to {policy}: {objection}.")
-        step = await send_as_owner(payer, sender, [policy.build_propose_call(definition)])
-        if not step.is_done:
-            show_record(output, fields | step.fields())
-            return
-        state = await policy.state()
-    is_pending = state.pending == digest
-    fields["state"] = "pending" if is_pending else "admitted"
-    show_record(output, fields | {"admitted at": format_timestamp(state.admitted_at) if is_pending else ""})
+        fields |= {"state": "admitted", "admitted at": ""}
+    show_record(output, fields)
 
 
 @app.command(name="allow-proposals")
@@ -154,10 +147,7 @@ async def allow_proposals(
     account = ZERO_ADDRESS if proposer == "none" else parse_address_argument(proposer)
     payer = await context.payer(on_chain)
     policy = await require_policy(payer.chain, address)
-    state = await policy.state()
-    is_needed = state.is_blocked or state.proposer != account
-    calls = [policy.build_call("allowProposals", str(account))] if is_needed else []
-    step = await send_as_owner(payer, state.owner, calls)
+    step = await set_proposer(payer, policy, account)
     show_record(output, {"policy": str(policy.address), "proposer": str(account)} | step.fields())
 
 
@@ -179,14 +169,10 @@ async def allow_starter(
     """
     account, payer = parse_address_argument(starter), await context.payer(on_chain)
     policy = await require_policy(payer.chain, address)
-    if not remove:
-        await require_safe_starters(await context.chain(), [account], payer.progress)
-    is_listing = await policy.read_one("listsStarters")
-    if not is_listing:
-        print_note("! This policy's consumers will accept only the starters that it lists.")
-    is_needed = not is_listing or await policy.read_one("isStarter", account) == remove
-    calls = [policy.build_call("allowStarter", str(account), not remove)] if is_needed else []
-    step = await send_as_owner(payer, await policy.read_one("owner"), calls)
+    if remove:
+        step = await remove_starter(payer, policy, account)
+    else:
+        step = await add_starter(payer, policy, account, await context.chain())
     fields = {"policy": str(policy.address), "starter": str(account), "allowed": not remove}
     show_record(output, fields | step.fields())
 

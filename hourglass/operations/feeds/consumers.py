@@ -21,7 +21,7 @@ from hourglass.operations.feeds.site import DeployedContract, DeploymentSite
 from hourglass.operations.feeds.subscribing import PolicyOptions, Subscription, connect_consumer, subscribe
 from hourglass.operations.payer import Payer
 from hourglass.reasons import Reason
-from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.workflow.definition import Consumer, RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, PhaseIndex
 
@@ -121,6 +121,28 @@ class ConsumerDeployer:
             await check_meaning(self.site, chosen.policy, chosen.workflow, chosen.phase)
         limits = () if bounds is None else (bounds,)
         return await self.deploy("PriceFeed", *limits, int(decimals), description or self.name)
+
+    async def deploy_fixed_call(self, target: Address, data: bytes) -> DeployedConsumer:
+        """Deploy a guard that makes this call for each true result. Raises ConfigError if `target` has no code."""
+        if not await self.payer.chain.has_code(target):
+            raise unknown_name_error(f"--target {target} has no contract code.")
+        return await self.deploy("FixedCall", str(target), data)
+
+    async def deploy_starter(
+        self, machine: EvmChain, started: RegisteredWorkflow
+    ) -> tuple[DeployedConsumer, int]:
+        """Deploy a contract that executes a workflow of `machine` with each result. Also return the fee of a start.
+
+        Raises ConfigError if the workflow would start itself, or if its fees are paid in a token.
+        """
+        is_same_machine = machine.state_machine == self.payer.chain.state_machine
+        if is_same_machine and (started.creator, started.definition.name) == (self.creator, self.name):
+            raise invalid_config_error(f"{self.name!r} would start itself endlessly.")
+        fee = await execution_fee(machine, started, self.creator)
+        starter = await self.deploy("WorkflowStarter", str(machine.state_machine), started.workflow_id, fee)
+        if is_same_machine and started.creator == self.payer.address:
+            await self.authorize_starter(starter.deployed.address)
+        return starter, fee
 
     async def deploy(self, contract: str, *arguments: object) -> DeployedConsumer:
         """Deploy a consumer contract, or reuse an identical existing deployment.

@@ -1,0 +1,1 @@
+"""The operations of a network's admins, guardians and timelocks."""

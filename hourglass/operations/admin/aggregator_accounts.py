@@ -1,0 +1,102 @@
+"""Moves an aggregator to another account, one step per run."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from hourglass.chain.calls import CallContract
+from hourglass.chain.fees.at_cost import AtCostVault
+from hourglass.chain.gas_limits import GAS_MARGIN_PERCENT
+from hourglass.errors import ChainError
+from hourglass.operations.pay.credit import find_reachable_vaults
+from hourglass.operations.payer import Payer
+from hourglass.operations.progress import Confirm
+from hourglass.operations.safe_mode import is_for_safe
+from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.identifiers import WORD_BYTES, Address
+
+ADMIN_ROLE = bytes(WORD_BYTES)
+"""The state machine's `DEFAULT_ADMIN_ROLE`, which is 32 zero bytes."""
+
+
+@dataclass(frozen=True, slots=True)
+class AccountChange:
+    """The step that `change_aggregator_account` took."""
+
+    admin_call: CallContract | None
+    """The change of the aggregator list that an admin must send, if the payer is no admin."""
+    moved_wei: int | None = None
+    """The ether that the second step moved. None in the first step."""
+    has_pooled_pay: bool = False
+    """True in the first step if the fee vault pools the aggregators' pay, which cannot be moved."""
+
+
+async def change_aggregator_account(
+    admin: Payer, former: Payer, new: Address, confirm: Confirm
+) -> AccountChange:
+    """Take the next step of moving an aggregator from `former` to `new`. Raises ConfigError or ChainError.
+
+    The first step adds the new account to the aggregator list. The second step transfers the funds and removes the old
+    account from the list. A Safe's batch moves no funds, because that needs the old key's signature.
+    """
+    listed = list(await admin.chain.aggregators())
+    if new not in listed:
+        confirm(f"List {new} as an aggregator?")
+        has_pooled_pay = await AtCostVault.current(admin.chain) is not None
+        return AccountChange(await _set_aggregators(admin, [*listed, new]), has_pooled_pay=has_pooled_pay)
+    confirm(
+        f"Is the aggregator stopped? All ether and fee credit of {former.address} will be sent to {new}, and the "
+        "old account will be removed from the list."
+    )
+    moved_wei = 0 if is_for_safe() else await _transfer_funds(former, new)
+    remaining = [address for address in listed if address != former.address]
+    return AccountChange(None if remaining == listed else await _set_aggregators(admin, remaining), moved_wei)
+
+
+async def _set_aggregators(admin: Payer, aggregators: Sequence[Address]) -> CallContract | None:
+    """Set the state machine's aggregator list. If the account is not an admin, return the call for an admin."""
+    chain = admin.chain
+    data = chain.machine.encode_call("setAggregators", [str(address) for address in aggregators])
+    call = CallContract(chain.state_machine, data)
+    (is_admin,) = await chain.view(
+        chain.machine, chain.state_machine, "hasRole", ADMIN_ROLE, str(admin.address)
+    )
+    if not is_admin:
+        return call
+    receipt = await admin.send(call, "Updating the aggregator list")
+    block = await chain.block(receipt.block)
+    assert block is not None
+    return_data = await chain.call_at_block(
+        chain.state_machine, chain.machine.encode_call("aggregators"), block
+    )
+    (actual,) = chain.machine.decode_result("aggregators", return_data)
+    if tuple(actual) != tuple(aggregators):
+        detail = f"After the update, the state machine lists {', '.join(map(str, actual))} in block {receipt.block}."
+        raise ChainError(Reason.TRANSACTION_FAILED, detail)
+    return None
+
+
+async def _transfer_funds(former: Payer, new: Address) -> int:
+    """Transfer the fee credit and ether to the new account, and return the ether moved in wei.
+
+    Raises ConfigError if the old account has pending transactions.
+    """
+    chain, address = former.chain, former.address
+    if await chain.next_nonce(address) != await chain.mined_nonce(address):
+        raise invalid_config_error(f"{address} has pending transactions: wait until they are mined.")
+    for vault in await find_reachable_vaults(former):
+        for token in await vault.tokens():
+            if await vault.credit(token, address):
+                await former.send(vault.build_withdraw_call(token, new), "Paying out credit")
+    quote = await chain.fees()
+    if not (balance := await chain.balance(address)):
+        return 0
+    # Since the Amsterdam fork a transfer that creates its recipient takes ten times the usual gas.
+    gas = await chain.estimate_gas(CallContract(new, b"", 1), address) * (100 + GAS_MARGIN_PERCENT) // 100
+    # Reserve gas for the transfer. Its max fee is twice the base fee plus the tip, doubled here in case the base fee
+    # rises.
+    gas_reserve = gas * 2 * (2 * quote.base_fee_wei + quote.priority_fee_wei)
+    if (left := balance - gas_reserve) <= 0:
+        return 0
+    await former.send(CallContract(new, b"", left), "Moving the ether")
+    return left

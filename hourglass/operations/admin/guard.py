@@ -1,0 +1,136 @@
+"""Stops and resumes one chain's guarded deliveries and feeds, and vetoes a trust policy's pending version."""
+
+from contextlib import suppress
+from dataclasses import dataclass
+
+from hourglass.chain.client import EvmChain
+from hourglass.chain.config import ChainConfig
+from hourglass.chain.deployed_contract import DeployedContract
+from hourglass.chain.destination_config import OtherChainConfig
+from hourglass.chain.encoding.codec import load_contract
+from hourglass.common.timestamps import format_timestamp
+from hourglass.errors import ChainError, RevertedError
+from hourglass.extensions.delivery.contracts.guards import find_guard, read_guard_address
+from hourglass.operations.payer import Payer
+from hourglass.operations.safe_mode import add_caveat
+from hourglass.operations.timelocked import OwnerStep, send_as_owner
+from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.identifiers import Address
+
+
+@dataclass(frozen=True, slots=True)
+class GuardStop:
+    """A guard that is stopped."""
+
+    guard: Address
+    was_stopped: bool
+    """True if nothing was sent, because the guard was stopped already."""
+
+
+@dataclass(frozen=True, slots=True)
+class Veto:
+    """A veto that has taken effect."""
+
+    policy: Address
+    has_revoked: bool
+    """True if the policy also stopped trusting the given definition."""
+    dropped: bytes | None
+    """The hash of the pending definition that the veto dropped, if there was one."""
+
+
+async def open_guard(chain: EvmChain, config: ChainConfig | OtherChainConfig) -> DeployedContract | None:
+    """Return the guard that the settings name, or else the guard of the chain's deliveries contract."""
+    address = await find_guard(chain, config)
+    return None if address is None else DeployedContract(chain, address, load_contract("Guard"))
+
+
+async def require_guard(chain: EvmChain, config: ChainConfig | OtherChainConfig) -> DeployedContract:
+    """Return the guard as `open_guard` does. Raises ConfigError if the chain has none."""
+    if (guard := await open_guard(chain, config)) is None:
+        raise invalid_config_error(
+            f"Chain {chain.chain_id} has no guard: its deliveries contract has none, and the network file "
+            "sets no `guard` for it."
+        )
+    return guard
+
+
+async def stop_guard(payer: Payer, config: ChainConfig | OtherChainConfig) -> GuardStop:
+    """Stop the guard of the payer's chain, which has these settings.
+
+    Raises ConfigError if the chain has no guard, or if its deliveries contract obeys another one. Raises ChainError.
+    """
+    guard = await require_guard(payer.chain, config)
+    if not (was_stopped := await guard.read_one("stopped")):
+        await payer.send(guard.build_call("stop"), "Stopping")
+    deliveries = config.deliveries
+    obeyed = None if deliveries is None else await read_guard_address(payer.chain, Address.parse(deliveries))
+    if obeyed not in (None, guard.address):
+        raise invalid_config_error(
+            f"Guard {guard.address} is stopped, but the deliveries contract obeys guard {obeyed}. Remove this "
+            "chain's `guard` from the network file, and run the command again."
+        )
+    return GuardStop(guard.address, was_stopped)
+
+
+async def resume_guard(payer: Payer, config: ChainConfig | OtherChainConfig) -> OwnerStep | None:
+    """Resume a chain's guard as its owner. Return None if it is running. Raises ConfigError or ChainError."""
+    guard = await require_guard(payer.chain, config)
+    if not await guard.read_one("stopped"):
+        return None
+    return await send_as_owner(payer, await guard.read_one("owner"), [guard.build_call("resume")])
+
+
+async def replace_guardian(
+    payer: Payer, config: ChainConfig | OtherChainConfig, guardian: Address
+) -> OwnerStep | None:
+    """Set a chain's guardian as the guard's owner. Return None if it is set. Raises ConfigError or ChainError."""
+    guard = await require_guard(payer.chain, config)
+    if await guard.read_one("guardian") == guardian:
+        return None
+    call = guard.build_call("setGuardian", str(guardian))
+    return await send_as_owner(payer, await guard.read_one("owner"), [call])
+
+
+async def veto_policy(payer: Payer, address: Address, revoked: bytes | None) -> Veto | None:
+    """Veto the pending version of a policy, or of a consumer's policy. Return None if the address has neither.
+
+    `revoked` is a definition hash that the policy also stops trusting. Raises ChainError, also if the policy admitted
+    the version before the veto was mined.
+    """
+    chain, abi = payer.chain, load_contract("TrustPolicy")
+    found = await chain.view_or_none(load_contract("GuardedPriceFeed"), address, "policy") or address
+    if await chain.view_or_none(abi, found, "guard") is None:
+        return None
+    return await _veto(payer, DeployedContract(chain, found, abi), revoked)
+
+
+async def _veto(payer: Payer, policy: DeployedContract, revoked: bytes | None) -> Veto:
+    before, (pending, admitted_at) = await policy.read_one("current"), await policy.read("pending")
+    receipt = None
+    # `revoke` reverts for a hash that is neither pending nor trusted by then, and the veto must happen anyway.
+    if revoked and any(revoked) and (revoked == pending or await policy.read_one("isTrusted", revoked)):
+        with suppress(RevertedError):
+            receipt = await payer.send(policy.build_call("revoke", revoked), "Revoking")
+    has_revoked = receipt is not None
+    receipt = receipt or await payer.send(policy.build_call("veto"), "Vetoing")
+    if any(current := await policy.read_one("current")) and current != before:
+        raise ChainError(
+            Reason.TRANSACTION_FAILED,
+            f"The policy {policy.address} admitted 0x{current.hex()} before the veto was mined. Run the command "
+            f"again with `--revoke 0x{current.hex()}`.",
+        )
+    if not has_revoked and revoked and await policy.read_one("isTrusted", revoked):
+        raise ChainError(
+            Reason.TRANSACTION_FAILED,
+            f"The policy {policy.address} still trusts 0x{revoked.hex()}. Run the command again.",
+        )
+    if any(pending) and revoked != pending:
+        add_caveat(
+            payer.chain.chain_id,
+            f"Execute this batch before {format_timestamp(admitted_at)}. From then on, the policy trusts "
+            f"0x{pending.hex()}, and only `--revoke` with that hash removes it.",
+        )
+    topic, logs = policy.contract.event_topic("Vetoed"), await payer.chain.transaction_logs(receipt.tx_hash)
+    dropped = next(log.topics[1] for log in logs if log.topics[:1] == (topic,))
+    return Veto(policy.address, has_revoked, dropped if any(dropped) else None)

@@ -1,0 +1,1 @@
+"""Deploys the contracts that add features to an existing network."""

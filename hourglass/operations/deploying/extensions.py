@@ -1,0 +1,66 @@
+"""Adds deliveries, schedules, releases, reports and insurance to a state machine, without an upgrade."""
+
+from dataclasses import dataclass, replace
+
+from hourglass.chain.contracts.releases import open_releases
+from hourglass.chain.encoding.codec import load_contract
+from hourglass.extensions.delivery.contracts.client import open_deliveries
+from hourglass.extensions.delivery.contracts.consumers import require_deliveries
+from hourglass.extensions.delivery.contracts.reports import open_reports
+from hourglass.extensions.insurance.contract import creation_code
+from hourglass.extensions.schedules.contracts.client import open_schedules
+from hourglass.operations.payer import Payer
+from hourglass.workflow.identifiers import Address
+
+
+@dataclass(frozen=True, slots=True)
+class ExtensionDeployment:
+    """An extension's contract."""
+
+    address: Address
+    gas_used: int = 0
+    is_configured: bool = False
+    """True if nothing was sent, because the network's settings already list the contract."""
+    replaces: Address | None = None
+    """The outdated contract that the network's settings list, if any."""
+
+
+async def deploy_deliveries(payer: Payer) -> ExtensionDeployment:
+    """Deploy `Deliveries`, unless the network has an up-to-date one. Raises ConfigError or ChainError."""
+    known = await open_deliveries(payer.chain, payer.network.chain)
+    if known is not None and known.protects_cre_consumers:
+        return ExtensionDeployment(known.address, is_configured=True)
+    deployed = await _deploy(payer, "Deliveries", str(payer.chain.state_machine))
+    return deployed if known is None else replace(deployed, replaces=known.address)
+
+
+async def deploy_schedules(payer: Payer) -> ExtensionDeployment:
+    """Deploy `Schedules`, unless the network has it. Raises ConfigError or ChainError."""
+    if (known := await open_schedules(payer.chain, payer.network.chain)) is not None:
+        return ExtensionDeployment(known.address, is_configured=True)
+    return await _deploy(payer, "Schedules", str(payer.chain.state_machine))
+
+
+async def deploy_releases(payer: Payer) -> ExtensionDeployment:
+    """Deploy `Releases`, unless the network has it. Raises ConfigError or ChainError."""
+    if (known := await open_releases(payer.chain, payer.network.chain)) is not None:
+        return ExtensionDeployment(known.address, is_configured=True)
+    return await _deploy(payer, "Releases")
+
+
+async def deploy_reports(payer: Payer) -> ExtensionDeployment:
+    """Deploy `Reports`, unless the network has it. It needs `Deliveries`. Raises ConfigError or ChainError."""
+    if (known := await open_reports(payer.chain, payer.network.chain)) is not None:
+        return ExtensionDeployment(known.address, is_configured=True)
+    deliveries = await require_deliveries(payer.chain, payer.network.chain)
+    return await _deploy(payer, "Reports", str(payer.chain.state_machine), str(deliveries.address))
+
+
+async def deploy_execution_cover(payer: Payer) -> ExtensionDeployment:
+    """Deploy `ExecutionCover` unless it exists. No setting lists it. Raises ConfigError or ChainError."""
+    return ExtensionDeployment(*await payer.deploy("ExecutionCover", creation_code(payer.chain)))
+
+
+async def _deploy(payer: Payer, contract: str, *arguments: str) -> ExtensionDeployment:
+    code = load_contract(contract).encode_creation_code(*arguments)
+    return ExtensionDeployment(*await payer.deploy(contract, code))
