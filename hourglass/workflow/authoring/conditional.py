@@ -1,0 +1,177 @@
+"""The `conditional` decorator, and the checks of its options."""
+
+import inspect
+from dataclasses import replace
+from typing import Any, Unpack
+
+from hourglass.errors import DefinitionError
+from hourglass.workflow.authoring.alarm_options import (
+    ACTION_TIMEOUT,
+    phases_passed_to_found,
+)
+from hourglass.workflow.authoring.authored_phase import (
+    FixedCondition,
+    Handler,
+    Phase,
+    Watch,
+    When,
+    parse_check_interval,
+)
+from hourglass.workflow.authoring.decorator_types import (
+    DecoratorKeywords,
+    ResultDecorator,
+)
+from hourglass.workflow.authoring.phase_graph import PhaseGraph
+from hourglass.workflow.authoring.triggers import to_condition
+from hourglass.workflow.conditions.trigger_conditions import (
+    ChainEvent,
+    Condition,
+    DynamicCondition,
+    leaves_of,
+)
+from hourglass.workflow.conditions.trigger_encoding import encode, has_event_filters, needs_code
+from hourglass.workflow.definition import TriggerMode
+from hourglass.workflow.phase_arguments import (
+    Duration,
+    check_handler_signature,
+    require_metadata_bytes,
+)
+from hourglass.workflow.phases import PhaseType
+
+
+class ConditionalPhases(PhaseGraph):
+    """The decorator of `Workflow` that adds CONDITIONAL phases."""
+
+    __slots__ = ()
+
+    def conditional(
+        self,
+        *,
+        operator_set: int | None = None,
+        threshold: str | int | None = None,
+        timeout: Duration | None = None,
+        when: "Condition | Phase[bool] | When",
+        triggered_by: str = "operators",
+        watch: Watch | None = None,
+        look_every: Duration | None = None,
+        skip_if_unmet: bool = False,
+        metadata: bytes = b"",
+        **common: Unpack[DecoratorKeywords],
+    ) -> ResultDecorator:
+        """Add a CONDITIONAL phase, which runs a deterministic handler once a trigger condition holds.
+
+        Args:
+            operator_set: The number of the operator set that executes the phase. Defaults to the workflow's.
+            threshold: The share of stake that must sign, such as "67%", or "none" for any positive stake. Defaults to
+                the workflow's.
+            timeout: The time limit of each attempt, including the wait for the condition. Required, except with
+                `found`, which defaults to five minutes.
+            when: The trigger condition, or a `bool` phase in `after` that must return True. With
+                `triggered_by="operators"`, it may also be a deterministic function (sync or async) that returns a
+                condition for each execution: `lambda ctx: at_time(ctx.result(unlock_time))`.
+            triggered_by: With "operators", each operator checks the condition and signs only if it holds. With
+                "source", an authorized trigger source calls `trigger` on the contract, which checks the condition.
+            watch: An async function that takes the `Context` and returns the value or the approvals that the condition
+                checks. Without it, operators use the result of the first phase in `after`.
+            look_every: The interval between operators' checks, from 1 second to 1 hour and within the timeout. By
+                default they check every 2 to 15 seconds.
+            skip_if_unmet: Skip the phase instead of failing it if the condition does not hold by the deadline.
+                `found` implies True.
+            metadata: Up to 1,024 bytes to store in the phase's on-chain definition.
+            **common: The other phase options listed under `Workflow`.
+
+        Returns:
+            A decorator that adds the handler to the workflow and returns its `Phase`.
+
+        Raises:
+            DefinitionError: An option, the condition or the handler's signature is invalid.
+
+        Example:
+            ```python
+            @workflow.conditional(
+                operator_set=1,
+                threshold="67%",
+                timeout="1m",
+                after=[price],
+                when=result_above(price, 5_000),
+                skip_if_unmet=True,
+            )
+            async def alert(ctx: Context) -> str:
+                return f"price is {ctx.result(price)}"
+            ```
+        """
+        modes = {"operators": TriggerMode.OPERATORS, "source": TriggerMode.SOURCE}
+        awaited = set(phases_passed_to_found(when))
+        sources = [phase for phase in self.phases if phase.index in awaited]
+        if sources and timeout is None:
+            timeout = ACTION_TIMEOUT
+
+        def decorate(handler: Handler[Any]) -> Phase[Any]:
+            base_phase = self._build_phase(
+                PhaseType.CONDITIONAL, handler, operator_set, threshold, timeout, common
+            )
+            after = base_phase.settings.after
+            after += tuple(source for source in sources if source not in after and source.name not in after)
+            where, mode = f"phase {base_phase.name!r}", modes.get(triggered_by)
+            if mode is None:
+                raise DefinitionError(f'{where}: `triggered_by` is "operators" or "source".')
+            if watch is not None:
+                if not inspect.iscoroutinefunction(watch):
+                    raise DefinitionError(f"{where}: write its watch as `async def`.")
+                check_handler_signature(watch, where)
+            condition, in_code = _split_condition(when)
+            if in_code is not None:
+                _check_when_option(in_code, mode, where)
+            gated = replace(
+                base_phase,
+                settings=replace(base_phase.settings, after=after),
+                metadata=require_metadata_bytes(metadata, where),
+                watch=watch,
+                trigger_condition=encode(condition),
+                when=in_code,
+                _filter_doubts=_find_filter_doubts(condition, in_code),
+                trigger_mode=mode,
+                skip_if_unmet=skip_if_unmet or bool(sources),
+                look_every_s=parse_check_interval(look_every, mode, base_phase.settings.timeout_s, where),
+            )
+            return self._add_phase(gated)
+
+        return decorate
+
+
+def _find_filter_doubts(stored: Condition, when: When | None) -> tuple[str, ...]:
+    leaves = leaves_of(when.condition if isinstance(when, FixedCondition) else stored)
+    return tuple(leaf.doubt for leaf in leaves if isinstance(leaf, ChainEvent) and leaf.doubt)
+
+
+def _split_condition(when: Condition | Phase[bool] | When) -> tuple[Condition, When | None]:
+    """Convert the `when` option to two values: the condition to store on-chain, and an optional function.
+
+    If there is a function, it computes the real condition, and the stored condition is a placeholder.
+    """
+    if callable(when):
+        return DynamicCondition(), when
+    condition = to_condition(when)
+    return (DynamicCondition(), FixedCondition(condition)) if needs_code(condition) else (condition, None)
+
+
+def _check_when_option(when: When, mode: TriggerMode, where: str) -> None:
+    try:
+        inspect.signature(when).bind(None)
+    except TypeError as error:
+        raise DefinitionError(
+            f"{where}: `when` is called with the context only: write `when=lambda ctx: …`."
+        ) from error
+    if (
+        mode is TriggerMode.SOURCE
+        and isinstance(when, FixedCondition)
+        and not has_event_filters(when.condition)
+    ):
+        raise DefinitionError(
+            f'{where}: only operators can check `call_returns_true`: remove `triggered_by="source"`.'
+        )
+    if mode is TriggerMode.SOURCE:
+        raise DefinitionError(
+            f"{where}: a function decides its condition or checks a filter for zero, and only operators can run "
+            'that function: remove `triggered_by="source"`.'
+        )
