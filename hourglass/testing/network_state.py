@@ -1,0 +1,157 @@
+"""The parts of an in-memory network, and the state that a test can read from them at any time."""
+
+import asyncio
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+import aiohttp
+
+from agent import node as agent_node
+from agent.reading.other_chains import OtherChains
+from agent.signer.signer import Signer
+from aggregator import node as aggregator_node
+from hourglass.testing.failing_handlers import Listener
+from hourglass.testing.fakes.bus import MemoryHub
+from hourglass.testing.fakes.chain.chain import MemoryChain
+from hourglass.testing.fakes.chain.ledger import Ledger
+from hourglass.workflow.definition import PhaseDefinition
+from hourglass.workflow.execution.state import ExecutionState, PhaseState, PhaseStatus
+from hourglass.workflow.identifiers import (
+    Address,
+    ExecutionId,
+    PhaseIndex,
+    WorkflowId,
+)
+from messages.subjects import RESPONSES
+from messages.types import Refusal
+from messages.wire import Message, decode
+
+
+@dataclass(slots=True)
+class NetworkState:
+    """The fields of `MemoryNetwork`, and its methods that return the current state."""
+
+    ledger: Ledger
+    hub: MemoryHub
+    chain: MemoryChain
+    workflow_id: WorkflowId
+    operators: tuple[Address, ...]
+    agents: list[asyncio.Task[None]] = field(default_factory=list)
+    aggregators: list[asyncio.Task[None]] = field(default_factory=list)
+    agent_nodes: dict[Address, agent_node.AgentNode] = field(default_factory=dict)
+    """The agents that are ready to accept requests, by operator address."""
+    aggregator_nodes: list[aggregator_node.AggregatorNode] = field(default_factory=list)
+    """The running aggregators, in the order in which they started."""
+    collector: str | None = None
+    """The URL to which all nodes send traces."""
+    consumer_errors: list[Exception] = field(default_factory=list)
+    """The distinct exceptions that mock consumers have raised, oldest first."""
+    _signers: list[Signer] = field(default_factory=list)
+    _listeners: list[Listener] = field(default_factory=list)
+    _aggregator_starts: list[Callable[[], asyncio.Task[None]]] = field(default_factory=list)
+    other_chains: OtherChains = field(default_factory=dict)
+    """The mock chains behind `ctx.chain.on`, by chain ID."""
+
+    def status(self, execution: ExecutionId, phase: int) -> PhaseStatus:
+        """Return a phase's current on-chain status.
+
+        Args:
+            execution: The execution ID.
+            phase: The phase index.
+        """
+        return self._phase_state(execution, phase).status
+
+    def attempt(self, execution: ExecutionId, phase: int) -> int:
+        """Return how many attempts of a phase have started.
+
+        Args:
+            execution: The execution ID.
+            phase: The phase index.
+        """
+        started = self._phase_state(execution, phase).started
+        return 0 if started is None else started.attempt
+
+    def refusals(self, execution: ExecutionId) -> list[str]:
+        """Return the reason codes with which operators refused to sign for an execution.
+
+        Args:
+            execution: The execution ID.
+
+        Returns:
+            One entry per operator and reason code, in no particular order.
+        """
+        distinct_refusals = {
+            (refusal.operator, refusal.reason_code) for refusal in self._refusal_messages(execution)
+        }
+        return [code for _, code in distinct_refusals]
+
+    async def known(self, execution: ExecutionId, phase: int) -> dict[str, Any]:
+        """Fetch a phase's entry from the first aggregator's status API.
+
+        Args:
+            execution: The execution ID.
+            phase: The phase index.
+
+        Returns:
+            The JSON object for the phase. It is empty if no aggregator has started or the phase is not listed.
+        """
+        if not self.aggregator_nodes:
+            return {}
+        url = f"http://127.0.0.1:{self.aggregator_nodes[0].port}/executions/0x{execution.hex()}"
+        async with aiohttp.ClientSession() as session, session.get(url) as response:
+            body: dict[str, Any] = await response.json()
+        return next((entry for entry in body["phases"] if entry["phase"] == phase), {})
+
+    def _refusal_messages(self, execution: ExecutionId) -> Iterator[Refusal]:
+        for message in self._published_messages(RESPONSES.name):
+            if isinstance(message, Refusal) and message.slot.execution_id == execution:
+                yield message
+
+    def _phase_state(self, execution: ExecutionId, phase: int) -> PhaseState:
+        return self.ledger.latest_block.state.executions[execution].phase(PhaseIndex(phase))
+
+    def _describe_execution(self, execution: ExecutionId) -> str:
+        state = self.ledger.latest_block.state
+        phases = state.workflows[self.workflow_id].definition.phases
+        statuses = (node.report.execution_status(execution) for node in self.aggregator_nodes)
+        failed = {
+            delivery["phase"]: delivery["error"]
+            for status in statuses
+            for delivery in status.get("deliveries", ())
+        }
+        return _format_execution_state(
+            state.executions[execution], phases, self._refusal_messages(execution), failed
+        )
+
+    def _published_messages(self, stream: str, verb: str = "") -> Iterator[Message]:
+        stored_stream = self.hub.streams.get(stream)
+        for stored in stored_stream.messages if stored_stream is not None else ():
+            # Filter by subject before decoding: a week of ticks is thousands of messages, and callers poll this method.
+            if stored.subject.startswith(verb):
+                yield decode(stored.data)
+
+
+def _format_execution_state(
+    execution: ExecutionState,
+    phases: Sequence[PhaseDefinition],
+    refusals: Iterable[Refusal],
+    undelivered: Mapping[int, str],
+) -> str:
+    """Describe an execution's phases, refusals and delivery errors for a test failure message.
+
+    `undelivered` maps phase indices to the errors of their consumers.
+    """
+    statuses = {phase.name: execution.phase(PhaseIndex(index)).status for index, phase in enumerate(phases)}
+    refusal_texts = dict.fromkeys(
+        f"{phases[refusal.slot.phase_index].name!r}: {refusal.reason_code}. {refusal.detail}".strip()
+        for refusal in refusals
+        if statuses[phases[refusal.slot.phase_index].name] is not PhaseStatus.COMPLETED
+    )
+    listed = ", ".join(f"{name!r} {status.name}" for name, status in statuses.items())
+    failed = [
+        f"The consumer of {phases[index].name!r} failed: {error}."
+        for index, error in undelivered.items()
+        if error
+    ]
+    return " ".join([f"Phases: {listed}.", *(f"Operators refused {text}" for text in refusal_texts), *failed])

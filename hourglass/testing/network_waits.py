@@ -1,0 +1,299 @@
+"""Waits for the results of an in-memory network's executions, ticks, deliveries and tasks."""
+
+import asyncio
+from contextlib import AbstractAsyncContextManager, suppress
+from itertools import chain as chained
+from typing import Any, TypeVar, overload
+
+from hourglass.certificate.keyed_reduction import decode_reports, reduce_keyed
+from hourglass.certificate.slots import ObservationSlot
+from hourglass.certificate.ticks import CertifiedTick
+from hourglass.chain.port import ExecutionView
+from hourglass.chain.tasks.values import TaskHash, TaskStatus, TaskView
+from hourglass.testing.failing_handlers import waiting
+from hourglass.testing.fakes.chain.mailbox import MemoryMailbox
+from hourglass.testing.memory_nodes import POLL_S
+from hourglass.testing.network_state import NetworkState
+from hourglass.testing.phase_waits import parse_status, wait_for_status
+from hourglass.workflow.authoring.authored_phase import Phase
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
+from hourglass.workflow.identifiers import (
+    ExecutionId,
+    PhaseIndex,
+    Tick,
+)
+from hourglass.workflow.streams.alarms import Found
+from hourglass.workflow.streams.keyed.observations import KEYED
+from hourglass.workflow.streams.keyed.tree import MerkleRoot
+from hourglass.workflow.streams.latest import Latest, StreamValue
+from messages.subjects import PHASES, VERB_OF
+from messages.types import Proposal, TickCertificate
+
+T = TypeVar("T")
+TICK_SUBJECT_PREFIX = f"{VERB_OF[TickCertificate]}."
+TIMEOUT_S = 30.0
+CLOCK_HINT = (
+    "The chain's clock does not follow real time: call `network.ledger.advance(seconds)` to advance it."
+)
+
+
+class NetworkWaits(NetworkState):
+    """The methods of `MemoryNetwork` that wait."""
+
+    __slots__ = ()
+
+    async def ended(self, execution: ExecutionId, timeout_s: float = TIMEOUT_S) -> ExecutionView:
+        """Wait until an execution completes, fails or is cancelled.
+
+        Args:
+            execution: The execution ID.
+            timeout_s: The maximum wait, in seconds.
+
+        Returns:
+            The execution's final on-chain state.
+
+        Raises:
+            TimeoutError: The execution is still running. The message describes each phase's status.
+        """
+        async with self._waiting(execution, timeout_s):
+            while True:
+                view = await self.chain.execution(execution)
+                if view is not None and view.status is not ExecutionStatus.RUNNING:
+                    return view
+                await asyncio.sleep(POLL_S)
+
+    async def result(self, execution: ExecutionId, phase: Phase[T], timeout_s: float = TIMEOUT_S) -> T:
+        """Wait until an execution ends, then return the certified result of a phase.
+
+        To get a result while later phases are still running, use `completed`.
+
+        Args:
+            execution: The execution ID.
+            phase: The phase whose result to return.
+            timeout_s: The maximum wait, in seconds.
+
+        Returns:
+            The result, decoded to the phase's result type.
+
+        Raises:
+            ValueError: The execution ended without a result for the phase.
+            TimeoutError: The execution is still running.
+        """
+        await self.ended(execution, timeout_s)
+        return self._decode_result(execution, phase)
+
+    async def completed(self, execution: ExecutionId, phase: Phase[T], timeout_s: float = TIMEOUT_S) -> T:
+        """Wait until a phase completes, and return its certified result. Later phases may still be running.
+
+        Args:
+            execution: The execution ID.
+            phase: The phase to wait for.
+            timeout_s: The maximum wait, in seconds.
+
+        Returns:
+            The result, decoded to the phase's result type.
+
+        Raises:
+            ValueError: The phase was skipped, or the execution ended without a result for the phase.
+            TimeoutError: The phase has not completed. The message describes each phase's status.
+        """
+        await self.reached(execution, phase, PhaseStatus.COMPLETED, timeout_s)
+        return self._decode_result(execution, phase)
+
+    async def reached(
+        self,
+        execution: ExecutionId,
+        phase: Phase[Any],
+        status: PhaseStatus | str,
+        timeout_s: float = TIMEOUT_S,
+    ) -> None:
+        """Wait until a phase has a status: `await network.reached(execution, ruling, "ACTIVE")`.
+
+        The method also returns if the phase had the status earlier and has since moved on. A short-lived status is
+        therefore never missed.
+
+        Args:
+            execution: The execution ID.
+            phase: The phase to wait for.
+            status: A `PhaseStatus` or its name, such as `"ACTIVE"`, `"CONDITIONAL_WAITING"` or `"SKIPPED"`.
+            timeout_s: The maximum wait, in seconds.
+
+        Raises:
+            ValueError: The status is unknown, or the phase can no longer reach it.
+            TimeoutError: The phase has not reached the status. The message describes each phase's status.
+        """
+        async with self._waiting(execution, timeout_s, phase.index):
+            has_reached = await wait_for_status(self.ledger, execution, phase.index, parse_status(status))
+        if not has_reached:
+            raise ValueError(
+                f"phase {phase.name!r} can no longer become {parse_status(status).name}. "
+                f"{self._describe_execution(execution)}"
+            )
+
+    async def delivered(
+        self, execution: ExecutionId, phase: Phase[Any], timeout_s: float = TIMEOUT_S
+    ) -> None:
+        """Wait until a phase's result has been delivered to the phase's consumer, or until a `watch` has acted.
+
+        Args:
+            execution: The execution ID.
+            phase: A phase with `deliver_to`.
+            timeout_s: The maximum wait, in seconds.
+
+        Raises:
+            TimeoutError: The result was not delivered in time. The message describes each phase's status.
+        """
+        async with self._waiting(execution, timeout_s, phase.index):
+            while not self._is_delivered(execution, phase.index):
+                await asyncio.sleep(POLL_S)
+
+    async def task_ended(self, task: TaskHash, timeout_s: float = TIMEOUT_S) -> TaskView:
+        """Wait until a TaskMailbox task is verified or expires.
+
+        Args:
+            task: The hash that `create_task` returned.
+            timeout_s: The maximum wait, in seconds.
+
+        Returns:
+            The task's final state.
+
+        Raises:
+            TimeoutError: The task is still open.
+        """
+        async with waiting(self._listeners, timeout_s, lambda slot: slot.execution_id == task, str):
+            while True:
+                view = await MemoryMailbox(self.chain).task(task)
+                if view is not None and view.status is not TaskStatus.CREATED:
+                    return view
+                await asyncio.sleep(POLL_S)
+
+    async def certified(
+        self, execution: ExecutionId, phase: PhaseIndex, tick: Tick, timeout_s: float = TIMEOUT_S
+    ) -> CertifiedTick:
+        """Wait until a quorum has certified a tick of a CONTINUOUS phase.
+
+        Args:
+            execution: The execution ID.
+            phase: The phase index.
+            tick: The tick number, starting at 1.
+            timeout_s: The maximum wait, in seconds.
+
+        Returns:
+            The certified tick, with its encoded value.
+
+        Raises:
+            TimeoutError: The tick was not certified in time. The message describes each phase's status.
+        """
+        async with self._waiting(execution, timeout_s, phase, tick):
+            while True:
+                for message in self._published_messages(PHASES.name, TICK_SUBJECT_PREFIX):
+                    if (
+                        isinstance(message, TickCertificate)
+                        and (message.slot.execution_id, message.slot.phase_index) == (execution, phase)
+                        and message.certified.tick == tick
+                    ):
+                        return message.certified
+                await asyncio.sleep(POLL_S)
+
+    @overload
+    async def streamed(
+        self,
+        execution: ExecutionId,
+        phase: Phase[Latest[MerkleRoot]],
+        tick: int = 1,
+        timeout_s: float = TIMEOUT_S,
+    ) -> dict[str, int]: ...
+
+    @overload
+    async def streamed(
+        self,
+        execution: ExecutionId,
+        phase: Phase[Latest[T]] | Phase[Found[T]],
+        tick: int = 1,
+        timeout_s: float = TIMEOUT_S,
+    ) -> T: ...
+
+    async def streamed(
+        self,
+        execution: ExecutionId,
+        phase: Phase[Latest[Any]] | Phase[Found[Any]],
+        tick: int = 1,
+        timeout_s: float = TIMEOUT_S,
+    ) -> Any:
+        """Wait until a tick of a stream is certified, then return the tick's value.
+
+        Args:
+            execution: The execution ID.
+            phase: The stream's phase.
+            tick: The tick number, starting at 1.
+            timeout_s: The maximum wait, in seconds.
+
+        Returns:
+            The value, decoded to the phase's value type. A keyed stream gives each key that had a quorum.
+
+        Raises:
+            TimeoutError: The tick was not certified in time. The message describes each phase's status.
+        """
+        signed = await self.certified(execution, phase.index, Tick(tick), timeout_s)
+        value = StreamValue.decode(signed.value).value
+        if phase.value_type is not KEYED:
+            return phase.value_type.decode(value)
+        view = await self.chain.phase(execution, phase.index)
+        assert view is not None, "a certified tick belongs to an execution"
+        table = await self.chain.operator_table(view.operator_set, view.reference_timestamp)
+        tolerance = None if phase.tolerance is None else phase.tolerance.per_key
+        for message in self._published_messages(PHASES.name, f"{VERB_OF[Proposal]}."):
+            if isinstance(message, Proposal) and (message.slot.execution_id, message.slot.tick) == (
+                execution,
+                tick,
+            ):
+                with suppress(ValueError):
+                    tree = reduce_keyed(
+                        decode_reports(message.observations, table),
+                        table,
+                        view.consensus_threshold,
+                        tolerance,
+                    )
+                    if tree.root == value:
+                        return dict(zip(tree.keys.names, tree.values, strict=True))
+        raise LookupError(f"the bus no longer has the proposal of tick {tick}")
+
+    def _decode_result(self, execution: ExecutionId, phase: Phase[T]) -> T:
+        # Read the result from the event: the contract stores only the hash of a long result, and an empty result is
+        # valid.
+        completed = self._phase_state(execution, phase.index).completed
+        if completed is None:
+            raise ValueError(f"phase {phase.name!r} has no result. {self._describe_execution(execution)}")
+        return phase.result_type.decode(completed.result)
+
+    def _is_delivered(self, execution: ExecutionId, phase: PhaseIndex) -> bool:
+        deliveries = chained.from_iterable(self.ledger.latest_block.state.processed_results.values())
+        return any(
+            (delivery.execution_id, delivery.phase_index) == (execution, phase) for delivery in deliveries
+        )
+
+    def _waiting(
+        self, execution: ExecutionId, timeout_s: float, phase: PhaseIndex | None = None, tick: int = 0
+    ) -> AbstractAsyncContextManager[None]:
+        """Limit a wait for a phase or one of its ticks, or for the whole execution if `phase` is None."""
+
+        def is_awaited(slot: ObservationSlot) -> bool:
+            if slot.execution_id != execution:
+                return False
+            if slot.tick:  # a phase survives a missed tick
+                return (slot.phase_index, slot.tick) == (phase, tick)
+            return phase is None or self._depends_on(phase, slot.phase_index)
+
+        return waiting(
+            self._listeners,
+            timeout_s,
+            is_awaited,
+            lambda: f"{self._describe_execution(execution)} {CLOCK_HINT}",
+        )
+
+    def _depends_on(self, phase: PhaseIndex, other: PhaseIndex) -> bool:
+        phases = self.ledger.latest_block.state.workflows[self.workflow_id].definition.phases
+        needed = [phase]
+        for index in needed:
+            needed += [dependency for dependency in phases[index].dependencies if dependency not in needed]
+        return other in needed
