@@ -67,7 +67,7 @@ lint: .setup/dev .setup/contracts .setup/typescript ## Check style, types and th
 	$(BIN)/mypy --platform darwin --cache-dir "$(MYPY_CACHE)/darwin" hourglass agent aggregator messages examples
 	$(BIN)/mypy deploy/devkit/workflow.py
 	MYPYPATH=contracts $(BIN)/mypy contracts/*.py
-	for one in $$(dirname hourglass/templates/*/workflow.py); do MYPYPATH=$$one $(BIN)/mypy $$one/*.py $$one/tests/*.py || exit; done
+	for template in $$(dirname hourglass/templates/*/workflow.py); do MYPYPATH=$$template $(BIN)/mypy $$template/*.py $$template/tests/*.py || exit; done
 	$(BIN)/lint-imports
 	$(BIN)/codespell
 	cd contracts && node_modules/.bin/forge fmt --check

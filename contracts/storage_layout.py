@@ -109,7 +109,9 @@ def of_compiled() -> Layout:
 def of_snapshot(text: str) -> Layout:
     """A layout that `snapshot` wrote."""
     return {
-        name: Struct(tuple(Member(**one) for one in struct["members"]), struct["bytes"], struct["fixed"])
+        name: Struct(
+            tuple(Member(**member) for member in struct["members"]), struct["bytes"], struct["fixed"]
+        )
         for name, struct in json.loads(text).items()
     }
 
@@ -123,7 +125,7 @@ def _of_compiler(types: Mapping[str, Any]) -> Layout:
     inside = _inside_others(types)
     return {
         _plain(key): Struct(
-            tuple(_member(one, types) for one in description["members"]),
+            tuple(_member(member, types) for member in description["members"]),
             int(description["numberOfBytes"]),
             fixed=_plain(key) in inside,
         )
@@ -140,7 +142,7 @@ def _member(entry: Mapping[str, Any], types: Mapping[str, Any]) -> Member:
 def _inside_others(types: Mapping[str, Any]) -> set[str]:
     """The structs that are elements of arrays or fields of structs, not mappings' values."""
     holders = [description["base"] for description in types.values() if "base" in description]
-    fields = [one["type"] for description in types.values() for one in description.get("members", ())]
+    fields = [member["type"] for description in types.values() for member in description.get("members", ())]
     return {_plain(key) for key in (*holders, *fields)}
 
 

@@ -174,7 +174,9 @@ class MissedTicks:
     def streams(self) -> list[AgentStream]:
         """Return the operator's part in each running stream, those with a warning first."""
         now = self.clock()
-        reports = (one.report(slot, now) for slot, one in self._streams.items() if self.is_running(slot))
+        reports = (
+            stream.report(slot, now) for slot, stream in self._streams.items() if self.is_running(slot)
+        )
         return sorted(filter(None, reports), key=lambda report: report["missing"] is None)
 
     def warnings(self) -> list[HourglassError]:

@@ -85,7 +85,9 @@ class KeyedTicks:
             raise HandlerError(Reason.OUTSIDE_TOLERANCE, f"{error}.") from error
         except ValueError as error:
             raise HandlerError(Reason.REDUCER_FAILED, f"{error}.") from error
-        count = median_count_after_tick([Weighed(one.observed.certified, one.stake) for one in reports], tick)
+        count = median_count_after_tick(
+            [Weighed(report.observed.certified, report.stake) for report in reports], tick
+        )
         result = encode_signed_value(snapshot.schedule, tick, count, tree.root, view.definition_hash)
         # A late proposal must not displace the values of a newer tick.
         kept = self._recent.get(_ring_slot(proposal.slot))

@@ -231,7 +231,11 @@ class StreamMonitor:
         The window is half an interval shorter than the limit, so that it is accurate when a stall is first reported.
         """
         since = now - self._limit_s + self.schedule.interval_s / 2
-        return [name for name, one in self._operators.items() if one.observation and one.observed_at >= since]
+        return [
+            name
+            for name, operator in self._operators.items()
+            if operator.observation and operator.observed_at >= since
+        ]
 
     def _may_be_joining(self, known: _Attendance, now: float) -> bool:
         """Return True if the operator may still be waiting for its endpoint to confirm the attempt's start."""

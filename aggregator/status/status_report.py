@@ -169,7 +169,8 @@ class NodeReport:
         """
         if label == "workflow":
             return next(
-                iter(stream_warnings(one for one in self.streams() if one["workflow"] == value)), None
+                iter(stream_warnings(stream for stream in self.streams() if stream["workflow"] == value)),
+                None,
             )
         if label != "operator" or value == OTHER_LABEL:
             return None

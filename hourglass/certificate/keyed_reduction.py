@@ -40,10 +40,10 @@ class Report(NamedTuple):
 def decode_reports(observations: Iterable[SignedObservation], table: AnyTable) -> list[Report]:
     """Decode the observations of the table's members, skipping malformed ones."""
     reports = []
-    for one in observations:
+    for signed in observations:
         with suppress(ValueError):
-            stake = table.operator(one.operator).weights[0]
-            reports.append(Report(one.operator, stake, KeyedObservation.decode(one.value)))
+            stake = table.operator(signed.operator).weights[0]
+            reports.append(Report(signed.operator, stake, KeyedObservation.decode(signed.value)))
     return reports
 
 

@@ -91,7 +91,11 @@ class StreamProof:
     def values_by_key(self, chosen: Mapping[bytes, str] | None) -> dict[str, tuple[int, int]]:
         """Return the value and confidence of each proven key in `chosen`, or with None of every key in the tree."""
         if chosen is not None:
-            return {chosen[one.id]: (one.value, one.confidence) for one in self.keyed if one.id in chosen}
+            return {
+                chosen[entry.id]: (entry.value, entry.confidence)
+                for entry in self.keyed
+                if entry.id in chosen
+            }
         if (tree := self.tree) is None:
             return {}
         return dict(zip(tree.keys.names, zip(tree.values, tree.confidences, strict=True), strict=True))

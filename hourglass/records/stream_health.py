@@ -165,8 +165,8 @@ def describe_problems(health: StreamHealth, names: Mapping[str, str]) -> list[St
         findings.append(StreamFinding(Reason.KEY_STALE, summary, details))
     if absent := health["absent"]:
         labels = [
-            f"{names.get(one['operator'], one['operator'])} (no {one['missing']}: {one['reason']})"
-            for one in absent
+            f"{names.get(absence['operator'], absence['operator'])} (no {absence['missing']}: {absence['reason']})"
+            for absence in absent
         ]
         summary = f"{_join(labels, len(labels))} {'is' if len(labels) == 1 else 'are'} absent."
         findings.append(StreamFinding(Reason.OPERATOR_ABSENT, f"Operator{'s' * (len(labels) > 1)} {summary}"))
@@ -238,7 +238,9 @@ def _describe_key(key: StaleKey, threshold_bps: int, names: Mapping[str, str]) -
             f"{dispute['median']}, of {_percent(threshold_bps)} needed (not {others})"
         )
     elif reported < threshold_bps:
-        others = _join([names.get(one, one) for one in key["not_reported_by"]], key["not_reported_count"])
+        others = _join(
+            [names.get(operator, operator) for operator in key["not_reported_by"]], key["not_reported_count"]
+        )
         cause = f"only {_percent(reported)} of the stake reports it, of {_percent(threshold_bps)} needed (not {others})"
     else:
         cause = (

@@ -38,7 +38,9 @@ def group_tracebacks(
         (miss.operator, miss.problem.code) for part in (verdict, *verdict.ticks) for miss in part.misses
     }
     if verdict.stream is not None:
-        failing |= {(Address.parse(one["operator"]), one["reason"]) for one in verdict.stream["absent"]}
+        failing |= {
+            (Address.parse(absence["operator"]), absence["reason"]) for absence in verdict.stream["absent"]
+        }
     latest = {found.operator: found for found in reported if (found.operator, found.code) in failing}
     groups: dict[tuple[str, str], list[str]] = {}
     for operator, found in latest.items():

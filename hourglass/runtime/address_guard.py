@@ -184,7 +184,9 @@ class AddressGuard:
         tried = addresses[:MAX_ADDRESSES]
         if len({address.version for address in tried}) == 1:
             # This machine may be able to reach only the other IP version.
-            tried[-1] = next((one for one in addresses if one.version != tried[0].version), tried[-1])
+            tried[-1] = next(
+                (address for address in addresses if address.version != tried[0].version), tried[-1]
+            )
         return tried
 
     def session(

@@ -161,7 +161,9 @@ def by_majority(key: str, /, **reducers: Reducer[Any]) -> Reducer[Any]:
         backed = with_stake(observations)
         stake = proposed_stake or _stake(backed)
         winner = sort_key(majority.reduce(_column(backed, key)))
-        winners = [one for one in backed if sort_key(getattr(one.value, key)) == winner]
+        winners = [
+            observation for observation in backed if sort_key(getattr(observation.value, key)) == winner
+        ]
         require_stake_majority(winners, stake, f"that agree on `{key}`")
         losers = Weighed[Any]([], _stake(backed) - _stake(winners))  # type: ignore[arg-type]
         values = {
@@ -214,11 +216,17 @@ def by_element(reduce: Reducer[Any], *, length: int | None = None) -> Reducer[An
 
     def reduce_lists(observations: Sequence[Weighed[list[Any]]], proposed_stake: int = 0) -> list[Any]:
         stake = proposed_stake or _stake(observations)
-        count = length or majority.reduce([Weighed(len(one.value), one.weight) for one in observations])
-        lists = [one for one in with_stake(observations) if len(one.value) == count]
+        count = length or majority.reduce(
+            [Weighed(len(observation.value), observation.weight) for observation in observations]
+        )
+        lists = [observation for observation in with_stake(observations) if len(observation.value) == count]
         require_stake_majority(lists, stake, f"with {count} items")
         return [
-            reduce_remaining(reduce, [Weighed(one.value[index], one.weight) for one in lists], stake)
+            reduce_remaining(
+                reduce,
+                [Weighed(observation.value[index], observation.weight) for observation in lists],
+                stake,
+            )
             for index in range(count)
         ]
 
@@ -260,11 +268,11 @@ def common_items(share: str = "1/3") -> Reducer[Any]:
 
     def reduce(observations: Sequence[Weighed[list[Any]]]) -> list[Any]:
         backed, items, stake = with_stake(observations), dict[Any, Any](), Counter[Any]()
-        for one in backed:
-            listed = {sort_key(item): item for item in one.value}
+        for observation in backed:
+            listed = {sort_key(item): item for item in observation.value}
             items.update(listed)
-            stake.update(dict.fromkeys(listed, one.weight))
-        bar = needed.numerator * sum(one.weight for one in backed)
+            stake.update(dict.fromkeys(listed, observation.weight))
+        bar = needed.numerator * sum(observation.weight for observation in backed)
         return [items[key] for key in sorted(key for key in items if stake[key] * needed.denominator > bar)]
 
     # With 1 - share, Byzantine operators can remove an item that every honest operator listed.
@@ -307,11 +315,11 @@ def leaf_reducers(reducer: Reducer[Any]) -> list[Reducer[Any]]:
 
 
 def _stake(observations: Iterable[Weighed[Any]]) -> int:
-    return sum(one.weight for one in observations)
+    return sum(observation.weight for observation in observations)
 
 
 def _column(observations: Iterable[Weighed[Any]], name: str) -> list[Weighed[Any]]:
-    return [Weighed(getattr(one.value, name), one.weight) for one in observations]
+    return [Weighed(getattr(observation.value, name), observation.weight) for observation in observations]
 
 
 def _require_reducers(factory: str, reducers: Mapping[str, object]) -> None:
@@ -353,7 +361,11 @@ def _weakest(tolerances: Iterable[Tolerance | None]) -> Tolerance | None:
     always takes precedence.
     """
     listed = list(tolerances)
-    weakest = min((one for one in listed if one is not None), key=lambda one: one.share, default=None)
+    weakest = min(
+        (tolerance for tolerance in listed if tolerance is not None),
+        key=lambda tolerance: tolerance.share,
+        default=None,
+    )
     if weakest is not None and not weakest.share:
         return zero_tolerance(f"{weakest.weakness}, in one field")
     return None if None in listed else weakest

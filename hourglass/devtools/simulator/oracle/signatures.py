@@ -410,7 +410,7 @@ class Oracle:
             return check_keyed_root(
                 signed.result[-32:],
                 self.attach_values[signed.operator](signed).values,
-                [(one.operator, one.observation.value) for one in observed],
+                [(report.operator, report.observation.value) for report in observed],
                 lambda honest: self._is_quorum(state, pinned, honest, phase),
                 lambda number: allowed_distance(phase, number),
             )

@@ -70,7 +70,7 @@ def prices_in(proof: StreamProof) -> dict[bytes, TimedPrice]:
     """Return the prices that a proof covers, by ID."""
     if proof.signed.format is not StreamFormat.KEYED:
         return {SINGLE: decode_price(proof.signed)}
-    return {one.id: TimedPrice(one.value, proof.signed.time) for one in proof.keyed}
+    return {entry.id: TimedPrice(entry.value, proof.signed.time) for entry in proof.keyed}
 
 
 async def read_bound(chain: Chain, feed: Address, is_keyed: bool) -> PriceBound | None:
@@ -239,7 +239,7 @@ async def fit_update(
 
     The proof covers at least one ID, so its gas may still exceed the limit.
     """
-    entries = {one.id: one for one in proof.keyed}
+    entries = {entry.id: entry for entry in proof.keyed}
     count = max(1, min(len(ids), max_gas // MIN_GAS_PER_KEY))
     while True:
         if entries:
