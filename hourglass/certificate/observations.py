@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 from functools import lru_cache
 
-from hourglass.bls.curve import G1_BYTES, G1Point, G2Point
+from hourglass.bls.curve import G1Point, G2Point
 from hourglass.bls.signatures import BlsSigner, default_backend, verify
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.digests import (
@@ -28,7 +28,6 @@ from hourglass.common.keccak import keccak
 from hourglass.errors import PointError
 from hourglass.workflow.identifiers import Address, Digest, InputsHash, OperatorSetId
 
-AUTHORIZED_SIGNATURE_BYTES = SIGNATURE_BYTES + G1_BYTES
 MAX_AUTHORIZATIONS = 8_192
 """Number of verified authorizations that a node remembers: enough for eight operator sets of the maximum size."""
 

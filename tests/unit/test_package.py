@@ -1,6 +1,7 @@
 """What users install is complete, and says one version wherever it is asked."""
 
 import json
+import pkgutil
 import re
 import subprocess
 import sys
@@ -88,3 +89,16 @@ SHOWN_BY_DOCS = {
 def test_names_that_the_docs_have_shown_are_still_there(module: str) -> None:
     found = import_module(module)
     assert [name for name in SHOWN_BY_DOCS[module].split() if not hasattr(found, name)] == []
+
+
+@pytest.mark.parametrize(
+    "name",
+    [
+        "hourglass.chain.transactions.account.load_account",
+        "hourglass.testing.contract_answers",
+        "hourglass.testing.price_feed",
+        "hourglass.workflow.starting_event.encode_event_payload",
+    ],
+)
+def test_names_that_a_released_manual_mentions_only_in_prose_still_import(name: str) -> None:
+    assert pkgutil.resolve_name(name)

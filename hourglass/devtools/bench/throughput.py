@@ -79,11 +79,14 @@ PROFILER_DIR = Path(__file__).with_name("sampling")
 PROFILED_ROLES = ("aggregators", "agents")
 ROLES = (*PROFILED_ROLES, "handlers", "chain", "bus")
 ACTIVITY_PATHS = {
-    "decode": ("hourglass/chain/decoding", "hourglass/chain/codec", "hourglass/workflow/abi"),
+    "decode": (
+        *("hourglass/chain/encoding/", "hourglass/workflow/encoding/abi"),
+        *("hourglass/chain/decoding", "hourglass/chain/codec", "hourglass/workflow/abi"),
+    ),
     "send": ("hourglass/chain/transactions/", "hourglass/chain/sender", "hourglass/chain/signing"),
     "follow events": (
         *("hourglass/chain/watcher", "hourglass/chain/trail", "hourglass/chain/followed_blocks"),
-        *("hourglass/workflow/history", "hourglass/workflow/execution"),
+        *("hourglass/chain/events/", "hourglass/workflow/history", "hourglass/workflow/execution"),
     ),
     "read the chain": ("hourglass/chain/",),
     "journal": ("agent/journal/",),
