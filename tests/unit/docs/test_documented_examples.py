@@ -129,7 +129,7 @@ def test_the_tutorial_quotes_the_files_of_the_keeper_template(tmp_path: Path) ->
 
 def test_the_readme_quotes_the_keeper_template(tmp_path: Path) -> None:
     write_project(tmp_path / "my-keeper", "keeper")
-    (workflow,) = blocks(ROOT / "README.md", "python")
+    workflow, _ = blocks(ROOT / "README.md", "python")
     assert (tmp_path / "my-keeper" / "workflow.py").read_text("utf-8").endswith(workflow.text)
 
 
