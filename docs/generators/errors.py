@@ -308,7 +308,7 @@ def _meaning(error: CustomError) -> str:
 def python_rules() -> dict[str, list[str]]:
     """Map each contract error that Python validation uses as a `rule` to the files that use it."""
     found: dict[str, set[str]] = defaultdict(set)
-    for path in sorted(PYTHON_RULES.glob("*.py")):
+    for path in sorted(PYTHON_RULES.rglob("*.py")):
         source = path.read_text("utf-8")
         if "DefinitionError" not in source and "TriggerError" not in source:
             continue

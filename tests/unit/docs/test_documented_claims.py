@@ -47,6 +47,7 @@ def test_every_file_that_a_page_names_exists(page: str) -> None:
     named = set(FILE.findall((ROOT / "docs" / f"{page}.md").read_text("utf-8")))
     parts = (ROOT / name for name in ("hourglass", "agent", "aggregator", "messages", "contracts/src"))
     files = {f"/{path.relative_to(ROOT)}" for part in parts for path in part.rglob("*.*")}
+    files |= {f"{file.rpartition('/')[0]}/" for file in files}
     assert len(named) > 30
     assert {
         name
