@@ -78,17 +78,26 @@ class RefundWork(Work[OpenBill]):
         default_factory=lambda: CoalescedReads(requires_fresh=True)
     )
     """Streams that start in one block look for their bills at the same time, and share these reads."""
+    _meters_read_at: float = float("-inf")
+    """The start of the latest search for a bill that has read all meters."""
     _bills_searched_to: BlockNumber | None = None
     _latest_end: BlockNumber = BlockNumber(0)
     """The block in which an execution last ended."""
     _has_new_end: asyncio.Event = field(default_factory=asyncio.Event)
 
-    async def find_bill(self, execution: ExecutionId) -> tuple[Meter, Bill] | None:
-        """Return an execution's open bill and its meter, and close that bill later. Raises ChainError."""
+    async def find_bill(self, execution: ExecutionId, max_age_s: float = 0.0) -> tuple[Meter, Bill] | None:
+        """Return an execution's open bill and its meter, and close that bill later. Raises ChainError.
+
+        The list of meters is reused if it is younger than `max_age_s`.
+        """
+        began_at = self.now
+        if began_at - self._meters_read_at < max_age_s:
+            return await self._find_in_known_meters(execution)
         await self._meter_reads.read("current", self._add_current_meter)
         if (found := await self._find_in_known_meters(execution)) is not None:
             return found
         await self._meter_reads.read("past", self._add_past_meters)
+        self._meters_read_at = began_at
         return await self._find_in_known_meters(execution)
 
     def background_pollers(self) -> Iterable[Coroutine[Any, Any, None]]:

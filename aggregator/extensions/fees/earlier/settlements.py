@@ -157,12 +157,11 @@ class SettlementWork(Work[StreamAccount]):
 
     async def _reconcile(self, item: StreamAccount) -> None:
         stream = item.stream
-        metering = item.metering = item.metering or await self._find_metering(stream)
+        metering = item.metering = item.metering or await self._find_metering(item)
         item.is_free = metering is None
         if metering is None:
             item.free_since = item.free_since or self.now
-            wait_s = max(BILL_POLL_INTERVAL_S, (self.now - item.free_since) / 4)
-            item.read_at = self.now + min(wait_s, MAX_BILL_POLL_INTERVAL_S)
+            item.read_at = self.now + self._search_interval_s(item.free_since)
             if self.now - stream.active_at > FREE_STREAM_S:
                 del self.accounts[stream.terms.slot]
             return
@@ -210,8 +209,14 @@ class SettlementWork(Work[StreamAccount]):
         else:
             item.read_at = self.now + min(BILL_POLL_INTERVAL_S, metering.rate.window_s / 8)
 
-    async def _find_metering(self, stream: PaidStream) -> Metering | None:
-        found = await self.refunds.find_bill(stream.id.execution)
+    def _search_interval_s(self, free_since: float) -> float:
+        return min(max(BILL_POLL_INTERVAL_S, (self.now - free_since) / 4), MAX_BILL_POLL_INTERVAL_S)
+
+    async def _find_metering(self, item: StreamAccount) -> Metering | None:
+        # No stream has a meter under an at-cost vault, so repeated searches share their reads of the meters.
+        max_age_s = 0.0 if item.free_since is None else self._search_interval_s(item.free_since) / 2
+        stream = item.stream
+        found = await self.refunds.find_bill(stream.id.execution, max_age_s)
         if found is None:
             return None
         meter, bill = found

@@ -1,16 +1,19 @@
 """Finds the schedules and renewal accounts that spend their owners' balances in an `AtCostVault`."""
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import SELECTOR_BYTES, load_contract
+from hourglass.chain.encoding.view_batches import MAX_VIEWS
 from hourglass.chain.endpoints.shared_reads import gather_or_cancel
 from hourglass.chain.fees.at_cost import CONTRACT, AtCostVault, PayerAccount
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.loop_time import loop_time
 from hourglass.common.bounded_cache import BoundedCache
+from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.listing import NEGATIVE_CACHE_SIZE, PAGE_SIZE
 from hourglass.extensions.schedules.contracts.overviews import apply_sponsor
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
@@ -78,6 +81,10 @@ class Sponsors:
         """Add their owners' accounts to a page of schedules. Beyond `max_reads`, the latest readings are reused."""
         if not overviews or (vault := await self.vault()) is None:
             return tuple(overviews)
+        if not is_fresh and any(
+            self._is_outdated(overview) and self._has_funds(overview) for overview in overviews
+        ):
+            await self._confirm_sponsorships(vault, overviews)
         outdated = [overview for overview in overviews if is_fresh or self._is_outdated(overview)]
         outdated.sort(
             key=lambda overview: (self._read_at(overview.schedule), overview.owner != overview.creator)
@@ -103,9 +110,24 @@ class Sponsors:
     def _read_at(self, schedule: Address) -> float:
         return self._sponsored.get(schedule, (NEVER, False))[0]
 
+    def _has_funds(self, overview: ScheduleOverview) -> bool:
+        return self.is_known_sponsored(overview.schedule) or bool(overview.balance_wei and overview.can_pay)
+
     def _is_outdated(self, overview: ScheduleOverview) -> bool:
-        has_funds = self.is_known_sponsored(overview.schedule) or (overview.balance_wei and overview.can_pay)
-        return not has_funds or loop_time() >= self._read_at(overview.schedule) + SPONSORSHIP_TTL_S
+        expires_at = self._read_at(overview.schedule) + SPONSORSHIP_TTL_S
+        return not self._has_funds(overview) or loop_time() >= expires_at
+
+    async def _confirm_sponsorships(self, vault: AtCostVault, overviews: Sequence[ScheduleOverview]) -> None:
+        """Renew the readings that still hold, in batches. The others stay outdated, and are then read one by one."""
+        known = [overview for overview in overviews if self._read_at(overview.schedule) != NEVER]
+        encode = partial(load_contract(CONTRACT).encode_call, "sponsors")
+        with suppress(ChainError):  # Some endpoints refuse a batch.
+            for first in range(0, len(known), MAX_VIEWS):
+                batch = known[first : first + MAX_VIEWS]
+                calls = [(vault.address, encode(overview.owner, overview.schedule)) for overview in batch]
+                for overview, word in zip(batch, await self.chain.call_views(calls), strict=True):
+                    if word is not None and any(word) == self.is_known_sponsored(overview.schedule):
+                        self._sponsored[overview.schedule] = loop_time(), any(word)
 
     async def _read_account(self, vault: AtCostVault, owner: Address) -> None:
         self._accounts[owner] = loop_time(), await vault.account(owner)

@@ -2,6 +2,7 @@
 
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
+from unittest.mock import AsyncMock, patch
 
 import pytest
 from support.chain.at_cost_vault import ETHER, GWEI, AtCost
@@ -11,8 +12,11 @@ from support.chain.shared_chain import SharedChain, evm
 from hourglass.chain.calls import CallContract
 from hourglass.chain.contracts.builds import Build
 from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.fees.at_cost import AtCostVault
+from hourglass.chain.loop_time import loop_time
 from hourglass.chain.transactions.storage_costs import STANDARD_PRICES
 from hourglass.cli.common.schedule_rows import schedule_row, warn_about_low_deposits
+from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.errors import name_obstacle
 from hourglass.extensions.schedules.contracts.measured_gas import EVENT_START
@@ -22,6 +26,7 @@ from hourglass.extensions.schedules.contracts.port import (
     StartOccurrence,
     StartRejection,
 )
+from hourglass.extensions.schedules.contracts.sponsors import SPONSORSHIP_TTL_S
 from hourglass.extensions.schedules.contracts.status import ScheduleStatus
 from hourglass.extensions.schedules.contracts.status_reader import diagnose_schedule
 from hourglass.localnet.development_chain import DevelopmentChain
@@ -169,3 +174,25 @@ async def test_schedules_that_share_a_balance_shorten_each_others_forecast(scene
     shared, _ = await scene.schedules.refine_forecasts(await scene.schedules.list_timed_overviews())
     assert alone.lasts_until is not None
     assert shared.lasts_until == pytest.approx(now + (alone.lasts_until - now) / 2, abs=HOUR_S)
+
+
+@pytest.mark.parametrize(("refuses_batches", "single_reads"), [(False, 1), (True, 3)])
+async def test_expired_sponsorships_are_confirmed_together_and_a_withdrawn_one_is_noticed(
+    scene: Scene, monkeypatch: pytest.MonkeyPatch, refuses_batches: bool, single_reads: int
+) -> None:
+    await scene.fees.fund(10 * ETHER)
+    withdrawn, *kept = [await scene.create(payload=bytes([number])) for number in range(3)]
+    overviews, sponsors = await scene.schedules.list_timed_overviews(), scene.schedules.sponsors
+    await scene.fees.world.send(scene.fees.vault.build_call("allow", withdrawn, 0))
+    monkeypatch.setattr(
+        "hourglass.extensions.schedules.contracts.sponsors.loop_time", lambda: loop_time() + SPONSORSHIP_TTL_S
+    )
+    if refuses_batches:
+        refusal = ChainError(Reason.ENDPOINT_REFUSED, "no creation code")
+        monkeypatch.setattr(type(scene.schedules.chain), "call_views", AsyncMock(side_effect=refusal))
+
+    with patch.object(AtCostVault, "sponsors", autospec=True, side_effect=AtCostVault.sponsors) as read:
+        await sponsors.apply(overviews)
+
+    assert [sponsors.is_known_sponsored(schedule) for schedule in (withdrawn, *kept)] == [False, True, True]
+    assert read.call_count == single_reads

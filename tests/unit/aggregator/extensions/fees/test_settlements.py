@@ -12,6 +12,7 @@ from support.samples import INPUTS, SET, SLOT, TABLE, attestation
 
 from aggregator.attempt.events import Decision
 from aggregator.extensions.fees.earlier.calls import CloseBill, CorrectPeriod, MeterCall, SettlePeriod
+from aggregator.extensions.fees.earlier.refunds import RefundWork
 from aggregator.extensions.fees.earlier.settlements import BILL_POLL_INTERVAL_S, FREE_STREAM_S, SettlementWork
 from aggregator.leader_rotation import LeaderRotation
 from hourglass.chain.calls import Call, CallContract, FeeQuote
@@ -73,7 +74,7 @@ class Scene:
             send=self.send,
         )
 
-    async def find_bill(self, execution: ExecutionId) -> Any:
+    async def find_bill(self, execution: ExecutionId, max_age_s: float = 0.0) -> Any:
         self.searches += 1
         if self.searches in self.stale_searches:
             return None
@@ -170,6 +171,33 @@ def test_a_free_stream_costs_one_search_a_minute_until_it_is_forgotten() -> None
     scene = Scene(stale_searches=range(1_000))
     assert scene.play(120) == []
     assert scene.searches <= (120 + FREE_STREAM_S) / BILL_POLL_INTERVAL_S + 2
+
+
+def test_free_streams_that_start_at_different_times_share_their_searches_for_meters() -> None:
+    def count_searches(streams: int) -> int:
+        meters = stub(find_current=AsyncMock(return_value=None), find_installed=AsyncMock(return_value=[]))
+        chain = stub(start_block=AsyncMock(return_value=0), head=AsyncMock(return_value=stub(number=1)))
+        turns = LeaderRotation(ME, allowlist=(ME,))
+        refunds = RefundWork(turns=turns, chain=chain, meters=meters, send=AsyncMock())
+        work = SettlementWork(turns=turns, refunds=refunds, edges=stub(), send=AsyncMock())
+
+        async def run() -> None:
+            for number in range(600):
+                if number < streams:
+                    slot = STREAM._replace(execution_id=ExecutionId(number.to_bytes(32)))
+                    work.add_attestation(stub(**vars(TERMS) | {"slot": slot}), attestation(0, b""))
+                if number == 300:
+                    meters.find_current.reset_mock()
+                for account in work.pending_items():
+                    account.stream.active_at = loop_time()
+                    if loop_time() >= account.read_at:
+                        await work.process_item(account)
+                await asyncio.sleep(30)
+
+        run_simulated(run, 0)
+        return meters.find_current.await_count
+
+    assert 0 < count_searches(50) <= 3 * count_searches(1)
 
 
 def refusals(kind: type[MeterCall], spent_wei: int) -> dict[TransactionCause, Reason]:
