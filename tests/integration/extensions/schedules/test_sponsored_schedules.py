@@ -189,7 +189,7 @@ async def test_expired_sponsorships_are_confirmed_together_and_a_withdrawn_one_i
     )
     if refuses_batches:
         refusal = ChainError(Reason.ENDPOINT_REFUSED, "no creation code")
-        monkeypatch.setattr(type(scene.schedules.chain), "call_views", AsyncMock(side_effect=refusal))
+        monkeypatch.setattr(scene.schedules.chain, "call_views", AsyncMock(side_effect=refusal))
 
     with patch.object(AtCostVault, "sponsors", autospec=True, side_effect=AtCostVault.sponsors) as read:
         await sponsors.apply(overviews)
