@@ -66,7 +66,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 @pytest.fixture(scope="session")
 def shared_chain() -> Iterator[SharedChain]:
     """The session's anvil. `async with shared_chain.world() as world` yields the contracts as deployed."""
-    with SharedChain.kept() as shared:
+    with SharedChain.open() as shared:
         yield shared
 
 
@@ -78,7 +78,7 @@ async def world(shared_chain: SharedChain) -> AsyncIterator[ChainUnderTest]:
 
 
 @pytest.fixture(autouse=True)
-def _logs_as_they_were(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+def _reset_logging(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     """Undo a command's logging setup, whose cached loggers would keep later tests from capturing logs."""
     monkeypatch.setattr("hourglass.common.logger._setup_callbacks", [])
     configure = structlog.configure
@@ -92,7 +92,7 @@ def _logs_as_they_were(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 
 
 @pytest.fixture(scope="session", autouse=True)
-def _trusting_nothing(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+def _isolate_trust_settings(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
     """Keep tests from reading or changing the user's own `hourglass trust` settings."""
     with pytest.MonkeyPatch.context() as patched:
         patched.setenv("XDG_CONFIG_HOME", str(tmp_path_factory.mktemp("settings")))
@@ -100,7 +100,7 @@ def _trusting_nothing(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None
 
 
 @pytest.fixture(scope="module", autouse=True)
-def _own_imports(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+def _unload_test_projects(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
     """Forget the projects that a file's tests have loaded, whose module names a later file may use too."""
     path, earlier, temporary = [*sys.path], {*sys.modules}, str(tmp_path_factory.getbasetemp())
     yield
@@ -115,13 +115,13 @@ def _own_imports(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
 
 
 @pytest.fixture(autouse=True)
-def _no_known_secrets() -> None:
+def _clear_known_secrets() -> None:
     """Clear the known secrets, which are global to the process."""
     KNOWN.clear()
 
 
 @pytest.fixture(autouse=True)
-def _on_no_chain(monkeypatch: pytest.MonkeyPatch) -> None:
+def _unset_chain_variable(monkeypatch: pytest.MonkeyPatch) -> None:
     """Unset the variable in which commands record their chain, and restore it after the test."""
     monkeypatch.setenv(CHAIN, "")
     monkeypatch.delenv(CHAIN)

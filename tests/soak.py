@@ -57,7 +57,7 @@ STEPS: dict[str, tuple[str, ...]] = {
 
 
 @dataclass(frozen=True, slots=True)
-class Ended:
+class StepResult:
     """The duration and exit code of a step."""
 
     name: str
@@ -65,26 +65,26 @@ class Ended:
     code: int
 
 
-def run(name: str) -> Ended:
+def run(name: str) -> StepResult:
     """Run one step without capturing its output."""
     sys.stdout.write(f"\n── {name}: {' '.join(STEPS[name])}\n")
     sys.stdout.flush()
     settings = {"PATIENCE": "4", "PYTHONPATH": f"{ROOT / 'tests'}"} | os.environ
     begun = time.monotonic()
     code = subprocess.run(STEPS[name], cwd=ROOT, env=settings, check=False).returncode
-    return Ended(name, time.monotonic() - begun, code)
+    return StepResult(name, time.monotonic() - begun, code)
 
 
-def table(ended: Sequence[Ended]) -> Table:
+def build_summary(results: Sequence[StepResult]) -> Table:
     """Build the table of each step's duration and result."""
-    made = Table(title="make soak")
+    summary = Table(title="make soak")
     for column in ("step", "minutes", "result"):
-        made.add_column(column)
-    for step in ended:
-        made.add_row(
+        summary.add_column(column)
+    for step in results:
+        summary.add_row(
             step.name, f"{step.seconds / 60:.1f}", "green" if step.code == 0 else f"failed ({step.code})"
         )
-    return made
+    return summary
 
 
 def main() -> int:
@@ -93,9 +93,9 @@ def main() -> int:
     if unknown := set(wanted) - STEPS.keys():
         sys.stderr.write(f"There is no step {min(unknown)}: choose from {', '.join(STEPS)}.\n")
         return 2
-    ended = [run(name) for name in wanted]
-    Console().print(table(ended))
-    return int(any(step.code for step in ended))
+    results = [run(name) for name in wanted]
+    Console().print(build_summary(results))
+    return int(any(step.code for step in results))
 
 
 if __name__ == "__main__":

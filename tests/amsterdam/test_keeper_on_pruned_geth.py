@@ -56,7 +56,7 @@ class Service:
     async def run(self, party: str, line: str, folder: str = "") -> str:
         """Run a command with an empty cache."""
         home = self.reader.folder
-        self.patch.setenv("XDG_CACHE_HOME", str(home / f"cache/{len(self.reader.said)}"))
+        self.patch.setenv("XDG_CACHE_HOME", str(home / f"cache/{len(self.reader.transcript)}"))
         network = home / ("network.yaml" if party == "owner" else f"{party}/network.yaml")
         terminal = Terminal(
             party, home / folder, {"HOURGLASS_NETWORK": str(network)} if network.exists() else {}

@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import pytest
 from support.projects.bench_keepers import UNTIL_KEEPER, earlier_form
-from support.projects.margins import CHEAPEST, DEAREST, assert_everybody_gains_but_not_by_sending
+from support.projects.margins import CHEAPEST, MOST_EXPENSIVE, assert_everybody_gains_but_not_by_sending
 
 from hourglass.devtools.bench.monthly_gas import SCENARIOS, measure_month
 from hourglass.devtools.bench.template_service import GWEI, GasMarket
@@ -17,14 +17,16 @@ async def test_feed_and_keeper_are_profitable_for_every_party(on_fork: Callable[
     for scenario in SCENARIOS:
         if scenario.template in {"price-oracle", "keeper"}:
             # A sample would overstate new storage slots, and the last table's pool, which waits for cheaper gas.
-            month = await measure_month(scenario, DEAREST)
+            month = await measure_month(scenario, MOST_EXPENSIVE)
             assert_everybody_gains_but_not_by_sending(month)
             assert month.total().gas <= scenario.goal_after_fork * 1.02
 
 
 @pytest.mark.soak
 @pytest.mark.parametrize("fork", ["prague", "amsterdam"])
-@pytest.mark.parametrize("market", [CHEAPEST, GasMarket.at_price(GWEI // 2), GasMarket(5 * GWEI), DEAREST])
+@pytest.mark.parametrize(
+    "market", [CHEAPEST, GasMarket.at_price(GWEI // 2), GasMarket(5 * GWEI), MOST_EXPENSIVE]
+)
 async def test_month_of_each_template_is_profitable_for_every_party(
     on_fork: Callable[[str], None], fork: str, market: GasMarket
 ) -> None:

@@ -31,7 +31,7 @@ def assert_deposits_reach_the_avs_strategy(reader: SepoliaReader) -> None:
 def assert_machines_share_no_files(reader: SepoliaReader) -> None:
     for terminal in reader.terminals["# Every machine"]:
         named = (terminal.cwd / "operator/agent.yaml").read_text()
-        named += " ".join(line for party, line, _ in reader.said if party == terminal.name)
+        named += " ".join(line for party, line, _ in reader.transcript if party == terminal.name)
         assert set(re.findall(r"machine-\d", named)) == {terminal.name}
 
 

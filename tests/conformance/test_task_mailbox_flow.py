@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 import pytest_asyncio
 from eth_hash.auto import keccak
-from support.chain.verifier import deploy, published
+from support.chain.verifier import deploy, published_storage
 from support.vectors import load, raw
 
 from hourglass.bls.signatures import SecretKey, default_backend, sign
@@ -88,7 +88,7 @@ async def mailbox() -> AsyncIterator[Mailbox]:
         table = await deploy(anvil, load_contract("OperatorTable"), owner)
         known = int.from_bytes(keccak(SET.key + SETS_SLOT.to_bytes(32, "big")), "big")
         newest = 1 | TIMESTAMP << 40 | len(TABLE.total_weights) << 72
-        installed = {hex(known): "0x" + newest.to_bytes(32, "big").hex()} | published(TABLE)
+        installed = {hex(known): "0x" + newest.to_bytes(32, "big").hex()} | published_storage(TABLE)
         for slot, value in installed.items():
             await anvil.request("anvil_setStorageAt", table, slot, value)
         hook = await deploy(anvil, load_contract("FlatFeeHook"), 0)

@@ -8,7 +8,7 @@ import pytest
 import yaml
 from console.scene import Scene
 from support.closed_port import CLOSED_URL
-from support.commands import refusal, run
+from support.commands import error_message, run
 
 pytestmark = [pytest.mark.processes, pytest.mark.asyncio(loop_scope="module")]
 
@@ -34,6 +34,6 @@ async def test_an_execution_is_saved_as_a_file_that_needs_nothing_else(shown: Sc
 
 async def test_what_no_aggregator_knows_is_refused_with_what_each_says(shown: Scene, tmp_path: Path) -> None:
     url = shown.url.removesuffix("/console/")
-    said = refusal(await _export(tmp_path, [CLOSED_URL, url], "0x" + "00" * 32))
+    said = error_message(await _export(tmp_path, [CLOSED_URL, url], "0x" + "00" * 32))
     assert f"{CLOSED_URL} is unreachable" in said
     assert f"{url} does not know this execution" in said

@@ -8,7 +8,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from containers.engine import BUILD_IMAGES, BUILD_PREVIOUS_IMAGES, BUILT, engine, is_running
+from containers.engine import BUILD_IMAGES, BUILD_PREVIOUS_IMAGES, IMAGES_BUILT_VARIABLE, engine, is_running
 from support.system_tools import CONTAINER_TOOLS, UnavailableError, install, report
 
 HERE = Path(__file__).parent
@@ -26,7 +26,9 @@ def main() -> int:
                 subprocess.run(BUILD_PREVIOUS_IMAGES, check=False)
                 return 0
             command = [sys.executable, "-m", "pytest", str(HERE), *sys.argv[1:]]
-            return subprocess.run(command, env=os.environ | {BUILT: "1"}, check=False).returncode
+            return subprocess.run(
+                command, env=os.environ | {IMAGES_BUILT_VARIABLE: "1"}, check=False
+            ).returncode
     except UnavailableError as error:
         return report(error)
 

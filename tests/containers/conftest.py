@@ -11,7 +11,7 @@ from xdist.scheduler import LoadFileScheduling
 # Ryuk, which removes the containers of a killed test, would need an image from a registry.
 os.environ["TESTCONTAINERS_RYUK_DISABLED"] = "true"
 
-from containers.engine import BUILD_IMAGES, BUILD_PREVIOUS_IMAGES, BUILT, engine
+from containers.engine import BUILD_IMAGES, BUILD_PREVIOUS_IMAGES, IMAGES_BUILT_VARIABLE, engine
 from containers.hosts import AGGREGATORS, API_PORT, CHAIN_PORT, HOSTS_TIMEOUT_S, Hosts
 from support.nodes.network_driver import NetworkDriver
 from support.system_tools import UnavailableError, unavailable
@@ -20,7 +20,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.localnet.anvil import DEFAULT_CHAIN_ID
 from hourglass.operations.network_config import NetworkConfig
 
-NO_HISTORY = 3
+NO_HISTORY_EXIT_CODE = 3
 """The exit code of deploy/build-images if the Git history lacks the previous release."""
 
 
@@ -28,7 +28,7 @@ FIGURE = "measured"
 """The name of a property (`record_property`) that is printed at the end of the run. No test depends on one."""
 
 
-GROUPS = (
+FILE_GROUPS = (
     ("test_upgrade", "test_bus_outages", "test_compose", "test_links"),
     ("test_releases", "test_hosts"),
 )
@@ -40,7 +40,7 @@ class GroupScheduling(LoadFileScheduling):
 
     def _split_scope(self, nodeid: str) -> str:
         name = Path(super()._split_scope(nodeid)).stem
-        return next((files[0] for files in GROUPS if name in files), name)
+        return next((files[0] for files in FILE_GROUPS if name in files), name)
 
 
 def pytest_xdist_make_scheduler(config: pytest.Config) -> GroupScheduling | None:
@@ -67,7 +67,7 @@ def docker() -> Iterator[None]:
 @pytest.fixture(scope="session")
 def images(docker: None) -> None:
     """Build the images with deploy/build-images, unless they were already built for all workers."""
-    if BUILT not in os.environ:
+    if IMAGES_BUILT_VARIABLE not in os.environ:
         subprocess.run([BUILD_IMAGES], check=True, stdout=subprocess.DEVNULL)
 
 
@@ -75,7 +75,7 @@ def images(docker: None) -> None:
 def previous(images: None) -> str:
     """The tag of the images of the release before this one."""
     done = subprocess.run(BUILD_PREVIOUS_IMAGES, stdout=subprocess.DEVNULL, check=False)
-    if done.returncode == NO_HISTORY:
+    if done.returncode == NO_HISTORY_EXIT_CODE:
         unavailable("the previous release is not in this copy's history")
     assert done.returncode == 0
     return "previous"

@@ -13,9 +13,9 @@ import time
 from typing import Any
 
 PORT = 7
-DATAGRAMS, PAUSE_S = 1_000, 0.002
+DATAGRAMS, SEND_INTERVAL_S = 1_000, 0.002
 LOST_AFTER_S = 1.0
-STREAM = 100_000
+TRANSFER_BYTES = 100_000
 """The size of the TCP transfer in bytes, which takes about 70 packets each way."""
 
 
@@ -39,8 +39,8 @@ class Stopwatch(asyncio.DatagramProtocol):
         self.round_trips_ms.append((now - then) * 1_000)
 
 
-async def send_back(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    while received := await reader.read(STREAM):
+async def echo_stream(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    while received := await reader.read(TRANSFER_BYTES):
         writer.write(received)
         await writer.drain()
     writer.close()
@@ -48,7 +48,7 @@ async def send_back(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) 
 
 async def serve() -> None:
     await asyncio.get_running_loop().create_datagram_endpoint(Echo, ("0.0.0.0", PORT))
-    async with await asyncio.start_server(send_back, "0.0.0.0", PORT) as server:
+    async with await asyncio.start_server(echo_stream, "0.0.0.0", PORT) as server:
         print("ready", flush=True)  # noqa: T201  the test waits for it
         await server.serve_forever()
 
@@ -59,10 +59,10 @@ async def measure(host: str) -> dict[str, float | bool]:
     transport, stopwatch = await loop.create_datagram_endpoint(Stopwatch, remote_addr=(host, PORT))
     for _ in range(DATAGRAMS):
         transport.sendto(struct.pack("d", time.monotonic()))
-        await asyncio.sleep(PAUSE_S)
+        await asyncio.sleep(SEND_INTERVAL_S)
     await asyncio.sleep(LOST_AFTER_S)
     reader, writer = await asyncio.open_connection(host, PORT)
-    stream = os.urandom(STREAM)
+    stream = os.urandom(TRANSFER_BYTES)
     writer.write(stream)
     writer.write_eof()
     return {

@@ -12,7 +12,7 @@ from support.waiting import TIMEOUT_S, eventually_blocking
 
 BUILD_IMAGES = Path(__file__).parents[2] / "deploy" / "build-images"
 BUILD_PREVIOUS_IMAGES = (BUILD_IMAGES, "--previous", "agent", "aggregator")
-BUILT = "IMAGES_ARE_BUILT"
+IMAGES_BUILT_VARIABLE = "IMAGES_ARE_BUILT"
 """The environment variable that is set once the images are built."""
 
 

@@ -31,7 +31,7 @@ from hourglass.reasons import Reason
 
 HERE = Path(__file__).parent
 EXAMPLES, WORKFLOWS = HERE.parents[1] / "examples", HERE / "workflows"
-SERVED = (
+SERVED_WORKFLOWS = (
     "/examples/price_oracle/workflow.py:quick",
     "/workflows/watch.py:watch",
     "/workflows/beat.py:beat",
@@ -41,7 +41,7 @@ STAKES = (300, 200, 150, 120, 90, 80, 60)
 OPERATORS = tuple(f"operator-{number}" for number in range(1, len(STAKES) + 1))
 AGGREGATORS = ("aggregator-1", "aggregator-2")
 SERVERS = ("nats-1", "nats-2", "nats-3")
-SITE, AT_THE_SITE = "site", ("operator-6", "operator-7")
+LEAF_SERVER, LEAF_OPERATORS = "site", ("operator-6", "operator-7")
 """The leaf server, and the two operators that connect through it."""
 NODE_USER = 10_001
 CHAIN_PORT, FEED_PORT, API_PORT = 8545, 8000, 9000
@@ -77,12 +77,12 @@ class Hosts:
         with Network() as network:
             hosts = cls(folder, network)
             try:
-                hosts._start_world()
+                hosts._start_chain_and_feed()
                 if release != "latest":
                     hosts._hand_out_account_keys()
-                with ThreadPoolExecutor() as several:
-                    list(several.map(hosts.start_server, (*SERVERS, SITE)))
-                    several.submit(hosts._start_console).result()
+                with ThreadPoolExecutor() as executor:
+                    list(executor.map(hosts.start_server, (*SERVERS, LEAF_SERVER)))
+                    executor.submit(hosts._start_console).result()
                 # Nodes that start together slow each other down until their own start-up timeouts expire.
                 with ThreadPoolExecutor(os.cpu_count()) as per_core:
                     list(per_core.map(partial(hosts._boot_node, release), (*AGGREGATORS, *OPERATORS)))
@@ -108,7 +108,7 @@ class Hosts:
         self.start_node(name, release)
         self._wait(name, "start", is_up)
 
-    def _start_world(self) -> None:
+    def _start_chain_and_feed(self) -> None:
         """Start the price feed and the chain, deploy the contracts, and write the nodes' settings."""
         anvil = (
             "anvil",
@@ -126,12 +126,12 @@ class Hosts:
         plan = RemoteNetworkPlan(
             stakes=STAKES,
             aggregators=len(AGGREGATORS),
-            workflows=SERVED,
+            workflows=SERVED_WORKFLOWS,
             operator_sets=(1, 2, 3),
             rpc_url=f"http://chain:{CHAIN_PORT}",
             bus=tuple(Server((name,), name=name, monitor_port=MONITOR_PORT) for name in SERVERS),
             environment={"PRICE_FEED_URL": f"http://feed:{FEED_PORT}/{{name}}"},
-            leaves={Server((SITE,), name=SITE): AT_THE_SITE},
+            leaves={Server((LEAF_SERVER,), name=LEAF_SERVER): LEAF_OPERATORS},
         )
         self.written = asyncio.run(self._write(plan))
         if os.geteuid() == 0:
@@ -157,10 +157,10 @@ class Hosts:
     def command(self, *arguments: str) -> str:
         """Run `hourglass` in the user's container, and return its output. Raises RuntimeError if it fails."""
         network = "HOURGLASS_NETWORK=/etc/hourglass/network.yaml"
-        code, said = self.run_in("console", "env", network, "hourglass", *arguments)
+        code, output = self.run_in("console", "env", network, "hourglass", *arguments)
         if code:
-            raise RuntimeError(f"hourglass {' '.join(arguments)}: {said}")
-        return said
+            raise RuntimeError(f"hourglass {' '.join(arguments)}: {output}")
+        return output
 
     def run_in(self, name: str, *command: str) -> tuple[int, str]:
         """Run a command on a host, and return its exit code and output."""
@@ -234,7 +234,7 @@ class Hosts:
         for name in names or (*AGGREGATORS, *OPERATORS):
             # A probe runs in the node's container, and would take CPU time from a node that is starting.
             self._wait(name, "start", partial(self._is_up, name))
-            self._wait(name, "be ready", lambda name=name: self.complaint(name) is None)
+            self._wait(name, "be ready", lambda name=name: self.health_error(name) is None)
 
     def wait_until_healthy(self, server: str) -> None:
         """Wait until a bus server's /healthz returns 200."""
@@ -243,8 +243,8 @@ class Hosts:
 
     def _wait(self, name: str, what: str, condition: Callable[[], bool]) -> None:
         def describe_host() -> str:
-            complaint = None if name in SERVERS else self.complaint(name)
-            return f"{complaint or ''}\n{self._said(name)}"
+            health_error = None if name in SERVERS else self.health_error(name)
+            return f"{health_error or ''}\n{self._log_tail(name)}"
 
         eventually_blocking(condition, f"{name} to {what}", timeout_s=HOSTS_TIMEOUT_S, details=describe_host)
 
@@ -253,7 +253,7 @@ class Hosts:
         host = self.host(name)
         host.reload()
         if not (state := host.attrs["State"])["Running"]:
-            raise ChildProcessError(f"{name} has exited: {state}\n{self._said(name)}")
+            raise ChildProcessError(f"{name} has exited: {state}\n{self._log_tail(name)}")
         return bool(host.logs(stderr=False).startswith(b"ready"))
 
     def cpu_time_s(self, name: str) -> float:
@@ -262,48 +262,48 @@ class Hosts:
             self.host(name).stats(stream=False, one_shot=True)["cpu_stats"]["cpu_usage"]["total_usage"] / 1e9
         )
 
-    def complaint(self, name: str) -> str | None:
+    def health_error(self, name: str) -> str | None:
         """Return the error from a node's health check, or None if the check passes."""
         host = self.host(name)
         host.reload()
         if host.status != "running":
             return f"it is {host.status}"
-        code, said = self.run_in(name, "sh", "-c", "python3 -IS /opt/hourglass/probe.py 2>&1")
-        return said if code else None
+        code, output = self.run_in(name, "sh", "-c", "python3 -IS /opt/hourglass/probe.py 2>&1")
+        return output if code else None
 
     @contextmanager
-    def cut_off(self, *names: str, together: bool = False) -> Iterator[None]:
+    def partition(self, *names: str, together: bool = False) -> Iterator[None]:
         """Disconnect these hosts from the network. With `together`, they can still reach each other."""
-        with Network() as made:
-            mainland, island = _links(self.network), _links(made)
+        with Network() as partition_network:
+            main_network, isolated_network = _docker_network(self.network), _docker_network(partition_network)
             for name in names:
                 if together:
-                    island.connect(self.host(name), aliases=[name])
-                mainland.disconnect(self.host(name), force=True)
+                    isolated_network.connect(self.host(name), aliases=[name])
+                main_network.disconnect(self.host(name), force=True)
             try:
                 yield
             finally:
                 # Reconnecting in reverse order gives the hosts new addresses.
                 for name in reversed(names):
-                    mainland.connect(self.host(name), aliases=[name])
+                    main_network.connect(self.host(name), aliases=[name])
                     if together:
-                        island.disconnect(self.host(name), force=True)
+                        isolated_network.disconnect(self.host(name), force=True)
 
     def signed_by(self, name: str) -> set[str]:
         """Return the executions for which an operator has logged a signature."""
-        said: bytes = self.host(name).logs(stdout=False)
-        lines = (json.loads(line) for line in said.splitlines() if line.startswith(b"{"))
+        output: bytes = self.host(name).logs(stdout=False)
+        lines = (json.loads(line) for line in output.splitlines() if line.startswith(b"{"))
         return {line["execution"] for line in lines if line["event"] == "signed"}
 
     def logs(self) -> dict[str, str]:
         """Return the end of each container's log."""
-        return {name: self._said(name) for name in self.containers}
+        return {name: self._log_tail(name) for name in self.containers}
 
-    def _said(self, name: str) -> str:
-        said: bytes = self.host(name).logs(tail=40)
-        return said.decode("utf-8", "replace")
+    def _log_tail(self, name: str) -> str:
+        output: bytes = self.host(name).logs(tail=40)
+        return output.decode("utf-8", "replace")
 
 
-def _links(network: Network) -> Any:
+def _docker_network(network: Network) -> Any:
     """Return the Docker SDK's object for a network."""
     return docker.from_env().networks.get(network.name)

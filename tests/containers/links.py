@@ -8,15 +8,15 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from containers.packet_queue import RESENT
+from containers.packet_queue import RESENT_MARK
 from support.system_tools import require_root, unavailable
 
 NETEM = ("tc", "qdisc", "add", "dev", "lo", "root", "netem")
 """A command that succeeds if the kernel has netem."""
 PACKET_QUEUE = Path(__file__).with_name("packet_queue.py")
-ARRIVING = ("INPUT", "!", "--in-interface", "lo")
-LEAVING = ("OUTPUT", "!", "--out-interface", "lo", "--match", "mark", "!", "--mark", str(RESENT))
-QUEUED = ("--jump", "NFQUEUE", "--queue-bypass")
+INCOMING_RULE = ("INPUT", "!", "--in-interface", "lo")
+OUTGOING_RULE = ("OUTPUT", "!", "--out-interface", "lo", "--match", "mark", "!", "--mark", str(RESENT_MARK))
+QUEUE_TARGET = ("--jump", "NFQUEUE", "--queue-bypass")
 """The iptables target. Packets pass unchanged while no process serves the queue."""
 
 
@@ -34,10 +34,10 @@ def slow_link(
         jitter_ms: Each delay is drawn uniformly from `delay_ms` ± `jitter_ms`, which reorders packets.
         loss: The share of packets that are dropped in each direction, from 0 to 1.
     """
-    if _possible(*NETEM):
-        way = _by_netem
-    elif _possible("iptables", "--append", "OUTPUT", *QUEUED):
-        way = _by_queue
+    if _is_supported(*NETEM):
+        variant = _delay_with_netem
+    elif _is_supported("iptables", "--append", "OUTPUT", *QUEUE_TARGET):
+        variant = _delay_with_queue
     else:
         unavailable("slow links need a kernel with netem or NFQUEUE")
     # The held namespace outlives its container, so that all changes to it can be undone.
@@ -45,18 +45,20 @@ def slow_link(
     with subprocess.Popen(hold, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
         assert holder.stdout is not None
         inside = ("nsenter", f"--target={int(holder.stdout.readline())}", "--net", "--")
-        with way(inside, delay_ms, jitter_ms, loss):
+        with variant(inside, delay_ms, jitter_ms, loss):
             yield
 
 
-def _possible(*command: str) -> bool:
+def _is_supported(*command: str) -> bool:
     """Return True if the command succeeds in a temporary network namespace."""
     isolated = [*require_root(), "unshare", "--net", "--", *command]
     return subprocess.run(isolated, capture_output=True, check=False).returncode == 0
 
 
 @contextmanager
-def _by_netem(inside: tuple[str, ...], delay_ms: float, jitter_ms: float, loss: float) -> Iterator[None]:
+def _delay_with_netem(
+    inside: tuple[str, ...], delay_ms: float, jitter_ms: float, loss: float
+) -> Iterator[None]:
     try:
         _shape(inside, "netem", "delay", f"{delay_ms}ms", f"{jitter_ms}ms", "loss", f"{loss:%}")
         yield
@@ -78,7 +80,9 @@ def _links(*inside: str) -> list[dict[str, Any]]:
 
 
 @contextmanager
-def _by_queue(inside: tuple[str, ...], delay_ms: float, jitter_ms: float, loss: float) -> Iterator[None]:
+def _delay_with_queue(
+    inside: tuple[str, ...], delay_ms: float, jitter_ms: float, loss: float
+) -> Iterator[None]:
     numbers = map(str, (delay_ms, jitter_ms, loss))
     command = [*require_root(), *inside, sys.executable, "-I", str(PACKET_QUEUE), *numbers]
     # The process ends with its input, which closes with this context or with this process.
@@ -86,13 +90,13 @@ def _by_queue(inside: tuple[str, ...], delay_ms: float, jitter_ms: float, loss: 
         assert queue.stdout is not None
         assert queue.stdout.readline(), "the packet queue did not start"
         try:
-            for way in (ARRIVING, LEAVING):
-                _run(*inside, "iptables", "--append", *way, *QUEUED)
+            for variant in (INCOMING_RULE, OUTGOING_RULE):
+                _run(*inside, "iptables", "--append", *variant, *QUEUE_TARGET)
             yield
             assert queue.poll() is None, "the packet queue ended too early: the link was as fast as ever"
         finally:
-            for way in (ARRIVING, LEAVING):
-                _run(*inside, "iptables", "--delete", *way, *QUEUED)
+            for variant in (INCOMING_RULE, OUTGOING_RULE):
+                _run(*inside, "iptables", "--delete", *variant, *QUEUE_TARGET)
 
 
 def _run(*command: str) -> str:

@@ -21,11 +21,11 @@ from typing import Any
 
 NETLINK_NETFILTER = 12
 SO_RCVBUFFORCE = 33
-ROOM = 8 << 20
+RECEIVE_BUFFER_BYTES = 8 << 20
 """The size of the receive buffer, which holds a full queue of 1,024 packets."""
-LARGEST = 1 << 17
+MAX_MESSAGE_BYTES = 1 << 17
 """The size of one read, which exceeds that of any packet."""
-RESENT = 1
+RESENT_MARK = 1
 """The mark of packets that were already delayed. The firewall must not queue them again."""
 
 PACKET, VERDICT, CONFIG = 0x300, 0x301, 0x302
@@ -34,7 +34,7 @@ BIND = (1, struct.pack(">BxH", 1, 0))
 COPY_WHOLE_PACKETS = (2, struct.pack(">IB", 0xFFFF, 2))
 VERDICT_HEADER = 2
 DROP, ACCEPT = 0, 1
-LEAVING = 3
+OUTPUT_HOOK = 3
 REQUEST, ACKNOWLEDGE = 1, 4
 
 
@@ -44,22 +44,22 @@ def message(kind: int, attribute: int, value: bytes, flags: int = REQUEST) -> by
     return struct.pack("=IHHII", 16 + len(body), kind, flags, 0, 0) + body
 
 
-def attributes(told: bytes) -> Iterator[tuple[int, bytes]]:
+def attributes(data: bytes) -> Iterator[tuple[int, bytes]]:
     """Yield the type and value of each attribute of a packet message."""
     at = 20
-    while at < len(told):
-        size, attribute = struct.unpack_from("=HH", told, at)
-        yield attribute, told[at + 4 : at + size]
+    while at < len(data):
+        size, attribute = struct.unpack_from("=HH", data, at)
+        yield attribute, data[at + 4 : at + size]
         at += (size + 3) & ~3
 
 
 def open_queue() -> socket.socket:
     """Bind to queue 0. Raises OSError if the kernel lacks NFQUEUE, or another process serves the queue."""
     queue = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER)
-    queue.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, ROOM)
+    queue.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, RECEIVE_BUFFER_BYTES)
     for setting in (BIND, COPY_WHOLE_PACKETS):
         queue.send(message(CONFIG, *setting, REQUEST | ACKNOWLEDGE))
-        (error,) = struct.unpack_from("=i", queue.recv(LARGEST), 16)
+        (error,) = struct.unpack_from("=i", queue.recv(MAX_MESSAGE_BYTES), 16)
         if error:
             raise OSError(-error, os.strerror(-error))
     queue.setblocking(False)
@@ -69,7 +69,7 @@ def open_queue() -> socket.socket:
 def open_sender() -> socket.socket:
     """Open a raw socket that sends complete IPv4 packets."""
     sender = socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_RAW)
-    sender.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, RESENT)
+    sender.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, RESENT_MARK)
     return sender
 
 
@@ -84,15 +84,15 @@ class SlowLink:
     loss: float
 
     def receive(self) -> None:
-        told = self.queue.recv(LARGEST)
-        if struct.unpack_from("=H", told, 4) != (PACKET,):
+        data = self.queue.recv(MAX_MESSAGE_BYTES)
+        if struct.unpack_from("=H", data, 4) != (PACKET,):
             return  # The error for a late verdict, whose packet was removed with its network.
-        packet = dict(attributes(told))
+        packet = dict(attributes(data))
         number, hook = struct.unpack(">4s2xB", packet[PACKET_HEADER])
         lost = random.random() < self.loss
-        if lost or hook == LEAVING:
+        if lost or hook == OUTPUT_HOOK:
             self._decide(number, DROP)
-        if not lost and hook == LEAVING:
+        if not lost and hook == OUTPUT_HOOK:
             self._later(self._send, packet[PAYLOAD])
         elif not lost:
             self._later(self._decide, number, ACCEPT)

@@ -82,7 +82,7 @@ async def under_load(driver: NetworkDriver) -> AsyncIterator[Load]:
         watching.cancel()
 
 
-def responses(hosts: Hosts, server: str) -> dict[str, Any]:
+def read_response_stream(hosts: Hosts, server: str) -> dict[str, Any]:
     """Return this server's state of the RESPONSES stream, or an empty dict if it has none."""
     code, printed = hosts.run_in(server, "python3", "-IS", "-c", STREAM_STATES)
     accounts = () if code else json.loads(printed).get("account_details", ())
@@ -96,14 +96,18 @@ async def leader_seen_by(hosts: Hosts, driver: NetworkDriver, server: str) -> st
 
     async def is_elected() -> bool:
         nonlocal leader
-        leader = (await asyncio.to_thread(responses, hosts, server)).get("cluster", {}).get("leader", "")
+        leader = (
+            (await asyncio.to_thread(read_response_stream, hosts, server))
+            .get("cluster", {})
+            .get("leader", "")
+        )
         return bool(leader)
 
     await driver.until(f"a leader on {server}", is_elected)
     return leader
 
 
-def logged(hosts: Hosts, text: str) -> int:
+def count_in_logs(hosts: Hosts, text: str) -> int:
     return sum(hosts.host(name).logs().count(text.encode()) for name in (*AGGREGATORS, *OPERATORS))
 
 
@@ -112,7 +116,7 @@ async def test_rolling_restart_keeps_all_responses(
 ) -> None:
     waits = []
     async with under_load(driver) as load:
-        before = responses(hosts, SERVERS[0])["state"]
+        before = read_response_stream(hosts, SERVERS[0])["state"]
         for server in SERVERS:
             hosts.host(server).kill("SIGUSR2")
             await asyncio.to_thread(hosts.host(server).wait)
@@ -121,10 +125,10 @@ async def test_rolling_restart_keeps_all_responses(
             await asyncio.to_thread(hosts.wait_until_healthy, server)
             waits.append(f"{time.monotonic() - started_at:.1f}")
         await load.until_next_completes()
-    after = responses(hosts, SERVERS[0])["state"]
+    after = read_response_stream(hosts, SERVERS[0])["state"]
     assert after["first_ts"] == before["first_ts"]
     assert after["messages"] == after["last_seq"] > before["messages"] > 0
-    assert logged(hosts, "bus_full") == 0
+    assert count_in_logs(hosts, "bus_full") == 0
     record_property(
         FIGURE,
         f"rolling restart: healthy after {', '.join(waits)} s; {len(load.completed)} executions completed, at most "
@@ -139,7 +143,7 @@ async def test_executions_resume_when_one_of_two_lost_servers_returns(
     async with under_load(driver) as load:
         leader = await leader_seen_by(hosts, driver, SERVERS[0])
         survivor, returning, gone = sorted(SERVERS, key=lambda name: (name == leader) != leader_survives)
-        replacements = logged(hosts, "replacing a stream")
+        replacements = count_in_logs(hosts, "replacing a stream")
         try:
             for server in (returning, gone):
                 hosts.host(server).kill()
@@ -155,10 +159,10 @@ async def test_executions_resume_when_one_of_two_lost_servers_returns(
                 hosts.host(server).start()
     for server in SERVERS:
         await asyncio.to_thread(hosts.wait_until_healthy, server)
-    assert logged(hosts, "bus_full") == 0
+    assert count_in_logs(hosts, "bus_full") == 0
     record_property(
         FIGURE,
         f"two servers lost for {DOWN_S} s, the answers' leader {'not ' * leader_survives}among them: first result "
         f"on-chain {resumed_s:.1f} s after one returned; {len(load.completed)} executions completed; "
-        f"{logged(hosts, 'replacing a stream') - replacements} replacements of the stream",
+        f"{count_in_logs(hosts, 'replacing a stream') - replacements} replacements of the stream",
     )

@@ -85,18 +85,18 @@ def test_release_with_a_dependency_runs_on_every_operator(
 def test_restart_bus_replaces_every_server_and_keeps_stored_responses(compose: Compose) -> None:
     servers = [name for name in NODES if name.startswith("nats-")]
     assert completes(compose)
-    containers, oldest = compose("ps", "-q", *servers).split(), _oldest_answer(compose)
+    containers, oldest = compose("ps", "-q", *servers).split(), _oldest_response_time(compose)
 
     printed = compose(script=("./restart-bus",))
     assert [line for line in printed.splitlines() if "healthy" in line] == [
         f"{name} is healthy" for name in servers
     ]
     assert not set(containers) & set(compose("ps", "-q", *servers).split())
-    assert _oldest_answer(compose) == oldest
+    assert _oldest_response_time(compose) == oldest
     assert completes(compose)
 
 
-def _oldest_answer(compose: Compose) -> str:
+def _oldest_response_time(compose: Compose) -> str:
     """Return the time of the oldest stored response, from the first server's monitoring port."""
     fetch = (
         "import urllib.request as r; print(r.urlopen('http://127.0.0.1:8222/jsz?streams=1').read().decode())"
@@ -109,10 +109,10 @@ def _oldest_answer(compose: Compose) -> str:
 
 def test_prometheus_scrapes_every_node(compose: Compose, prometheus: int) -> None:
     eventually_blocking(
-        lambda: _states(prometheus) == ["up"] * 7,
+        lambda: _target_states(prometheus) == ["up"] * 7,
         "seven healthy targets",
         timeout_s=HOSTS_TIMEOUT_S,
-        details=lambda: _states(prometheus),
+        details=lambda: _target_states(prometheus),
     )
 
 
@@ -121,13 +121,13 @@ def test_prometheus_has_the_name_of_every_operator(compose: Compose, prometheus:
     expected = {name for name in NODES if name.startswith("operator-")}
 
     def names() -> set[str]:
-        with urlopen(f"http://127.0.0.1:{prometheus}/api/v1/query?{query}", timeout=TIMEOUT_S) as answer:
-            return {series["metric"]["name"] for series in json.load(answer)["data"]["result"]}
+        with urlopen(f"http://127.0.0.1:{prometheus}/api/v1/query?{query}", timeout=TIMEOUT_S) as response:
+            return {series["metric"]["name"] for series in json.load(response)["data"]["result"]}
 
     eventually_blocking(lambda: names() == expected, "every name", timeout_s=HOSTS_TIMEOUT_S, details=names)
 
 
-def _states(prometheus: int) -> list[str]:
+def _target_states(prometheus: int) -> list[str]:
     """Return the health of each Prometheus target."""
-    with urlopen(f"http://127.0.0.1:{prometheus}/api/v1/targets", timeout=TIMEOUT_S) as answer:
-        return [target["health"] for target in json.load(answer)["data"]["activeTargets"]]
+    with urlopen(f"http://127.0.0.1:{prometheus}/api/v1/targets", timeout=TIMEOUT_S) as response:
+        return [target["health"] for target in json.load(response)["data"]["activeTargets"]]

@@ -11,7 +11,7 @@ import pytest
 from aiodocker.containers import DockerContainer
 from containers import links
 from containers.links import slow_link
-from support.servers.foreign_performer_image import built
+from support.servers.foreign_performer_image import performer_image
 
 pytestmark = pytest.mark.containers
 
@@ -19,7 +19,7 @@ ECHO = Path(__file__).with_name("echo.py").read_text("utf-8")
 
 
 @dataclass(frozen=True, slots=True)
-class Measured:
+class Measurement:
     """The round-trip measurements between two containers."""
 
     round_trip_ms: float
@@ -36,18 +36,18 @@ class Host:
     pid: int
     address: str
 
-    async def measure(self, other: "Host") -> Measured:
+    async def measure(self, other: "Host") -> Measurement:
         execution = await self.container.exec([*self.program, other.address])
         printed = b""
         async with execution.start() as stream:
             while (message := await stream.read_out()) is not None:
                 printed += message.data
-        return Measured(**json.loads(printed))
+        return Measurement(**json.loads(printed))
 
 
 @pytest.fixture(scope="module")
 def image() -> Iterator[str]:
-    with built() as name:
+    with performer_image() as name:
         yield name
 
 
@@ -72,8 +72,8 @@ async def running(docker: aiodocker.Docker, image: str) -> AsyncIterator[Host]:
 async def hosts(image: str) -> AsyncIterator[tuple[Host, Host]]:
     async with AsyncExitStack() as stack:
         docker = await stack.enter_async_context(aiodocker.Docker())
-        one = await stack.enter_async_context(running(docker, image))
-        yield one, await stack.enter_async_context(running(docker, image))
+        first = await stack.enter_async_context(running(docker, image))
+        yield first, await stack.enter_async_context(running(docker, image))
 
 
 async def test_slow_link_delays_and_drops_packets_both_ways_and_tcp_delivers_all_data(

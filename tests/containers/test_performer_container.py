@@ -11,7 +11,7 @@ import aiodocker
 import pytest
 from support.cases.performer_work import phase, task
 from support.closed_port import CLOSED_ADDRESS
-from support.servers.foreign_performer_image import built
+from support.servers.foreign_performer_image import performer_image
 from support.waiting import TIMEOUT_S, eventually
 
 from agent.performers.config import ContainerConfig, PerformerConfig
@@ -29,12 +29,12 @@ OPERATOR, OTHER = Address(b"\x0a" * 20), Address(b"\x0b" * 20)
 
 @pytest.fixture(scope="module")
 def image() -> Iterator[str]:
-    with built() as name:
+    with performer_image() as name:
         yield name
 
 
 @pytest.fixture(autouse=True)
-def _soon(monkeypatch: pytest.MonkeyPatch) -> None:
+def _short_restart_backoff(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("agent.performers.restarts.FIRST_DELAY_S", 0.2)
 
 
@@ -82,7 +82,7 @@ async def test_container_killed_mid_task_is_reported_as_crashed_and_restarted(im
     async with running(image) as performer:
         await performer.perform(task(b"abc"), TIMEOUT_S)
         (first,) = await containers_of(OPERATOR)
-        asked = asyncio.create_task(performer.perform(task(b"sleep 3600"), TIMEOUT_S))
+        call = asyncio.create_task(performer.perform(task(b"sleep 3600"), TIMEOUT_S))
         other_calls = count(2)  # the first task, and each poll
 
         async def has_task_arrived() -> bool:
@@ -92,7 +92,7 @@ async def test_container_killed_mid_task_is_reported_as_crashed_and_restarted(im
         async with aiodocker.Docker() as docker:
             await (await docker.containers.get(first["Id"])).kill()
         with pytest.raises(HandlerError) as caught:
-            await asked
+            await call
         assert caught.value.reason is Reason.PERFORMER_CRASHED
         assert await performer.perform(task(b"abc"), TIMEOUT_S) == b"cba"
         (second,) = await containers_of(OPERATOR)

@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 from containers.conftest import FIGURE
 from containers.hosts import AGGREGATORS, OPERATORS, Hosts
-from containers.workflows.watch import OVER
+from containers.workflows.watch import STOP_FILE
 from support.nodes.network_driver import NetworkDriver
 
 from hourglass.workflow.execution.state import ExecutionStatus
@@ -38,7 +38,7 @@ async def test_rolling_upgrade_of_all_nodes_misses_no_tick(
         FIGURE, f"{len(nodes)} nodes were replaced one by one in {time.monotonic() - began:.0f} s"
     )
     for name in OPERATORS:
-        (hosts.folder / name / "state" / OVER.name).touch()
+        (hosts.folder / name / "state" / STOP_FILE.name).touch()
     assert await driver.until_ended(execution) is ExecutionStatus.COMPLETED
     series = decode_series(await driver.result(execution, 0))
     assert series.stopped

@@ -7,7 +7,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from support.leftover_processes import until_gone
+from support.leftover_processes import wait_for_exit
 
 CONTRACTS = Path(__file__).parents[2] / "contracts"
 COMPILE = 'exec 3<&0; ./solc --standard-json <&3 >/dev/null & echo "$!"; wait'
@@ -42,4 +42,4 @@ def test_a_compiler_at_work_ends_when_its_parent_is_killed() -> None:
         os.kill(compiler, 0)
         parent.send_signal(signal.SIGKILL)
         parent.wait()
-        until_gone(compiler)
+        wait_for_exit(compiler)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 from support.nodes.local_network_driver import (
-    PACE,
+    TIMING,
     WEIGHTS,
     WORKFLOWS,
     LocalNetworkDriver,
@@ -61,7 +61,7 @@ async def start() -> AsyncIterator[Start]:
                 secured=secured,
                 collector=collector,
                 block_s=block_s,
-                pace=pace or PACE,
+                pace=pace or TIMING,
             )
             network = await stack.enter_async_context(start_local(plan))
             config = load_network(network.network_file)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from support.guides.pages import blocks
-from support.machines.wheels import copied_source
+from support.machines.wheels import copy_source
 from support.waiting import TIMEOUT_S
 
 
@@ -46,7 +46,7 @@ def _install_once(factory: pytest.TempPathFactory) -> Path:
 
 
 def _install(folder: Path) -> None:
-    source = copied_source(folder / "hourglass-workflow")
+    source = copy_source(folder / "hourglass-workflow")
     inherited = {name: value for name, value in os.environ.items() if not name.startswith("PYTHON")}
     finished = subprocess.run(
         ["bash", "-c", split_readme_commands()[0]],

@@ -23,7 +23,7 @@ import httpx
 import structlog
 import yaml
 from support.nodes.local_network_driver import LocalNetworkDriver, Witness
-from support.servers.secured_bus import SecuredBus, cluster, end, observer, secured_bus
+from support.servers.secured_bus import SecuredBus, cancel_task, cluster, observer, secured_bus
 from support.waiting import eventually
 
 from hourglass.bus.nats import NatsBus
@@ -229,7 +229,7 @@ async def streaming() -> AsyncIterator[Run]:
         run, config = Run(network, buses[0]), load_network(network.network_file)
         bus = await stack.enter_async_context(NatsBus.connect(run.bus.config(build_witness_member())))
         for listening in (run.witness.listen(bus), run.record_certificates(bus)):
-            stack.push_async_callback(end, asyncio.create_task(listening))
+            stack.push_async_callback(cancel_task, asyncio.create_task(listening))
         chain = await stack.enter_async_context(EvmChain.connect(config.chain))
         await LocalNetworkDriver(network, chain, config).execute(spec)
         await run.settle()

@@ -220,7 +220,7 @@ def test_a_phase_of_the_guide_waits_for_a_delivery(reader: Reader) -> None:
     feed = address_in(reader.run(deploy_feed.replace("POLICY", policy)))
     reader.change("checked.py", "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed", feed)
     reader.run(register)
-    assert reader.shell.ask("workflow", "execute", "update-then-validate")["status"] == "COMPLETED"
+    assert reader.shell.run_json("workflow", "execute", "update-then-validate")["status"] == "COMPLETED"
 
 
 async def test_the_guide_s_reader_pays_for_deliveries_where_there_is_a_fee_vault(reader: Reader) -> None:

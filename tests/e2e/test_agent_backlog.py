@@ -78,6 +78,8 @@ async def test_returning_agent_skips_expired_requests_and_signs_an_old_open_phas
         finally:
             agent.terminate()
             await agent.wait()
-    record_property("measured", f"{MISSED_PHASES} phases missed; RPC requests: {dict(endpoint.asked)}")
+    record_property(
+        "measured", f"{MISSED_PHASES} phases missed; RPC requests: {dict(endpoint.request_counts)}"
+    )
     # Without skipping, each missed phase costs at least one call.
-    assert endpoint.asked["eth_call"] < MISSED_PHASES / 2
+    assert endpoint.request_counts["eth_call"] < MISSED_PHASES / 2

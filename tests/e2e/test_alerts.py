@@ -43,7 +43,7 @@ async def test_a_webhook_hears_of_a_silent_operator_an_empty_account_and_a_lost_
         async def is_heard_again() -> bool:
             # The quorum does not wait for this operator, so it can miss any one phase.
             await play.until_ended(await play.execute(spec))
-            return pager.told(SILENT)[-1][0] == "resolved"
+            return pager.alerts_named(SILENT)[-1][0] == "resolved"
 
         await play.until(f"{SILENT} to be resolved", is_heard_again)
         await until_told(play, pager, "resolved", POOR)
@@ -86,7 +86,7 @@ async def until_told(
     """The latest that the webhook has heard of this alert, once it is that."""
 
     def latest() -> tuple[str, dict[str, Any]]:
-        about = [fired for fired in pager.told(alert) if labels.items() <= fired[1]["labels"].items()]
+        about = [fired for fired in pager.alerts_named(alert) if labels.items() <= fired[1]["labels"].items()]
         return about[-1] if about else ("", {})
 
     async def is_so() -> bool:

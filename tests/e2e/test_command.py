@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 from support.commands import run
-from support.shell_completion import completed
+from support.shell_completion import complete
 from support.waiting import TIMEOUT_S, eventually_blocking
 
 from hourglass.runtime.process_group import child_process_group
@@ -108,7 +108,7 @@ def test_a_workflow_is_registered_executed_and_looked_at_on_the_local_network(
     rows = answer(run("status", executed["execution"], "-o", "json", cwd=tmp_path))
     assert [row["status"] for row in rows] == ["COMPLETED", "COMPLETED"]
     assert "of 66.67 %" in rows[0]["stake signed"]
-    offered = completed("why", executed["execution"][:10], cwd=tmp_path)
+    offered = complete("why", executed["execution"][:10], cwd=tmp_path)
     assert offered == [executed["execution"]], "the shell completes it"
     table = run("status", executed["execution"][:12] + "…", cwd=tmp_path)
     assert "COORDINATION" in table.stdout, "the beginning of an id will do, as lists show it"

@@ -70,12 +70,12 @@ async def test_cross_round_equivocation_is_slashed_only_for_a_committed_operator
     key.write_text(cheater.account.secret.hex(), "utf-8")
     key.chmod(0o600)
     commit = ("evidence", "commit", "--config", str(settings), "--yes")
-    assert "lack `committed_to_judge: true`" in commands.refusal(await run(*commit, "--key", str(key)))
+    assert "lack `committed_to_judge: true`" in commands.error_message(await run(*commit, "--key", str(key)))
     changed = yaml.safe_load(settings.read_text("utf-8")) | {"committed_to_judge": True}
     settings.write_text(yaml.safe_dump(changed), "utf-8")
     await cheater.process.stop()
     await cheater.process.start()
-    assert f"the agent's operator is {cheater.account.address}" in commands.refusal(await run(*commit))
+    assert f"the agent's operator is {cheater.account.address}" in commands.error_message(await run(*commit))
     await network.anvil.fund(cheater.account.address, 10**18)
     committed = await run(*commit, "--key", str(key))
     assert committed.returncode == 0, committed.stderr

@@ -52,7 +52,7 @@ class Scene:
     chain: dict[str, Any]
     """Of the network's file."""
 
-    def ask(self, *arguments: str) -> Any:
+    def run_json(self, *arguments: str) -> Any:
         """What a command answers in JSON. It runs in this process, which has read its code."""
         words = [*arguments, "--network", str(self.shell.network_file), "--output", "json"]
         finished = CliRunner().invoke(app, words, catch_exceptions=False)
@@ -65,7 +65,7 @@ class Scene:
 
     def act(self, name: str, kind: str, *options: str) -> dict[str, Any]:
         """Deploy a consumer for this workflow, and do what the command says is to be done."""
-        made: dict[str, Any] = self.ask("deploy", kind, self.file(name), *options)
+        made: dict[str, Any] = self.run_json("deploy", kind, self.file(name), *options)
         self.deliver(name, made["consumer"])
         return made
 
@@ -74,11 +74,11 @@ class Scene:
         path = Path(self.file(name))
         text = re.sub("timeout=600[^)]*", f'timeout=600, deliver_to="{consumer}"', path.read_text("utf-8"))
         path.write_text(text, "utf-8")
-        self.ask("workflow", "register", str(path))
+        self.run_json("workflow", "register", str(path))
 
     def execute(self, name: str, payload: str) -> str:
         """To its end; the execution."""
-        ended = self.ask("workflow", "execute", name, "--input", payload)
+        ended = self.run_json("workflow", "execute", name, "--input", payload)
         assert ended["status"] == "COMPLETED"
         return str(ended["execution"])
 
@@ -86,7 +86,7 @@ class Scene:
         """Execute it, and wait until its consumer has acted on the result."""
         execution = self.execute(name, payload)
         eventually_blocking(
-            lambda: "delivered to" in self.ask("status", execution)[0]["delivery"], "the delivery"
+            lambda: "delivered to" in self.run_json("status", execution)[0]["delivery"], "the delivery"
         )
 
 
@@ -104,16 +104,16 @@ def scene(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
 def test_a_price_feed_that_a_command_deploys_has_the_certified_price(scene: Scene) -> None:
     feed = scene.act("prices", "price-feed", "--decimals", "2", "--description", "ETH / USD")["consumer"]
     scene.delivered("prices", "500110")
-    shown = scene.ask("consumer", feed)
+    shown = scene.run_json("consumer", feed)
     assert (shown["description"], shown["answer"]) == ("ETH / USD", "5001.10")
 
 
 def test_a_consumer_that_is_deployed_again_is_the_one_that_is_there(scene: Scene) -> None:
     options = ("price-feed", "relay", "--decimals", "8")
-    first, again = [scene.ask("deploy", *options) for _ in range(2)]
+    first, again = [scene.run_json("deploy", *options) for _ in range(2)]
     assert (again["consumer"], again["gas used"]) == (first["consumer"], 0)
-    assert scene.ask("consumer", first["consumer"])["answer"] == ""
-    assert "which no phase of 'relay' returns" in scene.shell.refused(
+    assert scene.run_json("consumer", first["consumer"])["answer"] == ""
+    assert "which no phase of 'relay' returns" in scene.shell.run_failing(
         "deploy", "price-feed", "relay.py", "--decimals", "8"
     )
 
@@ -124,7 +124,7 @@ def test_a_guard_pauses_a_contract_on_a_yes_and_not_on_a_no(scene: Scene) -> Non
     guard = made["consumer"]
     assert made["to do"][-1].startswith(f"Permit {guard} to call pause() on {vault}")
     scene.author.send(vault, "setGuardian(address)", guard)
-    assert scene.ask("consumer", guard)["to do"] == ""
+    assert scene.run_json("consumer", guard)["to do"] == ""
 
     scene.delivered("alarm", "no")
     assert not scene.author.read(vault, "paused()")
@@ -133,7 +133,7 @@ def test_a_guard_pauses_a_contract_on_a_yes_and_not_on_a_no(scene: Scene) -> Non
 
 
 def test_a_contract_written_for_chainlink_s_cre_takes_results_as_it_is(scene: Scene) -> None:
-    workflow = scene.ask("workflow", "register", scene.file("reserves"))["workflow id"]
+    workflow = scene.run_json("workflow", "register", scene.file("reserves"))["workflow id"]
     name = hashlib.sha256(b"reserves").hexdigest()[:10]
     consumer = scene.author.create(
         scene.shell.folder,
@@ -150,8 +150,8 @@ def test_what_a_result_starts_has_consumers_of_its_own(scene: Scene) -> None:
     feed = scene.act("prices", "price-feed", "--decimals", "3")["consumer"]
     scene.act("first", "workflow-starter", "--starts", "prices")
     scene.delivered("first", "500220")
-    eventually_blocking(lambda: scene.ask("consumer", feed)["answer"] == "500.220", "the price")
-    itself = scene.shell.refused("deploy", "workflow-starter", "first", "--starts", "first")
+    eventually_blocking(lambda: scene.run_json("consumer", feed)["answer"] == "500.220", "the price")
+    itself = scene.shell.run_failing("deploy", "workflow-starter", "first", "--starts", "first")
     assert "would start itself" in itself
 
 
@@ -170,31 +170,31 @@ def neighbour(scene: Scene, tmp_path_factory: pytest.TempPathFactory) -> Iterato
 def test_a_result_starts_a_workflow_of_another_avs_which_completes(scene: Scene, neighbour: Shell) -> None:
     theirs = yaml.safe_load(neighbour.network_file.read_text("utf-8"))["chain"]["state_machine"]
     assert theirs != scene.chain["state_machine"]
-    oracle = neighbour.ask("workflow", "register", "workflow.py")["workflow id"]
+    oracle = neighbour.run_json("workflow", "register", "workflow.py")["workflow id"]
     scene.act("relay", "workflow-starter", "--starts", oracle, "--machine", theirs)
     scene.delivered("relay", "certified")
 
     def ended() -> list[Any]:
-        return [row for row in neighbour.ask("status") if row["status"] == "COMPLETED"]
+        return [row for row in neighbour.run_json("status") if row["status"] == "COMPLETED"]
 
     completed = eventually_blocking(ended, "the other workflow's end")
-    last = neighbour.ask("status", completed[0]["execution"])[-1]
+    last = neighbour.run_json("status", completed[0]["execution"])[-1]
     agreed = int.from_bytes(hashlib.sha256(b"certified").digest()[:4], "big")
     assert bytes.fromhex(last["result"][2:]).decode() == f"agreed on {agreed}", "of this payload"
 
 
 @pytest.mark.timeout(400)
 def test_a_devkit_project_s_results_are_delivered(neighbour: Shell) -> None:
-    made = neighbour.ask("deploy", "price-feed", "workflow.py", "--decimals", "0")
+    made = neighbour.run_json("deploy", "price-feed", "workflow.py", "--decimals", "0")
     assert "the phase agree in workflow.py" in made["to do"][0]
     text = (neighbour.folder / "workflow.py").read_text("utf-8")
     changed = text.replace(
         "reduce=stake_weighted_median", f"reduce=stake_weighted_median, {made['argument']}"
     )
     neighbour.file("workflow.py", changed)
-    neighbour.ask("workflow", "register", "workflow.py")
-    neighbour.ask("workflow", "execute", "oracle", "--input", "hello")
+    neighbour.run_json("workflow", "register", "workflow.py")
+    neighbour.run_json("workflow", "execute", "oracle", "--input", "hello")
     agreed = int.from_bytes(hashlib.sha256(b"hello").digest()[:4], "big")
     eventually_blocking(
-        lambda: neighbour.ask("consumer", made["consumer"])["answer"] == str(agreed), "the price"
+        lambda: neighbour.run_json("consumer", made["consumer"])["answer"] == str(agreed), "the price"
     )

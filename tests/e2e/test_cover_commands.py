@@ -34,7 +34,7 @@ PHASE_TIMEOUT_S = 300
 @pytest.fixture(scope="module")
 def shell(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shell]:
     with local_network(tmp_path_factory.mktemp("network"), COVERED, operators=1) as opened:
-        opened.ask("workflow", "register", COVERED)
+        opened.run_json("workflow", "register", COVERED)
         yield opened
 
 
@@ -62,22 +62,23 @@ async def sell_as_the_first_version(network: Path) -> str:
 
 
 def test_whoever_starts_an_execution_that_fails_is_paid(shell: Shell) -> None:
-    assert "hourglass deploy execution-cover" in shell.refused("cover", "list")
-    deployed = shell.ask("deploy", "execution-cover")
-    assert shell.ask("deploy", "execution-cover") == deployed | {"gas used": 0}
+    assert "hourglass deploy execution-cover" in shell.run_failing("cover", "list")
+    deployed = shell.run_json("deploy", "execution-cover")
+    assert shell.run_json("deploy", "execution-cover") == deployed | {"gas used": 0}
 
     terms = "covered", "5", "--premium", "2", "--most", "1"
-    offer = shell.ask("cover", "offer", *terms, "-i", "fail")
+    offer = shell.run_json("cover", "offer", *terms, "-i", "fail")
     assert (offer["premium"], offer["for one execution"], offer["free"]) == ("2 %", "1 ETH", "5 ETH")
-    nobody = shell.refused("workflow", "execute", "covered", "--cover", "0.5", "-i", "work")
+    nobody = shell.run_failing("workflow", "execute", "covered", "--cover", "0.5", "-i", "work")
     assert "No offer covers 0.5 ETH" in nobody
-    shell.ask("cover", "offer", *terms, "-i", "work")
+    shell.run_json("cover", "offer", *terms, "-i", "work")
 
     failing = "workflow", "execute", "covered", "-i", "fail", "--cover", "0.5", "-o", "json"
     with ThreadPoolExecutor() as pool:
         executing = pool.submit(shell.run, *failing)
         eventually_blocking(
-            lambda: "4.5 ETH" in {row["free"] for row in shell.ask("cover", "list", "covered")}, "the sale"
+            lambda: "4.5 ETH" in {row["free"] for row in shell.run_json("cover", "list", "covered")},
+            "the sale",
         )
         asyncio.run(let_phases_time_out(shell.network_file))
         failed = executing.result()
@@ -85,23 +86,23 @@ def test_whoever_starts_an_execution_that_fails_is_paid(shell: Shell) -> None:
     assert "Covered for 0.5 ETH: 0.01 ETH" in failed.stderr
     assert "Consumers now accept" in failed.stderr
     execution = failed.stdout.split('"')[3]
-    refusal = shell.refused("cover", "buy", execution, "0.5")
+    refusal = shell.run_failing("cover", "buy", execution, "0.5")
     assert "hourglass workflow execute" in refusal
     assert "timeout" not in refusal
     # The account has underwritten it itself, and gets the premium, too.
-    assert shell.ask("cover", "claim", execution)["paid out"] == "0.51 ETH"
-    paid = {row["offer"]: row for row in shell.ask("cover", "list", "covered")}[offer["offer"]]
+    assert shell.run_json("cover", "claim", execution)["paid out"] == "0.51 ETH"
+    paid = {row["offer"]: row for row in shell.run_json("cover", "list", "covered")}[offer["offer"]]
     assert (paid["free"], paid["for one execution"], paid["to be renewed"]) == ("4.5 ETH", "0 ETH", True)
-    assert "No offer" in shell.refused("workflow", "execute", "covered", "-i", "fail", "--cover", "0.5")
-    assert shell.ask("cover", "renew", str(offer["offer"]))["for one execution"] == "1 ETH"
+    assert "No offer" in shell.run_failing("workflow", "execute", "covered", "-i", "fail", "--cover", "0.5")
+    assert shell.run_json("cover", "renew", str(offer["offer"]))["for one execution"] == "1 ETH"
 
-    fine = shell.ask("workflow", "execute", "covered", "-i", "work", "--cover", "1")["execution"]
-    assert shell.ask("cover", "claim", fine)["paid out"] == "0.02 ETH", "the premium alone"
-    assert shell.ask("cover", "withdraw")["paid out"] == "9.5 ETH"
+    fine = shell.run_json("workflow", "execute", "covered", "-i", "work", "--cover", "1")["execution"]
+    assert shell.run_json("cover", "claim", fine)["paid out"] == "0.02 ETH", "the premium alone"
+    assert shell.run_json("cover", "withdraw")["paid out"] == "9.5 ETH"
 
 
 def test_cover_that_the_first_version_sold_is_honoured(shell: Shell) -> None:
-    shell.ask("deploy", "execution-cover")
+    shell.run_json("deploy", "execution-cover")
     execution = asyncio.run(sell_as_the_first_version(shell.network_file))
     listed = shell.run("cover", "list")
     assert "1 ETH of your deposit still backs offers in an earlier contract" in listed.stderr
@@ -109,8 +110,8 @@ def test_cover_that_the_first_version_sold_is_honoured(shell: Shell) -> None:
     asyncio.run(let_phases_time_out(shell.network_file))
     until_failed = shell.run("status", execution, "--watch")
     assert until_failed.returncode == 1, until_failed.stdout
-    assert shell.ask("cover", "claim", execution)["paid out"] == "1 ETH"
-    assert shell.ask("cover", "withdraw")["paid out"] == "1 ETH"
+    assert shell.run_json("cover", "claim", execution)["paid out"] == "1 ETH"
+    assert shell.run_json("cover", "withdraw")["paid out"] == "1 ETH"
 
 
 async def offer_in_the_second_version(network: Path) -> None:
@@ -131,35 +132,35 @@ async def offer_in_the_second_version(network: Path) -> None:
 
 
 def test_a_deposit_in_the_second_version_is_found_and_withdrawn(shell: Shell) -> None:
-    shell.ask("deploy", "execution-cover")
+    shell.run_json("deploy", "execution-cover")
     asyncio.run(offer_in_the_second_version(shell.network_file))
     assert (
         "2 ETH of your deposit still backs offers in an earlier contract" in shell.run("cover", "list").stderr
     )
-    assert shell.ask("cover", "withdraw")["paid out"] == "2 ETH"
+    assert shell.run_json("cover", "withdraw")["paid out"] == "2 ETH"
 
 
 def test_a_vault_charges_by_the_load_once_it_is_told_to(shell: Shell) -> None:
     bounds = "--floor", "0.001", "--ceiling", "0.01"
-    assert "no fee vault" in shell.refused("deploy", "load-pricer", *bounds)
+    assert "no fee vault" in shell.run_failing("deploy", "load-pricer", *bounds)
     asyncio.run(open_vault_of_network(shell.network_file))
-    pricer = shell.ask("deploy", "load-pricer", *bounds, "--gas", "0")
+    pricer = shell.run_json("deploy", "load-pricer", *bounds, "--gas", "0")
     assert pricer["a phase costs now"] == "0.001 ETH"
-    assert shell.ask("fees", "show")["to execute, by the phase"] != f"as {pricer['load pricer']} says"
-    shell.ask("deploy", "load-pricer", *bounds, "--gas", "0", "--charge")
-    assert shell.ask("fees", "show")["to execute, by the phase"] == f"as {pricer['load pricer']} says"
+    assert shell.run_json("fees", "show")["to execute, by the phase"] != f"as {pricer['load pricer']} says"
+    shell.run_json("deploy", "load-pricer", *bounds, "--gas", "0", "--charge")
+    assert shell.run_json("fees", "show")["to execute, by the phase"] == f"as {pricer['load pricer']} says"
     paid = shell.run("workflow", "execute", "covered", "-i", "work", "-o", "json")
     assert "Fee: 0.001 ETH" in paid.stderr
 
 
 def test_a_cancelled_execution_is_not_paid_for_and_its_fee_comes_back(shell: Shell) -> None:
-    shell.ask("deploy", "execution-cover")
+    shell.run_json("deploy", "execution-cover")
     asyncio.run(open_vault_of_network(shell.network_file))
-    shell.ask("cover", "offer", "covered", "1", "--premium", "0", "--most", "1", "-i", "fail")
+    shell.run_json("cover", "offer", "covered", "1", "--premium", "0", "--most", "1", "-i", "fail")
     start = "workflow", "execute", "covered", "-i", "fail", "--cover", "1", "--no-wait"
-    execution = shell.ask(*start)["execution"]
-    assert shell.ask("workflow", "cancel", execution)["status"] == "CANCELLED"
-    assert shell.ask("cover", "claim", execution) | {"account": ""} == {
+    execution = shell.run_json(*start)["execution"]
+    assert shell.run_json("workflow", "cancel", execution)["status"] == "CANCELLED"
+    assert shell.run_json("cover", "claim", execution) | {"account": ""} == {
         "account": "",
         "paid out": "0 ETH",
         "fees paid back": "0.01 ETH",

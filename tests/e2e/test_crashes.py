@@ -69,7 +69,7 @@ async def test_aggregator_killed_between_proposal_and_quorum(
         execution = await play.execute(spec)
 
         async def observed() -> bool:
-            known = await play.known(execution, 0)
+            known = await play.phase_report(execution, 0)
             return sum(bool(operator["observed"]) for operator in known.get("operators", ())) == 2
 
         await play.until("two observations", observed)
@@ -95,7 +95,7 @@ async def test_execution_completes_after_bus_is_wiped_mid_phase(
     execution = await play.execute(spec)
 
     async def observed() -> bool:
-        known = await play.known(execution, 0)
+        known = await play.phase_report(execution, 0)
         return any(operator["observed"] for operator in known.get("operators", ()))
 
     await play.until("the first observation", observed)

@@ -45,5 +45,5 @@ async def test_a_node_set_up_by_the_manual_signs(debian: Machine) -> None:
     install_as_documented(debian)
     async with operator_on(debian) as operator:
         debian.run("/usr/local/bin/hourglass", "health", operator.api_url)
-        execution = await operator.play.execute(SPEC)
-        assert await operator.play.until_ended(execution) is ExecutionStatus.COMPLETED
+        execution = await operator.driver.execute(SPEC)
+        assert await operator.driver.until_ended(execution) is ExecutionStatus.COMPLETED

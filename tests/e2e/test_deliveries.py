@@ -11,7 +11,7 @@ import pytest
 import yaml
 from eth_hash.auto import keccak
 from support.chain.consumer_contracts import deploy, set_consumer
-from support.nodes.local_network_driver import PACE, WORKFLOWS, LocalNetworkDriver
+from support.nodes.local_network_driver import TIMING, WORKFLOWS, LocalNetworkDriver
 from support.waiting import TIMEOUT_S
 from typer.testing import CliRunner
 
@@ -119,7 +119,7 @@ class Scene:
 
         await self.play.until("every aggregator to record the delivery", is_settled)
 
-    async def ask(self, *arguments: str) -> Any:
+    async def run_json(self, *arguments: str) -> Any:
         """What a command answers in JSON."""
         command = [*arguments, "-n", str(self.play.network.network_file), "-o", "json"]
         result = await asyncio.to_thread(CliRunner().invoke, app, command)
@@ -141,7 +141,7 @@ class Scene:
 @pytest.fixture
 async def scene() -> AsyncIterator[Scene]:
     async with AsyncExitStack() as stack:
-        plan = NetworkPlan((OperatorPlan("operator-1", 100, (SPEC, WAITS)),), aggregators=2, pace=PACE)
+        plan = NetworkPlan((OperatorPlan("operator-1", 100, (SPEC, WAITS)),), aggregators=2, pace=TIMING)
         network = await stack.enter_async_context(start_local(plan))
         config = load_network(network.network_file)
         chain = await stack.enter_async_context(EvmChain.connect(config.chain))
@@ -177,12 +177,12 @@ async def test_reverting_consumer_blocks_no_execution_and_receives_result_once_f
 
     await scene.play.until("a refusal", is_failing)
     assert (await scene.told(execution))["error"].startswith("AccessControlUnauthorizedAccount(")
-    assert "consumer_failed" in json.dumps(await scene.ask("logs", "0x" + execution.hex()))
+    assert "consumer_failed" in json.dumps(await scene.run_json("logs", "0x" + execution.hex()))
     assert "consumer contract: failing" in await scene.page(execution, "/console")
-    why = await scene.ask("why", "0x" + execution.hex())
+    why = await scene.run_json("why", "0x" + execution.hex())
     assert why["cause"] == "consumer_failed"
     assert f"not delivered yet to {guard}: AccessControlUnauthorizedAccount(" in why["sentence"]
-    (row,) = await scene.ask("status", "0x" + execution.hex())
+    (row,) = await scene.run_json("status", "0x" + execution.hex())
     assert "next retry in" in row["delivery"]
     later = await scene.executed()
 
@@ -206,7 +206,7 @@ async def test_a_phase_waits_for_a_delivery_and_goes_on_after_it(scene: Scene) -
         return waits and (await scene.told(execution)).get("state") == "failing"
 
     await play.until("a refusal of the consumer and of the operator", is_refused)
-    why = await scene.ask("why", "0x" + execution.hex())
+    why = await scene.run_json("why", "0x" + execution.hex())
     assert why["cause"] == "condition_unmet"
     (refusal,) = (row for row in why["proofs"] if row["who"] == "operator-1")
     assert "the result of phase 0 has been delivered" in refusal["detail"]
@@ -254,9 +254,9 @@ async def test_a_state_machine_that_delivers_nothing_yet_does_after_one_command_
             file.write_text(yaml.safe_dump(settings), "utf-8")
 
     set_deliveries(None)
-    made = await scene.ask("deploy", "deliveries")
+    made = await scene.run_json("deploy", "deliveries")
     assert made["deliveries"] != str(scene.deliveries.address)
-    assert (await scene.ask("deploy", "deliveries"))["gas used"] == 0, "there is one"
+    assert (await scene.run_json("deploy", "deliveries"))["gas used"] == 0, "there is one"
     set_deliveries(made["deliveries"])
     for node in nodes:
         await node.process.stop(at_once=True)

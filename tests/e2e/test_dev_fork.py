@@ -73,8 +73,8 @@ def run_on_fork(folder: Path) -> None:
         addresses = read_addresses(folder, FORK_CHAIN)
         assert addresses["Target"] == TARGET
         assert addresses["Forwarder"] != OWNER
-        shell.ask("workflow", "register", "workflow.py")
-        assert int(shell.ask("workflow", "execute", "keeper")["result"], 16) == 42
+        shell.run_json("workflow", "register", "workflow.py")
+        assert int(shell.run_json("workflow", "execute", "keeper")["result"], 16) == 42
         effect = folder / "effect"
         assert eventually_blocking(lambda: effect.exists() and effect.read_text(), "the delivery") == "7"
         files = [path for root in (folder, shell.network_file.parent) for path in root.rglob("*")]
@@ -89,7 +89,7 @@ async def test_a_project_reads_old_events_and_calls_the_real_contract_on_a_fork(
         await real.request("anvil_setStorageAt", str(TARGET), "0x0", "0x" + OWNER.rjust(32, b"\0").hex())
         emitter = await emit_log(real, [keccak(b"Opened(uint256)")], (42).to_bytes(32))
         await real.mine(100)
-        endpoint.most_blocks = 25
+        endpoint.max_log_blocks = 25
         listed = {"Target": str(TARGET), "Emitter": str(emitter), "Forwarder": str(OWNER)}
         addresses = json.dumps({real.chain_id: listed})
         files = {"hourglass.yaml": SETTINGS, "workflow.py": WORKFLOW, "story.py": STORY}
@@ -99,8 +99,10 @@ async def test_a_project_reads_old_events_and_calls_the_real_contract_on_a_fork(
         monkeypatch.setenv("HOURGLASS_FORK_URL", f"{endpoint.url}/v2/{API_KEY}")
         await asyncio.to_thread(run_on_fork, tmp_path)
         assert await real.request("anvil_dumpState") == before
-    assert endpoint.too_wide, "the search adapts to the provider's range limit"
-    assert not [method for method in endpoint.asked if "send" in method or not method.startswith("eth_")]
+    assert endpoint.oversized_log_requests, "the search adapts to the provider's range limit"
+    assert not [
+        method for method in endpoint.request_counts if "send" in method or not method.startswith("eth_")
+    ]
     assert (tmp_path / "addresses.json").read_text() == addresses
 
 

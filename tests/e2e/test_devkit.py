@@ -11,9 +11,9 @@ from typing import Any
 
 import pytest
 from eth_abi.abi import encode
-from support.chain.transported_tables import GAS, SET, WHICH, Member, Transported
+from support.chain.transported_tables import GAS, SET, SET_TUPLE, Member, Transported
 from support.closed_port import CLOSED_ADDRESS
-from support.commands import refusal
+from support.commands import error_message
 from support.projects.devkit_project import (
     AVS,
     KEYS,
@@ -118,7 +118,7 @@ async def test_what_became_of_an_execution_is_asked_by_the_same_script(anvil: An
         }
         assert await asked(project, workflow="debug", id="oracle") == []
         unknown = await asyncio.to_thread(lambda: project.call(workflow="status", execution="0x" + "00" * 32))
-        assert "has no execution" in refusal(unknown)
+        assert "has no execution" in error_message(unknown)
 
 
 async def test_operators_and_stake_are_eigenlayers_where_the_context_names_its_contracts(
@@ -176,7 +176,7 @@ async def mailbox_with_terms(anvil: Anvil, world: Transported) -> tuple[Address,
     mailbox = script.deploy("TaskMailbox", str(world.verifier), str(ecdsa_table))
     script.call("TaskMailbox", mailbox, GAS, "initialize", owner, 0, owner)
     terms = TaskTerms().as_tuple(script.deploy("FlatFeeHook", 0))
-    script.call("TaskMailbox", mailbox, GAS, "setExecutorOperatorSetTaskConfig", WHICH, terms)
+    script.call("TaskMailbox", mailbox, GAS, "setExecutorOperatorSetTaskConfig", SET_TUPLE, terms)
     await script.run()
     return mailbox, ecdsa_table
 
@@ -230,7 +230,7 @@ async def test_what_is_missing_is_said_before_anything_is_sent(anvil: Anvil, tmp
     project = Project.create(tmp_path / "avs", context(anvil.rpc_url, eigenlayer=layers))
 
     def refused(script: str, *arguments: str, code: int = 2) -> str:
-        return refusal(project.with_context(script, *arguments), code)
+        return error_message(project.with_context(script, *arguments), code)
 
     async def said(script: str, *arguments: str, code: int = 2) -> str:
         return await asyncio.to_thread(lambda: refused(script, *arguments, code=code))

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 import yaml
-from support.commands import refusal
+from support.commands import error_message
 from support.projects.devkit_project import TEMPLATE, Project, context, printed
 
 pytestmark = pytest.mark.processes
@@ -86,12 +86,12 @@ def test_what_is_no_context_is_refused_with_advice_and_nothing_on_standard_outpu
     project: Project, script: str
 ) -> None:
     parameters = ('{"workflow": "logs"}',) if script == "call" else ()
-    assert "through `devkit avs`" in refusal(project.run(script, "nonsense", *parameters))
+    assert "through `devkit avs`" in error_message(project.run(script, "nonsense", *parameters))
 
 
 def test_a_project_without_our_command_is_told_how_to_get_it(project: Project) -> None:
     finished = project.run("getOperatorSets", "{}", HOURGLASS="", PATH="/usr/bin:/bin")
-    assert "Run .devkit/scripts/init" in refusal(finished)
+    assert "Run .devkit/scripts/init" in error_message(finished)
 
 
 # ── init ──────────────────────────────────────────────────────────────────────────────────────────────
@@ -165,9 +165,9 @@ def test_build_without_an_engine_checks_the_code_and_says_what_is_missing(
 
 
 def test_build_fails_with_dockers_own_words_or_the_workflows(project: Project, docker: str) -> None:
-    assert "docker build failed with code 9" in refusal(project.run("build", PATH=docker, BROKEN="1"))
+    assert "docker build failed with code 9" in error_message(project.run("build", PATH=docker, BROKEN="1"))
     (project.folder / "workflow.py").write_text("import nothing_of_the_kind\n", "utf-8")
-    assert "workflow.py, line 1: ModuleNotFoundError" in refusal(project.run("build", PATH=docker))
+    assert "workflow.py, line 1: ModuleNotFoundError" in error_message(project.run("build", PATH=docker))
 
 
 def test_test_checks_definitions_and_runs_the_projects_tests(project: Project) -> None:
@@ -237,7 +237,7 @@ def test_release_refuses_hourglass_s_own_image_which_a_project_that_moves_over_s
     theirs = {"digest": DIGEST, "registry": "public.ecr.aws/z6g0f8n7/eigenlayer-hourglass"}
     project.change(aggregator=theirs, executor=theirs)
     finished = project.run("release", "--version", "4", "--registry", "ghcr.io/me/avs", PATH=docker)
-    assert "Remove `digest` and `registry`" in refusal(finished)
+    assert "Remove `digest` and `registry`" in error_message(finished)
     assert not (project.folder / "docker.calls").exists(), "nothing is pushed"
 
 

@@ -27,7 +27,7 @@ def test_what_is_saved_runs_at_once_and_a_changed_definition_becomes_the_next_ve
     with local_network(tmp_path, f"{file}:greeting", operators=2) as shell:
 
         def greeted() -> str:
-            return bytes.fromhex(shell.ask("workflow", "execute", "greeting")["result"][2:]).decode()
+            return bytes.fromhex(shell.run_json("workflow", "execute", "greeting")["result"][2:]).decode()
 
         def drawn() -> str:
             return shell.run("workflow", "graph", "greeting").stdout
@@ -40,7 +40,7 @@ def test_what_is_saved_runs_at_once_and_a_changed_definition_becomes_the_next_ve
         file.write_text(SOURCE.replace("morning", "night").replace("def greet", "def see_off"), "utf-8")
         eventually_blocking(lambda: "see_off" in drawn(), "the next version")
         assert greeted() == "good night"
-        assert shell.ask("status")[0]["workflow"] == "greeting v2"
+        assert shell.run_json("status")[0]["workflow"] == "greeting v2"
 
 
 def test_a_changed_schedule_replaces_the_one_before(tmp_path: Path) -> None:
@@ -49,10 +49,10 @@ def test_a_changed_schedule_replaces_the_one_before(tmp_path: Path) -> None:
     with local_network(tmp_path, f"{file}:greeting", operators=2) as shell:
 
         def scheduled() -> list[str]:
-            return [row["every"] for row in shell.ask("schedule", "list")]
+            return [row["every"] for row in shell.run_json("schedule", "list")]
 
         eventually_blocking(lambda: scheduled() == ["604800s"], "its schedule")
         by_hand = ("schedule", "create", "greeting", "--every", "3d", "--deposit", "1")
-        assert len(shell.ask(*by_hand)) == 1
+        assert len(shell.run_json(*by_hand)) == 1
         file.write_text(SOURCE.replace('"7d"', '"2d"'), "utf-8")
         eventually_blocking(lambda: scheduled() == ["259200s", "172800s"], "the new schedule")

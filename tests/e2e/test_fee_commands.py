@@ -54,29 +54,29 @@ def operator(shell: Shell, number: int) -> str:
 
 
 def executed(shell: Shell, *arguments: str) -> str:
-    shell.ask("workflow", "register", f"{SINGLE}:single")
-    execution: str = shell.ask("workflow", "execute", "single", "-i", "hey", *arguments)["execution"]
+    shell.run_json("workflow", "register", f"{SINGLE}:single")
+    execution: str = shell.run_json("workflow", "execute", "single", "-i", "hey", *arguments)["execution"]
     return execution
 
 
 def test_the_price_is_known_before_and_paid_by_register_and_execute(shell: Shell) -> None:
-    before = shell.ask("workflow", "validate", f"{SINGLE}:single")
+    before = shell.run_json("workflow", "validate", f"{SINGLE}:single")
     fees = before["costs"]["fees"]
     assert fees == {"token": None, "register": str(PRICES.workflow_fee), "execute": str(10 * MILLI_ETHER)}
     assert before["costs"]["execute gas"] > 0, "rehearsed, paid for"
 
-    earned = shell.ask("fees", "show", str(RECIPIENT))["credit in ether"]
-    assert shell.ask("workflow", "register", f"{SINGLE}:single", "--again")["fee"] == "0.003 ETH"
-    refused = shell.refused("workflow", "execute", "single", "--max-fee", "0.0099")
+    earned = shell.run_json("fees", "show", str(RECIPIENT))["credit in ether"]
+    assert shell.run_json("workflow", "register", f"{SINGLE}:single", "--again")["fee"] == "0.003 ETH"
+    refused = shell.run_failing("workflow", "execute", "single", "--max-fee", "0.0099")
     assert f"The fee is {FEE}, which exceeds the limit of 0.0099" in refused
-    dear = shell.refused("workflow", "register", f"{SINGLE}:single", "--again", "--max-fee", "0")
+    dear = shell.run_failing("workflow", "register", f"{SINGLE}:single", "--again", "--max-fee", "0")
     assert "The fee is 0.003 ETH" in dear
 
     paid = shell.run("workflow", "execute", "single", "-i", "hey", "--max-fee", "0.01", "-o", "json")
     assert paid.returncode == 0, paid.stderr
     assert f"Fee: {FEE}" in paid.stderr
     assert '"COMPLETED"' in paid.stdout
-    shown = shell.ask("fees", "show", str(RECIPIENT))
+    shown = shell.run_json("fees", "show", str(RECIPIENT))
     assert (shown["to register a workflow"], shown["to execute, by the phase"]) == ("0.003 ETH", FEE)
     # One registration, and a tenth of one completed phase's fee.
     assert shown["credit in ether"] == _ether(_wei(earned) + PRICES.workflow_fee + MILLI_ETHER)
@@ -85,51 +85,51 @@ def test_the_price_is_known_before_and_paid_by_register_and_execute(shell: Shell
 def test_who_signed_claims_its_share_by_stake_and_takes_it_out(shell: Shell) -> None:
     execution = executed(shell)
     mine = ("--key", operator_key(shell, 1))
-    (claimed,) = shell.ask("fees", "claim", execution, "shout", *mine)
+    (claimed,) = shell.run_json("fees", "claim", execution, "shout", *mine)
     assert (claimed["claimed"], claimed["outcome"]) == (True, "claimed")
     share = _wei(claimed["share"])
     assert POOL_WEI * 400 // 1_000 <= share <= POOL_WEI, "at least its part of all stake"
-    (again,) = shell.ask("fees", "claim", execution, *mine, code=1)
+    (again,) = shell.run_json("fees", "claim", execution, *mine, code=1)
     assert again["outcome"] == "claimed before"
-    assert shell.ask("fees", "show", operator(shell, 1))["credit in ether"] == claimed["share"]
+    assert shell.run_json("fees", "show", operator(shell, 1))["credit in ether"] == claimed["share"]
 
-    (out,) = shell.ask("fees", "withdraw", "--to", RECEIVER, *mine)
+    (out,) = shell.run_json("fees", "withdraw", "--to", RECEIVER, *mine)
     assert out == {"withdrawn": claimed["share"], "to": RECEIVER}
-    assert shell.ask("fees", "show", operator(shell, 1))["credit in ether"] == "0 ETH"
-    assert shell.ask("fees", "withdraw", *mine, code=1) == []
+    assert shell.run_json("fees", "show", operator(shell, 1))["credit in ether"] == "0 ETH"
+    assert shell.run_json("fees", "withdraw", *mine, code=1) == []
 
 
 def test_dev_with_fees_charges_the_initiator_and_pays_the_operator(tmp_path: Path) -> None:
     with local_network(tmp_path, f"{SINGLE}:single", operators=1, fees=True) as paid:
-        paid.ask("fees", "deposit", "1", "--per-day", "0.5")
-        before = _wei(paid.ask("fees", "show")["credit in ether"])
-        bill = paid.ask("fees", "bill", executed(paid))
+        paid.run_json("fees", "deposit", "1", "--per-day", "0.5")
+        before = _wei(paid.run_json("fees", "show")["credit in ether"])
+        bill = paid.run_json("fees", "bill", executed(paid))
         assert (bill["state"], _wei(bill["fees"])) == ("refunded", TERMS.phase_fee)
         assert _wei(bill["gas"]) > 0
-        assert before - _wei(paid.ask("fees", "show")["credit in ether"]) == _wei(bill["cost so far"])
-        earned = paid.ask("fees", "show", operator(paid, 1))["earnings pending"]
+        assert before - _wei(paid.run_json("fees", "show")["credit in ether"]) == _wei(bill["cost so far"])
+        earned = paid.run_json("fees", "show", operator(paid, 1))["earnings pending"]
         assert _wei(earned) == TERMS.phase_fee * 3 // 4
 
 
 def test_anybody_claims_for_an_operator_and_nobody_for_somebody_else(shell: Shell) -> None:
     execution = executed(shell)
-    (for_another,) = shell.ask("fees", "claim", execution, "--operator", operator(shell, 1))
+    (for_another,) = shell.run_json("fees", "claim", execution, "--operator", operator(shell, 1))
     assert for_another["claimed"], "there is no quorum without the first operator"
-    (stranger,) = shell.ask("fees", "claim", execution, "--operator", RECEIVER, code=1)
+    (stranger,) = shell.run_json("fees", "claim", execution, "--operator", RECEIVER, code=1)
     assert "the operator was not in" in stranger["outcome"]
-    assert "has no phase 'x'" in shell.refused("fees", "claim", execution, "x")
+    assert "has no phase 'x'" in shell.run_failing("fees", "claim", execution, "x")
 
 
 def test_what_a_cancelled_execution_paid_is_its_payer_s_again(shell: Shell) -> None:
-    shell.ask("workflow", "register", f"{GATES}:gates")
-    before = _wei(shell.ask("fees", "show")["credit in ether"])
-    execution = shell.ask("workflow", "execute", "gates", "--no-wait")["execution"]
-    open_still = shell.ask("fees", "claim", execution, "price", code=1)
+    shell.run_json("workflow", "register", f"{GATES}:gates")
+    before = _wei(shell.run_json("fees", "show")["credit in ether"])
+    execution = shell.run_json("workflow", "execute", "gates", "--no-wait")["execution"]
+    open_still = shell.run_json("fees", "claim", execution, "price", code=1)
     assert "not settled" in open_still[0]["outcome"]
-    shell.ask("workflow", "cancel", execution)
-    after = _wei(shell.ask("fees", "show")["credit in ether"])
+    shell.run_json("workflow", "cancel", execution)
+    after = _wei(shell.run_json("fees", "show")["credit in ether"])
     assert after - before == 2 * PRICES.phase_fee
-    (out,) = shell.ask("fees", "withdraw", "--token", "ether")
+    (out,) = shell.run_json("fees", "withdraw", "--token", "ether")
     assert _wei(out["withdrawn"]) == after
 
 
@@ -155,37 +155,37 @@ async def _deliver_results(network_file: Path) -> str:
 
 
 def test_a_creator_provides_for_deliveries_and_the_aggregator_is_paid(shell: Shell) -> None:
-    shell.ask("workflow", "register", f"{SINGLE}:single")
+    shell.run_json("workflow", "register", f"{SINGLE}:single")
     warned = shell.run("fees", "allow", "0.2")
     assert "refunds no gas until" in warned.stderr
     aggregator = asyncio.run(_deliver_results(shell.network_file))
-    provided = shell.ask("fees", "deposit", "0.5")
+    provided = shell.run_json("fees", "deposit", "0.5")
     assert (provided["deposited"], _wei(provided["credit in ether"]) >= 5 * 10**17) == ("0.5 ETH", True)
-    assert shell.ask("fees", "allow", "0.1")["left now"] == "0.1 ETH"
-    before = _wei(shell.ask("fees", "show", aggregator)["credit in ether"])
+    assert shell.run_json("fees", "allow", "0.1")["left now"] == "0.1 ETH"
+    before = _wei(shell.run_json("fees", "show", aggregator)["credit in ether"])
 
-    execution = shell.ask("workflow", "execute", "single", "-i", "hey")["execution"]
+    execution = shell.run_json("workflow", "execute", "single", "-i", "hey")["execution"]
     eventually_blocking(
         lambda: "delivered to" in shell.run("status", execution).stdout, "the result is delivered"
     )
-    earned = _wei(shell.ask("fees", "show", aggregator)["credit in ether"]) - before
-    shown = shell.ask("fees", "show")
+    earned = _wei(shell.run_json("fees", "show", aggregator)["credit in ether"]) - before
+    shown = shell.run_json("fees", "show")
     assert earned > 0
     assert shown["deliveries may cost it a day"] == "0.1 ETH"
     assert _wei(shown["of that is left now"]) == 10**17 - earned
-    assert "is not an amount" in shell.refused("fees", "allow", "much")
+    assert "is not an amount" in shell.run_failing("fees", "allow", "much")
 
 
 def test_whoever_has_less_than_the_fees_is_told_before(shell: Shell) -> None:
     poor = "0x" + "4b" * 20
-    report = shell.ask("workflow", "validate", f"{SINGLE}:single", "--creator", poor, code=1)
+    report = shell.run_json("workflow", "validate", f"{SINGLE}:single", "--creator", poor, code=1)
     (text,) = [finding["text"] for finding in report["findings"] if finding["rule"] == "fees"]
     assert text.endswith("has 0 ETH, but the fees are 0.013 ETH.")
 
 
 def test_another_vault_than_the_machine_s_own_can_be_named_and_must_be_one(shell: Shell) -> None:
-    own = shell.ask("fees", "show")["vault"]
-    assert shell.ask("fees", "show", "--vault", own)["vault"] == own
+    own = shell.run_json("fees", "show")["vault"]
+    assert shell.run_json("fees", "show", "--vault", own)["vault"] == own
     assert "returned an invalid response to" in shell.run("fees", "show", "--vault", RECEIVER).stderr
 
 

@@ -94,7 +94,7 @@ async def test_forged_prices_and_a_lost_endpoint_reach_the_aggregators_webhook(t
         for policy, options in zip(drill.policies, [(), ("--connect", "--chain", destination)], strict=True):
             bounds = "--policy", policy, "--max-change", "10%/1h", "--max-age", "600"
             drill.feeds.append(
-                (await drill.ask("deploy", "stream-feed", "oracle", *bounds, *options))["feed"]
+                (await drill.run_json("deploy", "stream-feed", "oracle", *bounds, *options))["feed"]
             )
         await drill.execute()
 
@@ -126,12 +126,12 @@ async def test_forged_prices_and_a_lost_endpoint_reach_the_aggregators_webhook(t
         await play.until("the forged price to be overwritten", lambda: is_updated_after(honest.signed.time))
 
         assert play.network.second is not None
-        assert not pager.told(INCOMPLETE)
+        assert not pager.alerts_named(INCOMPLETE)
         await play.network.second.anvil.save_and_stop(tmp_path / "state.json")
         await until_told(play, pager, "firing", INCOMPLETE, chain=destination, cause="endpoint")
         reported = {
             each["labels"]["transaction"]
             for name in (UNCERTIFIED, UNVERIFIED)
-            for _, each in pager.told(name)
+            for _, each in pager.alerts_named(name)
         }
         assert reported == {forged, doubtful}

@@ -38,7 +38,7 @@ async def require_reasons(play: LocalNetworkDriver, spec: str, payload: bytes, *
         return reasons.items() <= (await play.reasons(execution, 0)).items()
 
     await play.until(f"{reasons} for {payload!r}", refused)
-    return json.dumps(await play.known(execution, 0), ensure_ascii=False).encode()
+    return json.dumps(await play.phase_report(execution, 0), ensure_ascii=False).encode()
 
 
 async def test_handler_secrets_never_reach_the_bus_a_log_or_a_signature(

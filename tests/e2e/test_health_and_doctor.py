@@ -169,7 +169,9 @@ async def test_a_server_that_stores_nothing_is_named_everywhere_until_it_is_rest
     resource.prlimit(network.nats.process.pid, resource.RLIMIT_FSIZE, (UNLIMITED, UNLIMITED))
     who = str(aggregator.account.address)
     await watched.pager.until(
-        lambda pager: any(alert["labels"]["instance"] == who for _, alert in pager.told("HourglassBusFull"))
+        lambda pager: any(
+            alert["labels"]["instance"] == who for _, alert in pager.alerts_named("HourglassBusFull")
+        )
     )
     await until_both_say(watched.nodes[0], Reason.BUS_FULL, "restart the server")
     lines = [json.loads(line) for line in aggregator.process.log.read_text("utf-8").splitlines()]
@@ -228,12 +230,12 @@ async def test_an_expired_certificate_of_the_bus_is_to_be_renewed(watched: Watch
 
 
 async def test_an_endpoint_that_takes_no_more_requests_is_no_endpoint_that_is_down(watched: Watched) -> None:
-    watched.endpoint.limits = "the free plan's daily requests are used up"
+    watched.endpoint.rate_limit_text = "the free plan's daily requests are used up"
     for node in watched.nodes:
         await until_both_say(node, Reason.RATE_LIMITED, "Raise the limit")
     (said,) = (await failures(watched.nodes[0])).values()
-    assert watched.endpoint.limits in said
-    watched.endpoint.limits = ""
+    assert watched.endpoint.rate_limit_text in said
+    watched.endpoint.rate_limit_text = ""
     for node in watched.nodes:
         await until_both_are_content(node)
 
@@ -246,11 +248,12 @@ async def test_a_clock_that_is_ahead_is_named_and_no_endpoint_is_blamed(watched:
     try:
         await watched.pager.until(
             lambda pager: any(
-                alert["labels"]["instance"] == who for _, alert in pager.told("HourglassClockWrong")
+                alert["labels"]["instance"] == who for _, alert in pager.alerts_named("HourglassClockWrong")
             )
         )
         assert not any(
-            alert["labels"]["instance"] == who for _, alert in watched.pager.told("HourglassChainLags")
+            alert["labels"]["instance"] == who
+            for _, alert in watched.pager.alerts_named("HourglassChainLags")
         )
         await until_failures_are(node, set())
         asked = (*AN_HOUR_AHEAD, "doctor", "agent", "--config", str(config), "--json")
@@ -280,11 +283,11 @@ async def test_an_endpoint_that_changes_its_chain_is_named(watched: Watched, pla
 @pytest.mark.parametrize("place", [0, -1], ids=["agent", "aggregator"])
 async def test_an_endpoint_that_lags_is_named(watched: Watched, place: int, client: str) -> None:
     node, endpoint = watched.nodes[place], watched.endpoint
-    endpoint.lag, endpoint.lies = LAG_BLOCKS, {'"anvil/': f'"{client}'}
+    endpoint.lag, endpoint.replacements = LAG_BLOCKS, {'"anvil/': f'"{client}'}
     try:
         await until_both_say(node, Reason.ENDPOINT_LAGS, "replace the endpoint")
     finally:
-        endpoint.lag, endpoint.lies = 0, {}
+        endpoint.lag, endpoint.replacements = 0, {}
     await until_both_are_content(node)
 
 

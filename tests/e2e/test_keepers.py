@@ -81,7 +81,8 @@ class Project:
 
     def running(self) -> list[str]:
         return [
-            row["execution"] for row in self.shell.ask("status", "--workflow", "keeper", "--state", "running")
+            row["execution"]
+            for row in self.shell.run_json("status", "--workflow", "keeper", "--state", "running")
         ]
 
     def edit(self, *changes: tuple[str, str]) -> None:
@@ -130,7 +131,7 @@ def check_that_a_reverting_call_is_reported_and_recovers(project: Project) -> No
     (execution,) = project.running()
     assert cause in project.show("why", execution)
     assert cause in project.show("logs", execution, "--phase", "top_up")
-    assert project.shell.ask("consumer", forwarder)["last action"] == "none"
+    assert project.shell.run_json("consumer", forwarder)["last action"] == "none"
     assert project.source.count_reverted_transactions() == 0
 
     project.source.send(wallets, "setForwarder(address)", forwarder)
@@ -169,7 +170,7 @@ def check_upgrade_rollback_and_close(project: Project) -> None:
         if command != "rollback":
             project.edit((f"RELEASE, REMOTE = {release - 1}", f"RELEASE, REMOTE = {release}"))
         (old,) = project.running()
-        (moved,) = project.shell.ask("release", *command.split())["streams"]
+        (moved,) = project.shell.run_json("release", *command.split())["streams"]
         # A stream is replaced only after its successor's first tick, so no check is missed.
         assert (moved["execution"], moved["state"], project.running()) == (
             old,

@@ -66,9 +66,9 @@ def write(drill: Drill, price: int, wild: int) -> None:
 
 async def cover(drill: Drill, chain: EvmChain, target: str) -> None:
     on_chain = "--chain", str(chain.chain_id)
-    await drill.ask("gas", "deposit", "1", *on_chain)
-    await drill.ask("gas", "limit", "0.5", *on_chain)
-    await drill.ask("gas", "cover", target, "--interval", "1s", *on_chain)
+    await drill.run_json("gas", "deposit", "1", *on_chain)
+    await drill.run_json("gas", "limit", "0.5", *on_chain)
+    await drill.run_json("gas", "cover", target, "--interval", "1s", *on_chain)
 
 
 async def paid_wei(drill: Drill, chain: EvmChain) -> int:
@@ -79,7 +79,9 @@ async def paid_wei(drill: Drill, chain: EvmChain) -> int:
 async def values(drill: Drill, index: int, *keys: str) -> dict[str, Any]:
     options = (word for key in keys for word in ("--key", key))
     return dict(
-        (await drill.ask("consumer", drill.feeds[index], *options, *drill.chain_options[index]))["values"]
+        (await drill.run_json("consumer", drill.feeds[index], *options, *drill.chain_options[index]))[
+            "values"
+        ]
     )
 
 
@@ -93,7 +95,7 @@ async def until_answers(drill: Drill, index: int, expected: dict[str, str | None
 
 async def until_explained(drill: Drill, execution: str, text: str) -> None:
     async def is_explained() -> bool:
-        return text in json.dumps(await drill.ask("why", execution))
+        return text in json.dumps(await drill.run_json("why", execution))
 
     await drill.play.until(f"{text!r} in `why`", is_explained)
 
@@ -107,9 +109,9 @@ async def test_chosen_keys_reach_two_chains_through_an_upgrade_and_a_stop(tmp_pa
         for chain, policy, options in zip(drill.chains, drill.policies, drill.chain_options, strict=True):
             bounded = "--decimals", "0", "--policy", policy, "--max-change", "50%/1d", "--connect"
             drill.feeds.append(
-                (await drill.ask("deploy", "keyed-feed", "oracle", *bounded, *options))["feed"]
+                (await drill.run_json("deploy", "keyed-feed", "oracle", *bounded, *options))["feed"]
             )
-            adapters += await drill.ask("deploy", "key-adapter", drill.feeds[-1], "K1", *options)
+            adapters += await drill.run_json("deploy", "key-adapter", drill.feeds[-1], "K1", *options)
             await cover(drill, chain, drill.feeds[-1])
         assert "deploy keyed-feed" in await drill.refusal("deploy", "stream-feed", "oracle")
         assert "no KeyedFeed" in await drill.refusal("deploy", "key-adapter", drill.policies[0], "K1")
@@ -139,11 +141,13 @@ async def test_chosen_keys_reach_two_chains_through_an_upgrade_and_a_stop(tmp_pa
         upgraded = dict.fromkeys(CHOSEN, "110") | {"K0": "100", "WILD": None}
         for index, options in enumerate(drill.chain_options):
             await until_answers(drill, index, upgraded | {"K10": "100", "K11": "100"})
-            shown = await drill.ask("consumer", adapters[index]["adapter"], *options)
+            shown = await drill.run_json("consumer", adapters[index]["adapter"], *options)
             assert (shown["answer"], shown["policy"]) == ("110", drill.policies[index])
         assert await values(drill, 0, "K0", "K10", "K11") == unmoved
         await until_explained(drill, execution, "has halted WILD")
-        assert list((await drill.ask("consumer", drill.feeds[0], "--key", "WILD"))["halted keys"]) == ["WILD"]
+        assert list((await drill.run_json("consumer", drill.feeds[0], "--key", "WILD"))["halted keys"]) == [
+            "WILD"
+        ]
 
         guard = "Guard", drill.play.network.deployment.guard
         await drill.send(1, drill.guardian, *guard, "stop")
@@ -164,7 +168,7 @@ async def test_deposits_pay_for_a_guarded_stream_feed_and_a_guarded_report(tmp_p
         await drill.deploy_policies()
         for command, phase, index in (("stream-feed", "stream", 0), ("price-feed", "once", 1)):
             options = "--phase", phase, "--decimals", "0", "--policy", drill.policies[index], "--connect"
-            made = await drill.ask("deploy", command, "oracle", *options, *drill.chain_options[index])
+            made = await drill.run_json("deploy", command, "oracle", *options, *drill.chain_options[index])
             drill.feeds.append(made.get("feed") or made["consumer"])
         await cover(drill, drill.chains[0], drill.feeds[0])
         await cover(drill, drill.chains[1], "deliveries")

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 from support.commands import local_network
-from support.guides.pages import blocks, done
+from support.guides.pages import blocks, run_guide_command
 
 from hourglass import key_id
 from hourglass.certificate.stream_proofs import StreamProof
@@ -39,19 +39,24 @@ def test_a_released_keyed_stream_reaches_the_command_and_the_client(tmp_path: Pa
     (project / "workflow.py").write_text(program + LIST_STREAM, "utf-8")
     _, execute, read_all, read_one = blocks(GUIDE, "sh")[0].splitlines()
     with local_network(project, operators=3) as shell:
-        done(shell, "hourglass release publish")
-        assert "room for 2,000 keys" in done(shell, "hourglass workflow validate workflow.py -o json")
-        done(shell, execute)
-        everything = json.loads(done(shell, f"{read_all} --phase prices --once -o json"))
+        run_guide_command(shell, "hourglass release publish")
+        assert "room for 2,000 keys" in run_guide_command(
+            shell, "hourglass workflow validate workflow.py -o json"
+        )
+        run_guide_command(shell, execute)
+        everything = json.loads(run_guide_command(shell, f"{read_all} --phase prices --once -o json"))
         assert everything["values"] == {
             "BTC/USD": {"value": "9512345", "confidence": "0"},
             "ETH/USD": {"value": "351020", "confidence": "0"},
         }
         assert everything["decimals"] == 2
-        printed = done(shell, f"{read_one} --key broken --phase prices --once")
+        printed = run_guide_command(shell, f"{read_one} --key broken --phase prices --once")
         assert "BTC/USD  95,123.45 ± 0.00" in printed
         assert "broken  no value in this tick" in printed
-        assert json.loads(done(shell, f"{read_all} --phase depth --once -o json"))["value"] == ["1", "-2"]
+        assert json.loads(run_guide_command(shell, f"{read_all} --phase depth --once -o json"))["value"] == [
+            "1",
+            "-2",
+        ]
         network, workflow = (
             load_network(shell.network_file),
             load_workflow(f"{project / 'workflow.py'}:service"),

@@ -27,7 +27,7 @@ def assert_parties_share_no_files(reader: Reader) -> None:
             home = reader.folder / terminal.name
             texts = [file.read_text() for file in (home / role).glob("*.yaml")]
             assert texts, terminal.name
-            texts += [line for party, line, _ in reader.said if party == terminal.name]
+            texts += [line for party, line, _ in reader.transcript if party == terminal.name]
             named = " ".join([*texts, *terminal.variables.values()]).replace("../invitation.yaml", "")
             assert "../" not in named
             assert str(reader.folder) not in named.replace(f"{home}/", "")

@@ -9,7 +9,7 @@ import pytest
 import yaml
 from support.cases.release_samples import definition, release, source
 from support.commands import Shell
-from support.guides.pages import blocks, done
+from support.guides.pages import blocks, run_guide_command
 from support.nodes.local_network_driver import LocalNetworkDriver
 from support.waiting import TIMEOUT_S
 
@@ -70,7 +70,7 @@ async def test_operator_reviews_approves_and_rejects_releases(tmp_path: Path) ->
         contract = await open_releases(payer.chain, payer.network.chain)
 
         async def run(line: str, bundle: Bundle = first) -> str:
-            return await asyncio.to_thread(done, shell, line, f"0x{bundle.digest.hex()}")
+            return await asyncio.to_thread(run_guide_command, shell, line, f"0x{bundle.digest.hex()}")
 
         async def publish(bundle: Bundle) -> None:
             await NatsStore(bus).put(payer.address, bundle.data)

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 from support.commands import Shell, local_network
-from support.guides.pages import blocks, done
+from support.guides.pages import blocks, run_guide_command
 from support.waiting import eventually_blocking
 
 GUIDE = "docs/developers/other-chains.md"
@@ -15,7 +15,7 @@ pytestmark = [pytest.mark.network, pytest.mark.timeout(400)]  # Ten commands, ea
 
 def deploy(shell: Shell, line: str, label: str) -> str:
     """Run a command, and return the address that it prints with this label."""
-    printed = done(shell, line)
+    printed = run_guide_command(shell, line)
     found = re.search(rf"^{label} +(0x\w{{40}})$", printed, re.MULTILINE)
     assert found is not None, printed
     return found[1]
@@ -28,7 +28,7 @@ def test_the_guide_does_what_it_says(tmp_path: Path) -> None:
     (program,), (edited,) = blocks(GUIDE, "python"), blocks(GUIDE, "text")
     (tmp_path / "prices.py").write_text(program, "utf-8")
     with local_network(tmp_path, "prices.py", operators=3, chains=2) as shell:
-        done(shell, register)
+        run_guide_command(shell, register)
         policies = [
             deploy(shell, line.replace("OWNER", OWNER), "policy") for line in (policy_here, policy_there)
         ]
@@ -42,9 +42,10 @@ def test_the_guide_does_what_it_says(tmp_path: Path) -> None:
         argument = named[0].replace("0x…", feeds[0], 1).replace("0x…", feeds[1], 1)
         changed = program.replace("\n)\n", f", {argument}\n)\n")
         shell.file("prices.py", changed.replace("import Context", "import Consumer, Context"))
-        done(shell, again)
-        assert "COMPLETED" in done(shell, execute)
+        run_guide_command(shell, again)
+        assert "COMPLETED" in run_guide_command(shell, execute)
         for line, feed in zip((look_here, look_there), feeds, strict=True):
             eventually_blocking(
-                lambda line=line, feed=feed: "5001.00" in done(shell, line, feed), f"the price at {feed}"
+                lambda line=line, feed=feed: "5001.00" in run_guide_command(shell, line, feed),
+                f"the price at {feed}",
             )

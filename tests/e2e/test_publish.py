@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 import yaml
-from support.commands import refusal, run
+from support.commands import error_message, run
 from support.nodes.certified_ticks import certified_times
 from support.nodes.local_network_driver import LocalNetworkDriver
 from support.waiting import TIMEOUT_S, eventually
@@ -78,7 +78,7 @@ class Author:
         network = "--network", str(self.play.network.network_file)
         return await asyncio.to_thread(run, *arguments, *network, cwd=self.folder)
 
-    async def ask(self, *arguments: str, code: int = 0) -> Any:
+    async def run_json(self, *arguments: str, code: int = 0) -> Any:
         finished = await self.run(*arguments, "-o", "json")
         assert finished.returncode == code, finished.stdout + finished.stderr
         return json.loads(finished.stdout)
@@ -137,7 +137,9 @@ async def test_upgrade_and_rollback_keep_the_stream_and_each_executions_code(
 ) -> None:
     async with author_on(tmp_path, *accepting(*stakes)) as author:
         client, pids = author.client, [node.process.pid for node in author.play.network.agents]
-        first = await author.ask("release", "publish", "--trigger-source", str(author.play.admin.address))
+        first = await author.run_json(
+            "release", "publish", "--trigger-source", str(author.play.admin.address)
+        )
         on_first = await client.execute(author.escrow, release=first["digest"])
         await client.execute(author.ticker)
         reader = asyncio.create_task(author.read_stream())
@@ -147,7 +149,7 @@ async def test_upgrade_and_rollback_keep_the_stream_and_each_executions_code(
         await anext(pinned)
 
         author.write(2)
-        second = await author.ask("release", "publish")
+        second = await author.run_json("release", "publish")
         await author.until_streaming(2)
         async with aclosing(pinned), aclosing(read_version(version=1)) as late:
             assert [(await anext(reader)).value for reader in (pinned, late)] == [1, 1]
@@ -162,7 +164,7 @@ async def test_upgrade_and_rollback_keep_the_stream_and_each_executions_code(
 
         shutil.rmtree(author.folder)
         author.folder.mkdir()
-        back = await author.ask("release", "rollback")
+        back = await author.run_json("release", "rollback")
         await author.until_streaming(1)
         assert await author.settle(on_second) == 2
         assert await author.settle(await client.execute(author.escrow)) == 1
@@ -211,44 +213,48 @@ async def test_publish_needs_a_ready_quorum_and_detects_a_changed_handler(
             )
 
         await author.play.until("each operator's state in `release status`", has_every_operator_decided)
-        assert not (await author.ask("release", "publish", "--no-wait"))["registered"]
+        assert not (await author.run_json("release", "publish", "--no-wait"))["registered"]
 
         await author.play.network.anvil.increase_time(300)
-        published = await author.ask("release", "publish")
+        published = await author.run_json("release", "publish")
         nonce = await author.play.chain.next_nonce(author.play.admin.address)
-        assert not any(row["new"] for row in (await author.ask("release", "publish"))["workflows"])
-        assert (await author.ask("workflow", "register", "workflow.py:ticker"))["version"] == 1
+        assert not any(row["new"] for row in (await author.run_json("release", "publish"))["workflows"])
+        assert (await author.run_json("workflow", "register", "workflow.py:ticker"))["version"] == 1
         assert await author.play.chain.next_nonce(author.play.admin.address) == nonce
-        assert "90.0 % of the stake" in str(await author.ask("workflow", "validate", "workflow.py:ticker"))
-        assert "no earlier release" in refusal(await author.run("release", "rollback"))
-        assert "latest version" in refusal(
+        assert "90.0 % of the stake" in str(
+            await author.run_json("workflow", "validate", "workflow.py:ticker")
+        )
+        assert "no earlier release" in error_message(await author.run("release", "rollback"))
+        assert "latest version" in error_message(
             await author.run("release", "withdraw", published["digest"], "--yes")
         )
 
         author.write(2)
-        assert "but this source builds" in refusal(
+        assert "but this source builds" in error_message(
             await author.run("workflow", "register", "workflow.py:ticker")
         )
-        report = await author.ask("workflow", "validate", "workflow.py:ticker")
+        report = await author.run_json("workflow", "validate", "workflow.py:ticker")
         assert {"nobody_serves"} == {row["rule"] for row in report["findings"]} & {"nobody_serves", "served"}
-        pending = (await author.ask("release", "publish", "--no-wait"))["digest"]
-        assert [row["digest"] for row in await author.ask("release", "list")] == [
+        pending = (await author.run_json("release", "publish", "--no-wait"))["digest"]
+        assert [row["digest"] for row in await author.run_json("release", "list")] == [
             pending,
             published["digest"],
         ]
-        assert "has not been registered" in refusal(await author.run("release", "rollback", pending[:12]))
-        await author.ask("release", "withdraw", pending[:12], "--yes")
-        assert len(await author.ask("release", "list")) == 1
-        assert (await author.ask("workflow", "register", "workflow.py:ticker", "--without-release"))[
+        assert "has not been registered" in error_message(
+            await author.run("release", "rollback", pending[:12])
+        )
+        await author.run_json("release", "withdraw", pending[:12], "--yes")
+        assert len(await author.run_json("release", "list")) == 1
+        assert (await author.run_json("workflow", "register", "workflow.py:ticker", "--without-release"))[
             "version"
         ] == 2
 
 
 async def test_a_scheduled_stream_and_its_feed_follow_upgrade_and_rollback(tmp_path: Path) -> None:
     async with author_on(tmp_path, *accepting(1, 1)) as author:
-        (schedule,) = (await author.ask("release", "publish", "--deposit", "1"))["schedules"]
-        feed = (await author.ask("deploy", "stream-feed", "ticker", "--decimals", "0"))["feed"]
-        await author.ask("schedule", "run-now", schedule["schedule"])
+        (schedule,) = (await author.run_json("release", "publish", "--deposit", "1"))["schedules"]
+        feed = (await author.run_json("deploy", "stream-feed", "ticker", "--decimals", "0"))["feed"]
+        await author.run_json("schedule", "run-now", schedule["schedule"])
 
         async def until_feed_has(code: int) -> None:
             async def has_arrived() -> bool:
@@ -258,17 +264,17 @@ async def test_a_scheduled_stream_and_its_feed_follow_upgrade_and_rollback(tmp_p
 
         for code in (2, 3):
             author.write(code, feed)
-            published = await author.ask("release", "publish", "--deposit", "1")
+            published = await author.run_json("release", "publish", "--deposit", "1")
             assert [row["schedule"] for row in published["schedules"]] == [schedule["schedule"]]
             await until_feed_has(code)
-        (moved,) = (await author.ask("release", "rollback"))["streams"]
+        (moved,) = (await author.run_json("release", "rollback"))["streams"]
         await until_feed_has(2)
         view = await author.play.chain.execution(ExecutionId(bytes.fromhex(moved["replacement"][2:])))
         assert view is not None
         assert str(view.initiator) == schedule["schedule"]
-        again = await author.ask("release", "rollback")
+        again = await author.run_json("release", "rollback")
         assert ([row["new"] for row in again["workflows"]], again["streams"]) == ([False, False], [])
-        (row,) = await author.ask("status", moved["replacement"])
+        (row,) = await author.run_json("status", moved["replacement"])
         assert row["release"] == again["digest"]
 
 
@@ -279,9 +285,9 @@ async def test_handover_ignores_third_parties_resumes_and_keeps_executions_that_
         network, file = author.play.network, author.folder / "workflow.py"
         # Agents find the bundle on the bus, so they never request this URL of the test's own aggregator.
         mirror = f"{network.api_url.replace('http', 'https')}/release.tar"
-        await author.ask("release", "publish")
-        await author.ask("release", "publish", "--mirror", mirror)
-        assert [row["mirrors"] for row in await author.ask("release", "list")] == [[mirror]]
+        await author.run_json("release", "publish")
+        await author.run_json("release", "publish", "--mirror", mirror)
+        assert [row["mirrors"] for row in await author.run_json("release", "list")] == [[mirror]]
         own, chain = str(await author.client.execute(author.ticker)), author.play.config.chain
         async with Client(chain.rpc_url, chain.state_machine, network.anvil.accounts[-1].secret) as other:
             foreign = str(await other.execute(author.ticker, b"other", str(author.play.admin.address)))
@@ -290,7 +296,7 @@ async def test_handover_ignores_third_parties_resumes_and_keeps_executions_that_
 
         async def attempt_handover() -> Any:
             """Return no streams while the operator is still loading the release."""
-            return (await author.ask("release", "publish", "--timeout", "1s", code=4)).get("streams")
+            return (await author.run_json("release", "publish", "--timeout", "1s", code=4)).get("streams")
 
         (stuck,) = await eventually(attempt_handover, "the handover to begin")
         assert (stuck["execution"], stuck["state"]) == (own, "waiting")
@@ -300,7 +306,7 @@ async def test_handover_ignores_third_parties_resumes_and_keeps_executions_that_
         (resumed,) = await eventually(attempt_handover, "the handover to resume")
         assert (resumed["replacement"], resumed["state"]) == (stuck["replacement"], "waiting")
         assert await author.status(own) is ExecutionStatus.RUNNING
-        moved = (await author.ask("release", "rollback"))["streams"]
+        moved = (await author.run_json("release", "rollback"))["streams"]
         assert [row["execution"] for row in moved] == [own, stuck["replacement"]]
         (replacement,) = {row["replacement"] for row in moved}
 
@@ -312,12 +318,12 @@ async def test_handover_ignores_third_parties_resumes_and_keeps_executions_that_
         settings = yaml.safe_load(network.network_file.read_text())
         del settings["chain"]["releases"]
         network.network_file.write_text(yaml.safe_dump(settings))
-        assert "hourglass deploy releases" in refusal(await author.run("release", "list"))
+        assert "hourglass deploy releases" in error_message(await author.run("release", "list"))
         settings["chain"]["releases"] = chain.deliveries
         network.network_file.write_text(yaml.safe_dump(settings))
         assert "is not a Releases contract" in (await author.run("release", "list")).stderr
         del settings["chain"]["releases"]
         network.network_file.write_text(yaml.safe_dump(settings))
-        settings["chain"]["releases"] = (await author.ask("deploy", "releases"))["releases"]
+        settings["chain"]["releases"] = (await author.run_json("deploy", "releases"))["releases"]
         network.network_file.write_text(yaml.safe_dump(settings))
-        assert await author.ask("release", "list") == []
+        assert await author.run_json("release", "list") == []

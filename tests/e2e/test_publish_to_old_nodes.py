@@ -121,7 +121,7 @@ async def test_old_aggregator_and_commands_serve_a_release_and_an_old_agent_reje
 
         (author.folder / "every.py").write_text(SOURCE)
         (author.folder / "hourglass.yaml").write_text("workflows: [every.py, workflow.py:ticker]\n")
-        await author.ask("release", "publish")
+        await author.run_json("release", "publish")
         ended = json.loads(await old_command("workflow", "execute", "every", "-o", "json"))
         assert (ended["status"], int(ended["result"], 16)) == ("COMPLETED", 5)
         rows = json.loads(await old_command("status", ended["execution"], "-o", "json"))

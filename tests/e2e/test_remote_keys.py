@@ -82,16 +82,16 @@ async def test_keys_stay_with_their_signers_and_what_a_signer_says_falsely_goes_
             # Without this operator there is no quorum.
             first = await play.execute(spec, b"carry on")
             assert await play.until_ended(first) is ExecutionStatus.COMPLETED
-            await seen.until_heard(agent.account.address)
+            await seen.until_received(agent.account.address)
 
-            keeper.answer = lambda _: cerberus_server.response(b"\x01" * 64)
+            keeper.respond_with = lambda _: cerberus_server.response(b"\x01" * 64)
             second = await play.execute(spec, b"carry on")
 
             async def refused() -> bool:
                 return (await play.reasons(second, 0)).get(agent.name) == "signer_false"
 
             await play.until("the false signature to be thrown away", refused)
-            keeper.answer = None
+            keeper.respond_with = None
             assert await play.until_ended(second) is ExecutionStatus.COMPLETED
             assert seen.slots_signed_twice() == []
             log = agent.process.log.read_text()

@@ -86,7 +86,7 @@ class Owner:
         """Wait until each stream has a later value than now, signed by this operator."""
 
         async def health(execution: str) -> dict[str, Any]:
-            known = await self.play.known(ExecutionId(bytes.fromhex(execution[2:])), 0)
+            known = await self.play.phase_report(ExecutionId(bytes.fromhex(execution[2:])), 0)
             return known.get("stream") or {"tick": 0, "signers": []}
 
         before = {execution: (await health(execution))["tick"] for execution in executions}

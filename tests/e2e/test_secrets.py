@@ -213,11 +213,11 @@ async def work(cast: Cast, spec: str) -> dict[str, bytes]:
 async def suffer(cast: Cast) -> None:
     """Bus and chain fail under them; then they crash in the ways that leave cores behind."""
     nats = cast.play.network.nats
-    cast.endpoint.errs = True
+    cast.endpoint.returns_502 = True
     await nats.kill()
     await cast.play.until("a bus that is gone", told_by(cast.told, "bus connection lost"))
     await cast.play.until("a chain that errs", told_by(cast.aggregator, "chain watcher waits"))
-    cast.endpoint.errs = False
+    cast.endpoint.returns_502 = False
     await nats.start_process()
     blows = ((cast.signer, signal.SIGABRT), (cast.told, signal.SIGSEGV), (cast.aggregator, signal.SIGABRT))
     for node, blow in blows:

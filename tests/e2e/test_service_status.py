@@ -94,7 +94,7 @@ class Author:
 
 def create_distant_schedule(shell, workflow):
     """Create a schedule that starts nothing during a test, so that only a simulation can find its faults."""
-    (row,) = shell.ask(
+    (row,) = shell.run_json(
         "schedule", "create", workflow, "--every", "0 0 29 2 *", "--input", "other", "--deposit", "1"
     )
     return row["schedule"]
@@ -133,7 +133,7 @@ async def test_status_reports_each_keeper_failure_and_its_recovery(tmp_path: Pat
         async with Client.from_network(author.file) as client:
             own = await client.health("service")
         assert (own.state, own.last_effect.at) == (ServiceState.HEALTHY, health["last_effect"]["at"])
-        (schedule,) = (row["schedule"] for row in shell.ask("schedule", "list"))
+        (schedule,) = (row["schedule"] for row in shell.run_json("schedule", "list"))
 
         await author.expect(
             "No aggregator responds",
@@ -205,11 +205,11 @@ async def check_webhook(author):
             hourglass_program(), "status", *options, cwd=author.shell.folder, stdout=subprocess.DEVNULL
         )
         try:
-            await pager.until(lambda pager: bool(pager.told("HourglassServiceUnhealthy")))
+            await pager.until(lambda pager: bool(pager.alerts_named("HourglassServiceUnhealthy")))
         finally:
             process.send_signal(signal.SIGINT)
             await process.wait()
-    ((status, alert),) = pager.told("HourglassServiceUnhealthy")
+    ((status, alert),) = pager.alerts_named("HourglassServiceUnhealthy")
     assert (status, alert["labels"]["service"]) == ("firing", "service")
     assert alert["annotations"]["reason"].startswith("consumer_failed")
 
@@ -267,11 +267,12 @@ async def test_status_sees_a_busy_services_remote_failures_and_its_missing_consu
     with local_network(tmp_path, operators=1, chains=2, options=("--block-time", "0.5")) as shell:
         author = Author(shell)
         await eventually(
-            lambda: len(shell.ask("status", "--state", "completed")) > 14, "more results than are read"
+            lambda: len(shell.run_json("status", "--state", "completed")) > 14, "more results than are read"
         )
         await author.expect("", "unknown", "delivery_unpaid")
         first = min(
-            datetime.fromisoformat(row["started"]).timestamp() for row in shell.ask("status", "--limit", "99")
+            datetime.fromisoformat(row["started"]).timestamp()
+            for row in shell.run_json("status", "--limit", "99")
         )
         # Only the first results become overdue, and they are not among the latest twelve.
         author.rpc("evm_setNextBlockTimestamp", int(first) + GRACE_S + 4)
@@ -345,4 +346,4 @@ async def test_status_queries_the_consumer_about_starters_and_reads(tmp_path: Pa
 
 
 def running(shell):
-    return [row["execution"] for row in shell.ask("status", "--state", "running")]
+    return [row["execution"] for row in shell.run_json("status", "--state", "running")]

@@ -47,7 +47,7 @@ async def test_signer_killed_mid_phase_signs_once_and_the_phase_completes(
         # Without this operator there is no quorum.
         first = await play.execute(spec, b"carry on")
         assert await play.until_ended(first) is ExecutionStatus.COMPLETED
-        await seen.until_heard(agent.account.address)
+        await seen.until_received(agent.account.address)
 
         await signer.kill()
         second = await play.execute(spec, b"carry on")

@@ -9,7 +9,7 @@ from zipfile import ZipFile
 
 import pytest
 from support.chain.foundry import COMPILER, forge
-from support.machines.wheels import built_wheel, copied_source
+from support.machines.wheels import build_wheel, copy_source
 
 from hourglass.errors import ConfigError
 from hourglass.operations.project.solidity import LIBRARY, install_library
@@ -51,7 +51,7 @@ def bytecodes(project: Path) -> dict[str, str]:
 @pytest.mark.processes
 def test_an_outside_project_compiles_against_the_wheel_without_any_setting(tmp_path: Path) -> None:
     installed, project = tmp_path / "installed", tmp_path / "project"
-    with ZipFile(built_wheel(copied_source(tmp_path / "source"), tmp_path)) as wheel:
+    with ZipFile(build_wheel(copy_source(tmp_path / "source"), tmp_path)) as wheel:
         wheel.extractall(installed)
     (project / "src").mkdir(parents=True)
     (project / "foundry.toml").touch()

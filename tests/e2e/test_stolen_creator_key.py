@@ -85,7 +85,7 @@ class Drill:
         network = "-n", str(self.play.network.network_file)
         return await asyncio.to_thread(CliRunner().invoke, app, [*arguments, *network])
 
-    async def ask(self, *arguments: str) -> Any:
+    async def run_json(self, *arguments: str) -> Any:
         finished = await self.invoke(*arguments, "-o", "json")
         assert finished.stdout, f"{finished.output} {finished.exception!r}"
         return json.loads(finished.stdout)
@@ -109,7 +109,9 @@ class Drill:
     async def deploy_policies(self) -> None:
         for options in self.chain_options:
             rules = "--delay", str(DELAY_S), "--owner", str(self.owner.address)
-            self.policies.append((await self.ask("deploy", "policy", "oracle", *rules, *options))["policy"])
+            self.policies.append(
+                (await self.run_json("deploy", "policy", "oracle", *rules, *options))["policy"]
+            )
 
     async def advance(self, seconds: int) -> None:
         """Move both clocks forward to the same time."""
@@ -122,11 +124,11 @@ class Drill:
 
     async def execute(self) -> str:
         await self.advance(2)
-        return str((await self.ask("workflow", "execute", "oracle", "--no-wait"))["execution"])
+        return str((await self.run_json("workflow", "execute", "oracle", "--no-wait"))["execution"])
 
     async def prices(self) -> list[str]:
         feeds = zip(self.feeds, self.chain_options, strict=True)
-        return [(await self.ask("consumer", feed, *options))["answer"] for feed, options in feeds]
+        return [(await self.run_json("consumer", feed, *options))["answer"] for feed, options in feeds]
 
     async def until_prices(self, *expected: str) -> None:
         async def have_arrived() -> bool:
@@ -183,11 +185,11 @@ async def test_stolen_creator_key_affects_no_consumer_and_honest_upgrade_succeed
         for policy, options in zip(drill.policies, drill.chain_options, strict=True):
             bounded = "--decimals", "0", "--policy", policy, "--max-change", "50%/1h", "--connect"
             drill.feeds.append(
-                (await drill.ask("deploy", "price-feed", "oracle", *bounded, *options))["consumer"]
+                (await drill.run_json("deploy", "price-feed", "oracle", *bounded, *options))["consumer"]
             )
         await drill.execute()
         await drill.until_prices("100", "100")
-        shown = await drill.ask("consumer", drill.feeds[1], *drill.chain_options[1])
+        shown = await drill.run_json("consumer", drill.feeds[1], *drill.chain_options[1])
         assert (shown["policy"], shown["guard state"]) == (drill.policies[1], "running")
         assert (shown["max change"], shown["prices"]) == ("50 % per 1 h", "positive only")
         await _thief_uses_own_operator(drill)
@@ -204,7 +206,7 @@ async def test_stolen_creator_key_affects_no_consumer_and_honest_upgrade_succeed
 async def _thief_uses_own_operator(drill: Drill) -> None:
     registering = "workflow", "register", drill.write(130, 2, "thief.py"), "--without-release"
     assert "OperatorSetNotAllowed" in await drill.refusal(*registering)
-    assert (await drill.ask(*registering, "--skip-policies"))["version"] == 2
+    assert (await drill.run_json(*registering, "--skip-policies"))["version"] == 2
     aggregator = drill.play.network.aggregators[0].account.address
     nonces = [await chain.mined_nonce(aggregator) for chain in drill.chains]
     execution = await drill.execute()
@@ -214,7 +216,7 @@ async def _thief_uses_own_operator(drill: Drill) -> None:
         await chain.mined_nonce(aggregator) - nonce for chain, nonce in zip(drill.chains, nonces, strict=True)
     ]
     assert sent == [1, 0], "the aggregator submitted the phase's result, and paid for no delivery"
-    assert Reason.VERSION_NOT_TRUSTED.code in json.dumps(await drill.ask("why", execution))
+    assert Reason.VERSION_NOT_TRUSTED.code in json.dumps(await drill.run_json("why", execution))
     for options in drill.chain_options:
         assert "DefinitionNotTrusted" in await drill.refusal("workflow", "deliver", execution, "0", *options)
     assert await drill.prices() == ["100", "100"]
@@ -243,10 +245,12 @@ async def _honest_upgrade_waits_for_the_delay(drill: Drill) -> None:
     key.write_text(drill.owner.secret.hex())
     for policy, options in zip(drill.policies, drill.chain_options, strict=True):
         proposer = "--proposer", str(drill.play.admin.address), "--key", str(key)
-        assert (await drill.ask("policy", "allow-proposals", policy, *proposer, *options))["state"] == "done"
+        assert (await drill.run_json("policy", "allow-proposals", policy, *proposer, *options))[
+            "state"
+        ] == "done"
     drill.write(110)
     assert not (await drill.in_project("release", "publish", code=4))["registered"]
-    shown = await drill.ask("policy", "show", drill.feeds[1], *drill.chain_options[1])
+    shown = await drill.run_json("policy", "show", drill.feeds[1], *drill.chain_options[1])
     await drill.advance(DELAY_S + 1)
     (registered,) = (await drill.in_project("release", "publish"))["workflows"]
     assert registered["definition hash"] == shown["pending definition"]
@@ -260,8 +264,8 @@ async def _guardian_stops_both_chains(drill: Drill) -> None:
     execution = await drill.execute()
     records = await drill.until_refused(execution, Reason.GUARD_STOPPED)
     assert [record["next_try_in_s"] for record in records] == [None, None]
-    assert Reason.GUARD_STOPPED.code in json.dumps(await drill.ask("why", execution))
-    assert json.dumps(await drill.ask("status", execution)).count("is still stopped") == 2
+    assert Reason.GUARD_STOPPED.code in json.dumps(await drill.run_json("why", execution))
+    assert json.dumps(await drill.run_json("status", execution)).count("is still stopped") == 2
     assert await drill.prices() == ["", ""]
 
 
@@ -272,17 +276,19 @@ async def test_pinned_stream_feeds_are_updated_until_the_guardian_stops_them(tmp
         assert "pass --policy" in await drill.refusal("deploy", "stream-feed", "oracle")
         for options in drill.chain_options:
             pinned = "--release", digest, "--owner", str(drill.owner.address)
-            policy = (await drill.ask("deploy", "policy", "oracle", *pinned, *options))["policy"]
+            policy = (await drill.run_json("deploy", "policy", "oracle", *pinned, *options))["policy"]
             feed = "--decimals", "0", "--policy", policy, "--stale-after", "1m", "--connect"
-            drill.feeds.append((await drill.ask("deploy", "stream-feed", "oracle", *feed, *options))["feed"])
-        execution = (await drill.ask("workflow", "execute", "oracle", "--no-wait"))["execution"]
+            drill.feeds.append(
+                (await drill.run_json("deploy", "stream-feed", "oracle", *feed, *options))["feed"]
+            )
+        execution = (await drill.run_json("workflow", "execute", "oracle", "--no-wait"))["execution"]
         await drill.until_prices("100", "100")
 
         guard = "Guard", drill.play.network.deployment.guard
         await drill.send(1, drill.guardian, *guard, "stop")
 
         async def is_explained() -> bool:
-            return Reason.GUARD_STOPPED.code in json.dumps(await drill.ask("why", execution))
+            return Reason.GUARD_STOPPED.code in json.dumps(await drill.run_json("why", execution))
 
         await drill.play.until("the stop in `why`", is_explained)
         assert await drill.prices() == ["100", ""]

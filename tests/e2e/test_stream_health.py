@@ -78,7 +78,7 @@ async def test_a_streams_problems_show_everywhere_and_a_healthy_stream_raises_no
             assert "aggregator" not in json.loads(why)["sentence"]
             assert "100.0 % of 66.67 %" in status
             assert "Healthy" in page
-            assert not [told for name in (STALLED, STALE, ABSENT) for told in pager.told(name)]
+            assert not [told for name in (STALLED, STALE, ABSENT) for told in pager.alerts_named(name)]
 
             (tmp_path / "drops").touch()
             await until_told(play, pager, "firing", STALE)
@@ -86,7 +86,7 @@ async def test_a_streams_problems_show_everywhere_and_a_healthy_stream_raises_no
             assert "key_stale" in health
             assert all("'<b>[/red]ETH' has had no value" in text for text in named), named
             assert "&lt;b&gt;[/red]ETH" in page
-            assert "ETH" not in health + json.dumps(pager.heard)
+            assert "ETH" not in health + json.dumps(pager.notifications)
 
             (tmp_path / "drops").rename(tmp_path / "hangs")
             await until_told(play, pager, "firing", STALLED)

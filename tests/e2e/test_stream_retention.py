@@ -66,7 +66,7 @@ async def test_a_keyed_stream_stays_within_its_share_and_why_explains_its_stall(
                 )
                 return bool(expired_bytes > 1.5 * SHARE_BYTES)
 
-            author.patience_s *= 5
+            author.timeout_s *= 5
             await author.until("more than a share of messages to expire", has_expired_messages)
             for spec in STREAMS:
                 recent_since = time.time() - MIN_TTL_S

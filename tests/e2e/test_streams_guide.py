@@ -9,7 +9,7 @@ import pytest
 from e2e.test_tutorial import Terminal, wait_for_output
 from support.chain.foundry import Author
 from support.commands import Shell, local_network
-from support.guides.pages import blocks, done
+from support.guides.pages import blocks, run_guide_command
 from support.waiting import eventually_blocking
 
 from hourglass.cli.common.network import load_network, load_paying_account
@@ -28,7 +28,7 @@ def found_in(printed: str, name: str) -> str:
 
 def first_value(shell: Shell, line: str) -> dict:
     """The guide's command would go on until Ctrl-C."""
-    return json.loads(done(shell, f"{line} --once -o json"))
+    return json.loads(run_guide_command(shell, f"{line} --once -o json"))
 
 
 def pull_a_price(shell: Shell, lines: list[str], feed: str) -> None:
@@ -38,14 +38,16 @@ def pull_a_price(shell: Shell, lines: list[str], feed: str) -> None:
         line.replace("RPC_URL", author.rpc_url).replace("CREATOR", author.account).replace("FEED", feed)
         for line in lines
     )
-    empty = done(shell, look)
+    empty = run_guide_command(shell, look)
     assert re.search(r"^contract +GuardedStreamFeed$", empty, re.MULTILINE)
     assert "reads revert with NoRound" in empty
-    done(shell, install)
+    run_guide_command(shell, install)
     reader = found_in(Terminal(shell.folder).run(create), "Deployed to:")
-    author.cast(send.replace("READER", reader).replace("PROOF", json.loads(done(shell, fetch))["proof"]))
+    author.cast(
+        send.replace("READER", reader).replace("PROOF", json.loads(run_guide_command(shell, fetch))["proof"])
+    )
     assert author.read(reader, "cents()") == 500_100
-    shown = shell.ask("consumer", feed)
+    shown = shell.run_json("consumer", feed)
     assert (shown["contract"], shown["answer"]) == ("StreamFeed", "5001.00")
     assert "no answer" not in shown
 
@@ -61,29 +63,33 @@ def test_the_guide_does_what_it_says(tmp_path: Path) -> None:
     terminal = Terminal(tmp_path)
     terminal.save_files(GUIDE)
     with local_network(tmp_path, "ticker.py", operators=3) as shell:
-        done(shell, register)
-        done(shell, execute)
+        run_guide_command(shell, register)
+        run_guide_command(shell, execute)
         assert first_value(shell, look)["value"] == "500100"
         with terminal.running(watch) as watching:
             wait_for_output(watching, " 500100$")
-        policy = found_in(done(shell, deploy_policy.replace("OWNER", OWNER)), "policy")
+        policy = found_in(run_guide_command(shell, deploy_policy.replace("OWNER", OWNER)), "policy")
         deploy = deploy.replace("POLICY", policy)
-        pull_a_price(shell, pull, found_in(done(shell, deploy), "feed"))
+        pull_a_price(shell, pull, found_in(run_guide_command(shell, deploy), "feed"))
 
         # An empty feed shows that an aggregator has pushed the price.
-        feed = found_in(done(shell, f"{deploy} --description pushed"), "feed")
+        feed = found_in(run_guide_command(shell, f"{deploy} --description pushed"), "feed")
         arguments = edited.partition("…, ")[2].strip().replace("FEED", feed)
         shell.file("ticker.py", program.replace(",\n)\n", f", {arguments}\n"))
-        done(shell, register_again)
+        run_guide_command(shell, register_again)
         creator = load_paying_account(load_network(shell.network_file)).address
         assert asyncio.run(read_consumers(shell.network_file, creator, "ticker")) == [feed]
-        execution = json.loads(done(shell, f"{execute_again} -o json"))["execution"]
+        execution = json.loads(run_guide_command(shell, f"{execute_again} -o json"))["execution"]
         eventually_blocking(
-            lambda: shell.ask("consumer", feed)["answer"] == "5001.00", "the price in the feed"
+            lambda: shell.run_json("consumer", feed)["answer"] == "5001.00", "the price in the feed"
         )
         status = status.replace("EXECUTION", f"{execution} -o json")
         eventually_blocking(
-            lambda: f"kept up to date in {feed}" in json.loads(done(shell, status))[0]["delivery"],
+            lambda: (
+                f"kept up to date in {feed}" in json.loads(run_guide_command(shell, status))[0]["delivery"]
+            ),
             "its status",
         )
-        assert not done(shell, f"{by_hand.replace('FEED', feed)} --once"), "its price is new enough"
+        assert not run_guide_command(shell, f"{by_hand.replace('FEED', feed)} --once"), (
+            "its price is new enough"
+        )

@@ -81,9 +81,9 @@ async def test_release_that_crashes_its_workers_leaves_the_agent_ready(operator:
         execution = ExecutionId(bytes.fromhex(started["execution"][2:]))
 
         async def has_crashed(execution: ExecutionId = execution) -> bool:
-            return Reason.PERFORMER_CRASHED.code in (await operator.play.reasons(execution, 0)).values()
+            return Reason.PERFORMER_CRASHED.code in (await operator.driver.reasons(execution, 0)).values()
 
-        await operator.play.until("the release to crash", has_crashed)
+        await operator.driver.until("the release to crash", has_crashed)
     # Real time: the agent's cached readiness must expire.
     await asyncio.sleep(CACHE_TTL_S)
     operator.machine.run(*HOURGLASS, "health", operator.api_url)
@@ -92,7 +92,7 @@ async def test_release_that_crashes_its_workers_leaves_the_agent_ready(operator:
 async def test_systemd_runs_agent_signer_and_aggregator_and_restarts_them_when_killed(
     operator: Operator,
 ) -> None:
-    machine, play = operator.machine, operator.play
+    machine, play = operator.machine, operator.driver
     assert await play.until_ended(await play.execute(SPEC, b"carry on")) is ExecutionStatus.COMPLETED
     machine.run("systemctl", "kill", "--signal=KILL", *UNITS)
     assert await play.until_ended(await play.execute(SPEC, b"carry on")) is ExecutionStatus.COMPLETED
@@ -101,7 +101,7 @@ async def test_systemd_runs_agent_signer_and_aggregator_and_restarts_them_when_k
 
 async def test_template_serves_a_second_avs_as_another_user(operator: Operator) -> None:
     async with instance_on(operator.machine, "fourteen-chars") as second:
-        for play in (operator.play, second):
+        for play in (operator.driver, second):
             assert await play.until_ended(await play.execute(SPEC)) is ExecutionStatus.COMPLETED
         own, other = f"{AGENT}-fourteen-chars", AGENT
         for user, code in ((own, 0), (other, 1)):
@@ -129,13 +129,13 @@ async def test_a_service_that_no_restart_would_mend_stays_down(operator: Operato
         return machine.state(AGENT, "ActiveState") == "failed"
 
     with changed_agent(machine, code=1, no_such_setting=True):
-        await operator.play.until("the agent to fail", has_failed)
+        await operator.driver.until("the agent to fail", has_failed)
         assert machine.state(AGENT, "ExecMainStatus") == str(int(Exit.USAGE))
         assert machine.state(AGENT, "NRestarts") == "0"
 
         async def has_logged() -> bool:
             return "no_such_setting" in machine.log("--priority=err")
 
-        await operator.play.until("the error in the journal", has_logged)
+        await operator.driver.until("the error in the journal", has_logged)
         assert "agent up" in machine.log("--priority=info")
         assert "agent up" not in machine.log("--priority=warning")

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 from support.nodes.local_network_driver import Start
-from support.servers.trace_collector import Told, collecting
+from support.servers.trace_collector import ReceivedSpan, collecting
 
 from hourglass.cli.common.aggregator_reports import fetch_phase_reports
 from hourglass.workflow.execution.state import ExecutionStatus
@@ -59,7 +59,7 @@ async def test_one_trace_leads_from_the_contract_s_event_through_every_operator_
         assert receipts, "somebody has seen its transaction mined"
 
 
-def _above(one: Told, among: list[Told]) -> Told:
+def _above(one: ReceivedSpan, among: list[ReceivedSpan]) -> ReceivedSpan:
     """A span's parent."""
     (parent,) = (other for other in among if other.span_id == one.parent_id)
     return parent

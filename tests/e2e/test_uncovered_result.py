@@ -25,12 +25,12 @@ async def spike(shell: Shell) -> None:
 
 def test_why_explains_a_held_result_and_a_top_up_sends_it(tmp_path: Path) -> None:
     with local_network(tmp_path, f"{GATES}:gates", operators=1, fees=True) as shell:
-        author = shell.ask("fees", "deposit", "1", "--per-day", "1")["account"]
-        shell.ask("workflow", "register", f"{GATES}:gates", "--trigger-source", author)
-        execution = shell.ask("workflow", "execute", "gates", "--no-wait")["execution"]
-        shell.ask("fees", "withdraw")
+        author = shell.run_json("fees", "deposit", "1", "--per-day", "1")["account"]
+        shell.run_json("workflow", "register", f"{GATES}:gates", "--trigger-source", author)
+        execution = shell.run_json("workflow", "execute", "gates", "--no-wait")["execution"]
+        shell.run_json("fees", "withdraw")
         asyncio.run(spike(shell))
-        shell.ask("workflow", "trigger", execution, "price", "--price", "6000")
+        shell.run_json("workflow", "trigger", execution, "price", "--price", "6000")
 
         def explain_in_spike() -> dict[str, str]:
             asyncio.run(spike(shell))
@@ -38,5 +38,5 @@ def test_why_explains_a_held_result_and_a_top_up_sends_it(tmp_path: Path) -> Non
 
         eventually_blocking(lambda: explain_in_spike()["cause"] == "balance_spent", details=explain_in_spike)
         assert "top-up" in json.dumps(explain_in_spike())
-        shell.ask("fees", "deposit", "1")
-        eventually_blocking(lambda: shell.ask("status", execution)[0]["status"] == "COMPLETED")
+        shell.run_json("fees", "deposit", "1")
+        eventually_blocking(lambda: shell.run_json("status", execution)[0]["status"] == "COMPLETED")

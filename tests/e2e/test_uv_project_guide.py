@@ -15,7 +15,7 @@ import pytest
 from e2e.test_tutorial import Terminal, wait_for_output
 from support.cases.wheel_samples import write_wheel
 from support.guides.pages import blocks
-from support.machines.wheels import copied_source
+from support.machines.wheels import copy_source
 from support.waiting import TIMEOUT_S
 
 pytestmark = pytest.mark.network
@@ -95,7 +95,7 @@ def test_uv_project_becomes_a_release(is_real: bool, tmp_path: Path, monkeypatch
     monkeypatch.delenv("VIRTUAL_ENV", raising=False)
     with serve(tmp_path / "index") as url:
         if is_real:
-            copied_source(tmp_path / "hourglass-workflow")
+            copy_source(tmp_path / "hourglass-workflow")
         else:
             write_small_index(tmp_path / "index")
             add = add.replace("../hourglass-workflow[local]", "link")

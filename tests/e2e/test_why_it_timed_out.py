@@ -168,7 +168,7 @@ async def check_refusals(play: LocalNetworkDriver) -> None:
 
     async def refused(*arguments: str) -> str:
         finished = await asyncio.to_thread(commands.run, *arguments, "-n", file, cwd=folder)
-        return commands.refusal(finished)
+        return commands.error_message(finished)
 
     assert "--workflow" in await refused("logs")
     assert "has no execution 0x00" in await refused("logs", "--execution-id", "0x" + "00" * 32)

@@ -7,7 +7,7 @@ from typing import Any
 from xml.etree import ElementTree
 
 import pytest
-from support.commands import Shell, local_network, refusal, run
+from support.commands import Shell, error_message, local_network, run
 from support.waiting import eventually_blocking
 
 from hourglass.certificate.ecdsa import address_of
@@ -44,15 +44,15 @@ def rules(report: dict[str, Any], severity: str) -> list[tuple[str | None, str]]
 
 def started(shell: Shell) -> str:
     """A new execution of `gates`, whose first phase waits."""
-    shell.ask("workflow", "register", f"{GATES}:gates", "--trigger-source", ADMIN)
-    executed = shell.ask("workflow", "execute", "gates", "--no-wait")
+    shell.run_json("workflow", "register", f"{GATES}:gates", "--trigger-source", ADMIN)
+    executed = shell.run_json("workflow", "execute", "gates", "--no-wait")
     execution: str = executed["execution"]
     return execution
 
 
 def wait_until(shell: Shell, execution: str, phase: int, status: str) -> dict[str, Any]:
     def row_with_status() -> Any:
-        row = shell.ask("status", execution)[phase]
+        row = shell.run_json("status", execution)[phase]
         return row["status"] == status and row
 
     return eventually_blocking(row_with_status, f"status {status} of phase {phase}")
@@ -72,18 +72,20 @@ def test_a_definition_alone_is_checked_without_a_network(tmp_path: Path) -> None
 def test_a_workflow_that_does_not_load_or_a_network_that_is_not_there_is_a_mistake_in_the_command(
     tmp_path: Path,
 ) -> None:
-    assert "nothing.py does not load" in refusal(run("workflow", "validate", "nothing.py:x", cwd=tmp_path))
+    assert "nothing.py does not load" in error_message(
+        run("workflow", "validate", "nothing.py:x", cwd=tmp_path)
+    )
     missing = run("workflow", "validate", f"{GATES}:gates", "-n", "nowhere.yaml", cwd=tmp_path)
-    assert "nowhere.yaml: No such file" in refusal(missing)
+    assert "nowhere.yaml: No such file" in error_message(missing)
     address = run("workflow", "validate", f"{GATES}:gates", "--trigger-source", "0x12", cwd=tmp_path)
-    assert "'0x12' is not an address" in refusal(address)
+    assert "'0x12' is not an address" in error_message(address)
 
 
 # ── validate, with one ────────────────────────────────────────────────────────────────────────────────
 
 
 def test_a_network_says_whether_its_operator_sets_can_do_the_work(shell: Shell) -> None:
-    report = shell.ask("workflow", "validate", f"{GATES}:gates", "--trigger-source", ADMIN)
+    report = shell.run_json("workflow", "validate", f"{GATES}:gates", "--trigger-source", ADMIN)
     assert report["valid"]
     assert rules(report, "warning") == [("price", "any_stake"), ("release", "one_can_stop_it")]
     assert [phase["operator set"][-2:] for phase in report["phases"]] == ["/1", "/1"]
@@ -96,10 +98,10 @@ def test_a_network_says_whether_its_operator_sets_can_do_the_work(shell: Shell) 
 def test_a_workflow_that_no_operator_serves_is_a_warning_before_and_after_it_is_registered(
     shell: Shell,
 ) -> None:
-    report = shell.ask("workflow", "validate", f"{GATES}:gates")
+    report = shell.run_json("workflow", "validate", f"{GATES}:gates")
     assert "served" in [finding["rule"] for finding in report["findings"]]
     new = shell.file("new.py", GATES.read_text("utf-8").replace('Workflow("gates"', 'Workflow("new-gates"'))
-    report = shell.ask("workflow", "validate", f"{new}:gates")
+    report = shell.run_json("workflow", "validate", f"{new}:gates")
     assert (None, "nobody_serves") in rules(report, "warning")
     finished = shell.run("workflow", "register", f"{new}:gates")
     assert finished.returncode == 0
@@ -108,21 +110,21 @@ def test_a_workflow_that_no_operator_serves_is_a_warning_before_and_after_it_is_
 
 
 def test_what_the_contract_would_refuse_is_found_before_anything_is_sent(shell: Shell) -> None:
-    report = shell.ask("workflow", "validate", f"{GATES}:demanding", code=1)
+    report = shell.run_json("workflow", "validate", f"{GATES}:demanding", code=1)
     assert rules(report, "error") == [("rich", "RequiredStakeNotMet"), ("nowhere", "TableMissing")]
     assert report["costs"]["register gas"] is None
-    assert "RequiredStakeNotMet" in shell.refused("workflow", "register", f"{GATES}:demanding")
+    assert "RequiredStakeNotMet" in shell.run_failing("workflow", "register", f"{GATES}:demanding")
 
 
 def test_who_may_not_register_is_told_what_to_ask_for(shell: Shell) -> None:
-    report = shell.ask("workflow", "validate", f"{GATES}:gates", "--creator", STRANGER, code=1)
+    report = shell.run_json("workflow", "validate", f"{GATES}:gates", "--creator", STRANGER, code=1)
     assert rules(report, "error") == [(None, "AccessControlUnauthorizedAccount")]
     assert "authorizeWorkflowCreator" in report["findings"][0]["text"]
 
 
 def test_what_registering_will_cost_is_known_before_and_true_after(shell: Shell) -> None:
-    before = shell.ask("workflow", "validate", f"{GATES}:gates", "--trigger-source", ADMIN)
-    after = shell.ask("workflow", "register", f"{GATES}:gates", "--trigger-source", ADMIN, "--again")
+    before = shell.run_json("workflow", "validate", f"{GATES}:gates", "--trigger-source", ADMIN)
+    after = shell.run_json("workflow", "register", f"{GATES}:gates", "--trigger-source", ADMIN, "--again")
     assert after["gas used"] == pytest.approx(before["costs"]["register gas"], rel=0.02)
     assert before["costs"]["execute gas"] > 100_000
     assert before["costs"]["fees"] is None, "there is no vault"
@@ -133,12 +135,12 @@ def test_what_registering_will_cost_is_known_before_and_true_after(shell: Shell)
 
 def test_a_program_goes_on_where_it_was_with_results_whole(shell: Shell) -> None:
     execution = started(shell)
-    known = shell.ask("status")[-1]["cursor"]
-    told = shell.ask("logs", execution)
+    known = shell.run_json("status")[-1]["cursor"]
+    told = shell.run_json("logs", execution)
     assert "PhaseCompleted" not in {row["what"] for row in told}
-    shell.ask("workflow", "trigger", execution, "price", "--price", "5001")
+    shell.run_json("workflow", "trigger", execution, "price", "--price", "5001")
     wait_until(shell, execution, 0, "COMPLETED")
-    new = shell.ask("logs", execution, "--since", told[-1]["cursor"])
+    new = shell.run_json("logs", execution, "--since", told[-1]["cursor"])
     assert [row["what"] for row in new if row["source"] == "chain"][:2] == [
         "ConditionalTriggerActivated",
         "PhaseCompleted",
@@ -148,16 +150,16 @@ def test_a_program_goes_on_where_it_was_with_results_whole(shell: Shell) -> None
     }
     (done,) = (row for row in new if row["what"] == "PhaseCompleted")
     assert int(done["data"]["result"], 16) == 5_001
-    (changed,) = shell.ask("status", "--since", known)
+    (changed,) = shell.run_json("status", "--since", known)
     assert (changed["execution"], int(changed["result"], 16)) == (execution, 5_001)
-    assert shell.ask("status", "--since", changed["cursor"]) == []
+    assert shell.run_json("status", "--since", changed["cursor"]) == []
 
 
 # ── graph ─────────────────────────────────────────────────────────────────────────────────────────────
 
 
 def test_a_workflow_is_drawn_alike_from_its_code_by_its_name_and_by_its_id(shell: Shell) -> None:
-    registered = shell.ask("workflow", "register", f"{GATES}:gates")
+    registered = shell.run_json("workflow", "register", f"{GATES}:gates")
     drawn = shell.run("workflow", "graph", f"{GATES}:gates").stdout
     assert drawn.splitlines()[3] == "flowchart TD"
     assert "p0 --> p1" in drawn
@@ -170,13 +172,13 @@ def test_a_picture_is_written_to_a_file(shell: Shell) -> None:
     assert (finished.returncode, finished.stdout) == (0, "")
     root = ElementTree.parse(shell.folder / "gates.svg").getroot()
     assert root.tag.endswith("svg")
-    assert "gates.svg/x" in shell.refused("workflow", "graph", f"{GATES}:gates", "--out", "gates.svg/x")
+    assert "gates.svg/x" in shell.run_failing("workflow", "graph", f"{GATES}:gates", "--out", "gates.svg/x")
 
 
 def test_a_workflow_that_nobody_registered_can_t_be_drawn(shell: Shell) -> None:
-    assert "has registered no workflow 'nothing'" in shell.refused("workflow", "graph", "nothing")
-    assert "No workflow has the id 0x0101" in shell.refused("workflow", "graph", "0x" + "01" * 32)
-    assert "No workflow has the id 0xzzzz" in shell.refused("workflow", "graph", "0x" + "zz" * 32)
+    assert "has registered no workflow 'nothing'" in shell.run_failing("workflow", "graph", "nothing")
+    assert "No workflow has the id 0x0101" in shell.run_failing("workflow", "graph", "0x" + "01" * 32)
+    assert "No workflow has the id 0xzzzz" in shell.run_failing("workflow", "graph", "0x" + "zz" * 32)
 
 
 # ── trigger and approve ───────────────────────────────────────────────────────────────────────────────
@@ -184,8 +186,8 @@ def test_a_workflow_that_nobody_registered_can_t_be_drawn(shell: Shell) -> None:
 
 def test_a_source_opens_a_gate_with_a_price_and_the_next_with_approvals(shell: Shell) -> None:
     execution = started(shell)
-    assert "TriggerNotMet" in shell.refused("workflow", "trigger", execution, "price", "--price", "5000")
-    opened = shell.ask("workflow", "trigger", execution, "price", "--price", "5001")
+    assert "TriggerNotMet" in shell.run_failing("workflow", "trigger", execution, "price", "--price", "5000")
+    opened = shell.run_json("workflow", "trigger", execution, "price", "--price", "5001")
     assert int(opened["data"], 16) == 5_001
     assert int(wait_until(shell, execution, 0, "COMPLETED")["result"], 16) == 5_001
 
@@ -195,10 +197,12 @@ def test_a_source_opens_a_gate_with_a_price_and_the_next_with_approvals(shell: S
         files.append(signed.stdout)
         assert f'"signer": "{address_of(secret)}"' in signed.stdout
     one = shell.file("one", files[0])
-    alone = shell.refused("workflow", "trigger", execution, "release", "--price", "11", "--approvals", one)
+    alone = shell.run_failing(
+        "workflow", "trigger", execution, "release", "--price", "11", "--approvals", one
+    )
     assert "TriggerNotMet" in alone
     both = shell.file("both", "".join(reversed(files)))
-    shell.ask("workflow", "trigger", execution, "1", "--price", "11", "--approvals", both)
+    shell.run_json("workflow", "trigger", execution, "1", "--price", "11", "--approvals", both)
     wait_until(shell, execution, 1, "COMPLETED")
 
 
@@ -206,10 +210,10 @@ def test_what_the_network_did_is_exported_and_replays_in_a_folder_that_knows_no_
     shell: Shell, tmp_path: Path
 ) -> None:
     execution = started(shell)
-    shell.ask("workflow", "trigger", execution, "price", "--price", "5001")
+    shell.run_json("workflow", "trigger", execution, "price", "--price", "5001")
     wait_until(shell, execution, 0, "COMPLETED")
     file = tmp_path / "gates.recording"
-    written = shell.ask("export", execution, str(file))
+    written = shell.run_json("export", execution, str(file))
     assert (written["file"], written["bytes"]) == (str(file), file.stat().st_size)
     assert written["messages"] > 0
     replayed = run("replay", str(file), "-o", "json", cwd=tmp_path)
@@ -217,7 +221,7 @@ def test_what_the_network_did_is_exported_and_replays_in_a_folder_that_knows_no_
     found = json.loads(replayed.stdout)
     first = {row["what"]: row["verdict"] for row in found if row["phase"] in (None, 0)}
     assert first == dict.fromkeys(("definition", "inputs", "signatures", "decision", "certificate"), "exact")
-    named = [row["what"] for row in shell.ask("replay", execution[2:10])]
+    named = [row["what"] for row in shell.run_json("replay", execution[2:10])]
     assert named[0] == "definition", "as other commands take an execution: by the digits that it begins with"
     again = run("replay", str(file), "--handlers", f"{GATES}:gates", "-o", "json", cwd=tmp_path)
     assert [row["verdict"] for row in json.loads(again.stdout)] == ["exact"]
@@ -226,31 +230,31 @@ def test_what_the_network_did_is_exported_and_replays_in_a_folder_that_knows_no_
 def test_a_trigger_takes_complete_data_as_it_is(shell: Shell) -> None:
     execution = started(shell)
     data = "0x" + (6_000).to_bytes(32, "big").hex()
-    opened = shell.ask("workflow", "trigger", execution, "price", "--data", data)
+    opened = shell.run_json("workflow", "trigger", execution, "price", "--data", data)
     assert opened["data"] == data
 
 
 def test_only_a_source_triggers_and_only_a_listed_signer_approves(shell: Shell) -> None:
     execution = started(shell)
     theirs = ("--price", "5001", "--key", "mallory.key")
-    assert "NotATriggerSource" in shell.refused("workflow", "trigger", execution, "price", *theirs)
-    shell.ask("workflow", "trigger", execution, "price", "--price", "5001")
+    assert "NotATriggerSource" in shell.run_failing("workflow", "trigger", execution, "price", *theirs)
+    shell.run_json("workflow", "trigger", execution, "price", "--price", "5001")
     wait_until(shell, execution, 0, "COMPLETED")
-    refused = shell.refused("workflow", "approve", execution, "release", "--key", "mallory.key")
+    refused = shell.run_failing("workflow", "approve", execution, "release", "--key", "mallory.key")
     assert f"{address_of(MALLORY)} is not an approver of phase" in refused
 
 
 def test_a_trigger_that_can_t_be_is_refused_with_the_reason(shell: Shell) -> None:
     execution = started(shell)
     trigger = ("workflow", "trigger", execution)
-    assert "has no phase 'prize'; it has 'price', 'release'" in shell.refused(
+    assert "has no phase 'prize'; it has 'price', 'release'" in shell.run_failing(
         *trigger, "prize", "--price", "1"
     )
-    assert "'release' has not started yet" in shell.refused(*trigger, "release", "--price", "1")
-    assert "TriggerDataMalformed" in shell.refused(*trigger, "price", "--data", "0x01")
-    assert "does not fit into an int256" in shell.refused(*trigger, "price", "--price", str(2**255))
+    assert "'release' has not started yet" in shell.run_failing(*trigger, "release", "--price", "1")
+    assert "TriggerDataMalformed" in shell.run_failing(*trigger, "price", "--data", "0x01")
+    assert "does not fit into an int256" in shell.run_failing(*trigger, "price", "--price", str(2**255))
     nobody = ("workflow", "trigger", "0x" + "00" * 32, "price", "--price", "1")
-    assert "The chain has no execution" in shell.refused(*nobody)
+    assert "The chain has no execution" in shell.run_failing(*nobody)
 
 
 # ── cancel ────────────────────────────────────────────────────────────────────────────────────────────
@@ -258,11 +262,11 @@ def test_a_trigger_that_can_t_be_is_refused_with_the_reason(shell: Shell) -> Non
 
 def test_only_who_started_an_execution_cancels_it_and_only_while_it_runs(shell: Shell) -> None:
     execution = started(shell)
-    theirs = shell.refused("workflow", "cancel", execution, "--key", "mallory.key")
+    theirs = shell.run_failing("workflow", "cancel", execution, "--key", "mallory.key")
     assert "NotTheInitiator" in theirs
-    assert shell.ask("workflow", "cancel", execution)["status"] == "CANCELLED"
-    assert "was cancelled" in shell.refused("workflow", "cancel", execution)
-    late = shell.refused("workflow", "trigger", execution, "price", "--price", "5001")
+    assert shell.run_json("workflow", "cancel", execution)["status"] == "CANCELLED"
+    assert "was cancelled" in shell.run_failing("workflow", "cancel", execution)
+    late = shell.run_failing("workflow", "trigger", execution, "price", "--price", "5001")
     assert "was cancelled" in late
 
 
@@ -273,4 +277,4 @@ def test_only_who_started_an_execution_cancels_it_and_only_while_it_runs(shell: 
 def test_without_a_fee_vault_there_is_nothing_to_show_claim_or_withdraw(
     shell: Shell, command: tuple[str, ...]
 ) -> None:
-    assert "has no fee vault: it neither charges fees nor pays rewards" in shell.refused("fees", *command)
+    assert "has no fee vault: it neither charges fees nor pays rewards" in shell.run_failing("fees", *command)

@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from support.leftover_processes import until_gone
+from support.leftover_processes import wait_for_exit
 
 from hourglass.runtime.process_group import child_process_group
 
@@ -62,6 +62,6 @@ def test_all_that_a_run_has_started_ends_with_it(tmp_path: Path, how: signal.Sig
                 said += line
                 assert line, said
             run.send_signal(how)
-            until_gone(*map(int, line.split()[1:]))
+            wait_for_exit(*map(int, line.split()[1:]))
         finally:
             run.kill()

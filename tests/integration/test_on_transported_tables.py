@@ -105,4 +105,4 @@ async def test_a_phase_ends_by_the_table_that_it_pinned_though_the_set_changed_m
         for node in nodes:
             node.cancel()
         assert (view.status, view.result) == (PhaseStatus.COMPLETED, b"AGREED")
-        assert view.reference_timestamp < await world.newest(chain)
+        assert view.reference_timestamp < await world.latest_timestamp(chain)

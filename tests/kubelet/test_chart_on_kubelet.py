@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 import yaml
-from containers.engine import BUILD_IMAGES, BUILT, is_running
+from containers.engine import BUILD_IMAGES, IMAGES_BUILT_VARIABLE, is_running
 from kubelet.cluster import AGENT_IMAGE, CLUSTER_TIMEOUT_S, Cluster, output_of, run_in, running_cluster
 from support.system_tools import unavailable
 
@@ -101,7 +101,7 @@ class Operator:
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     if not is_running():
         unavailable("no Docker engine is running: run `PYTHONPATH=tests python -m kubelet`")
-    if BUILT not in os.environ:
+    if IMAGES_BUILT_VARIABLE not in os.environ:
         subprocess.run([BUILD_IMAGES], check=True)
     project: Path = tmp_path_factory.mktemp("project")
     project.chmod(0o755)

@@ -25,13 +25,13 @@ def alerts(tmp_path: Path) -> dict[str, object]:
 
 async def serve_pager(network: TimedNetwork) -> Pager:
     pager = Pager()
-    await network.http.serve("pager", [web.post(PATH, pager.take)])
+    await network.http.serve("pager", [web.post(PATH, pager.handle)])
     return pager
 
 
 def notices(pager: Pager, name: str) -> list[tuple[str, str | None]]:
     """Return the status and the operator of each notification of this alert."""
-    return [(status, alert["labels"].get("operator")) for status, alert in pager.told(name)]
+    return [(status, alert["labels"].get("operator")) for status, alert in pager.alerts_named(name)]
 
 
 # Rules are evaluated every 5 s, so the fault begins in each second of that period.
@@ -52,9 +52,11 @@ async def test_a_webhook_is_notified_of_a_stall_and_its_absent_operator_within_3
         pager = await serve_pager(network)
         await network.execute()
         await asyncio.sleep(healthy_s)
-        assert pager.told(STALLED) == pager.told(ABSENT) == []
+        assert pager.alerts_named(STALLED) == pager.alerts_named(ABSENT) == []
         hanging.add(FAULTY)
-        await eventually(lambda: pager.told(STALLED) and pager.told(ABSENT), "both alerts", timeout_s=30)
+        await eventually(
+            lambda: pager.alerts_named(STALLED) and pager.alerts_named(ABSENT), "both alerts", timeout_s=30
+        )
     assert notices(pager, STALLED) == [("firing", None)]
     assert notices(pager, ABSENT) == [("firing", str(FAULTY))]
 
@@ -76,7 +78,7 @@ async def test_a_returning_operators_first_phase_resolves_its_alert(alerts: dict
         await network.kill("operator-2")
         for _ in range(MIN_PHASE_SAMPLES):
             await complete_phase()
-        await eventually(lambda: pager.told(SILENT), "the alert")
+        await eventually(lambda: pager.alerts_named(SILENT), "the alert")
         network.start("operator-2", network.run_agent("operator-2"))
         await asyncio.sleep(1)
         assert notices(pager, SILENT) == [("firing", str(FAULTY))]

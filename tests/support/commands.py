@@ -36,7 +36,7 @@ def run(*arguments: str, cwd: Path, **environment: str) -> subprocess.CompletedP
     )
 
 
-def refusal(finished: subprocess.CompletedProcess[str], code: int = 2) -> str:
+def error_message(finished: subprocess.CompletedProcess[str], code: int = 2) -> str:
     """Require that a command failed with a message, no traceback and no standard output. Return the message."""
     assert finished.returncode == code, finished.stdout + finished.stderr
     assert finished.stdout == ""
@@ -66,15 +66,15 @@ class Shell:
         """Run a command here."""
         return run(*arguments, cwd=self.folder)
 
-    def ask(self, *arguments: str, code: int = 0) -> Any:
+    def run_json(self, *arguments: str, code: int = 0) -> Any:
         """Run a command, and return its JSON output."""
         finished = self.run(*arguments, "-o", "json")
         assert finished.returncode == code, finished.stdout + finished.stderr
         return json.loads(finished.stdout)
 
-    def refused(self, *arguments: str) -> str:
+    def run_failing(self, *arguments: str) -> str:
         """Run a command that must fail, and return its error message."""
-        return refusal(self.run(*arguments))
+        return error_message(self.run(*arguments))
 
     def reloads(self) -> list[int]:
         """Count each agent's reloads. An execution that starts while only some agents have an edit finds no quorum."""
@@ -117,11 +117,11 @@ def local_network(
 
 def _until_ready(process: subprocess.Popen[str]) -> Path:
     assert process.stdout is not None
-    said, network_file = "", None
+    output, network_file = "", None
     for line in process.stdout:
-        said += line
+        output += line
         if line.strip().startswith("network file"):
             network_file = Path(line.split()[-1])
         if READY in line and network_file is not None:
             return network_file
-    pytest.fail(f"the local network did not come up:\n{said}")
+    pytest.fail(f"the local network did not come up:\n{output}")

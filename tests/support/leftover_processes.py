@@ -7,14 +7,16 @@ from pathlib import Path
 from support.waiting import eventually_blocking
 
 
-def until_gone(*pids: int) -> None:
+def wait_for_exit(*pids: int) -> None:
     """Wait for the exit of processes that are not children of this process."""
     eventually_blocking(
-        lambda: not any(map(is_there, pids)), "processes to end", details=lambda: list(filter(is_there, pids))
+        lambda: not any(map(is_running, pids)),
+        "processes to end",
+        details=lambda: list(filter(is_running, pids)),
     )
 
 
-def is_there(pid: int) -> bool:
+def is_running(pid: int) -> bool:
     try:
         os.kill(pid, 0)
     except ProcessLookupError:

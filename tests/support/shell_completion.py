@@ -13,7 +13,7 @@ from hourglass.cli.app import main
 sys.argv[0] = "hourglass"
 main()
 """
-PRESSED = """
+COMPLETE_SCRIPT = """
 eval "$(_HOURGLASS_COMPLETE=source_bash hourglass)"
 COMP_WORDS=(hourglass "$@")
 COMP_CWORD=$#
@@ -22,15 +22,15 @@ printf '%s\\n' "${COMPREPLY[@]}"
 """
 
 
-def completed(*words: str, cwd: Path, **environment: str) -> list[str]:
+def complete(*words: str, cwd: Path, **environment: str) -> list[str]:
     """Return bash's completions for the last word."""
     tools = cwd / "tools"
     tools.mkdir(exist_ok=True)
     command = tools / "hourglass"
     command.write_text(SCRIPT.format(python=sys.executable), "utf-8")
     command.chmod(0o755)
-    answer = subprocess.run(
-        ["bash", "--norc", "-c", PRESSED, "bash", *words],
+    finished = subprocess.run(
+        ["bash", "--norc", "-c", COMPLETE_SCRIPT, "bash", *words],
         cwd=cwd,
         capture_output=True,
         text=True,
@@ -38,5 +38,5 @@ def completed(*words: str, cwd: Path, **environment: str) -> list[str]:
         env={**os.environ, "PATH": f"{tools}:{os.environ['PATH']}", **environment},
         check=True,
     )
-    assert answer.stderr == "", "whoever types sees it"
-    return answer.stdout.split()
+    assert finished.stderr == "", "whoever types sees it"
+    return finished.stdout.split()

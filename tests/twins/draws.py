@@ -5,7 +5,7 @@ from typing import Any
 
 from eth_hash.auto import keccak
 from hypothesis import strategies as st
-from support.cases.invalid_definitions import IMPOSSIBLE
+from support.cases.invalid_definitions import INVALID_DEFINITIONS
 from twins.actions import (
     LONG_S,
     NEXT_RUN,
@@ -200,7 +200,7 @@ any_definition = st.one_of(
     definitions(),
     definitions(),
     spoiled(),
-    st.sampled_from([violation for broken in IMPOSSIBLE.values() for violation in broken]),
+    st.sampled_from([violation for broken in INVALID_DEFINITIONS.values() for violation in broken]),
 )
 results = st.sampled_from(
     [0, 1, *[32] * 3, 33, 100, *(limit + more for limit in LONG_RESULTS for more in (0, 1))]

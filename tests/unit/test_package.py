@@ -12,7 +12,7 @@ from zipfile import ZipFile
 import pytest
 import yaml
 from support.folders import ROOT
-from support.machines.wheels import built_wheel, copied_source, package_files
+from support.machines.wheels import build_wheel, copy_source, package_files
 from typer.testing import CliRunner
 
 import hourglass
@@ -22,8 +22,8 @@ from hourglass.cli.app import app
 
 @pytest.mark.processes
 def test_a_wheel_has_every_file_of_the_packages(tmp_path: Path) -> None:
-    source = copied_source(tmp_path / "source")
-    wheel = built_wheel(source, tmp_path)
+    source = copy_source(tmp_path / "source")
+    wheel = build_wheel(source, tmp_path)
     files = set(package_files(source))
     assert len(files) > 300
     with ZipFile(wheel) as packed:

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from hourglass import Context, EarlyStop, Workflow
 
-OVER = Path("/var/lib/hourglass/over")
+STOP_FILE = Path("/var/lib/hourglass/over")
 """The stop file in an operator's container."""
 
 watch = Workflow("watch")
@@ -15,7 +15,7 @@ watch = Workflow("watch")
 async def look(ctx: Context) -> int:
     """Return a value that differs between operators."""
     seen = 100 * ctx.tick + ctx.operator[0] % 10
-    if await asyncio.to_thread(OVER.exists):
+    if await asyncio.to_thread(STOP_FILE.exists):
         raise EarlyStop(seen)
     return seen
 

@@ -229,17 +229,17 @@ async def _strike_endpoint(stage: Stage, one: Wired, fault: Fault, tell: Tell) -
         tell(fault, one.name)
         match fault.kind:
             case FaultKind.ENDPOINT_FAILS:
-                endpoint.errs = True
+                endpoint.returns_502 = True
             case FaultKind.ENDPOINT_STALLS:
                 endpoint.healed.clear()
                 endpoint.stalls = True
             case FaultKind.ENDPOINT_LAGS:
                 endpoint.lag = LAG_BLOCKS
             case _:
-                endpoint.swallows = True
+                endpoint.drops_transactions = True
         one.chain_link.lead_to(port_of(endpoint.url))
         await asyncio.sleep(fault.lasts_s)
         one.chain_link.lead_to(port_of(stage.network.anvil.rpc_url))
-        endpoint.errs = endpoint.stalls = endpoint.swallows = False
+        endpoint.returns_502 = endpoint.stalls = endpoint.drops_transactions = False
         endpoint.lag = 0
         endpoint.healed.set()

@@ -69,7 +69,7 @@ async def flooded(seconds: float, say: Callable[[str], None]) -> list[str]:
             await _execute_while(play, seen, "during", lambda: not flood.done())
             say(f"sent: {await flood}")
             await _execute_while(play, seen, "after", _for(CALM_S))
-            await play.until(f"the alert {FLOODS}", lambda: pager.told(FLOODS))
+            await play.until(f"the alert {FLOODS}", lambda: pager.alerts_named(FLOODS))
         finally:
             watching.cancel()
         for when, took in seen.took_s.items():
@@ -171,7 +171,7 @@ def _large(network: LocalNetwork, seen: Seen) -> Iterator[str]:
 
 
 def _unnamed(network: LocalNetwork, pager: Pager) -> Iterator[str]:
-    named = {alert["labels"].get("operator") for _, alert in pager.told(FLOODS)}
+    named = {alert["labels"].get("operator") for _, alert in pager.alerts_named(FLOODS)}
     if named != {str(network.agents[-1].account.address)}:
         yield f"{FLOODS} named {named or 'nobody'}"
 

@@ -123,11 +123,11 @@ class Provider:
     gas_cap: int = 50_000_000
     above_cap: str = "lowers"
     overrides: str = "applies"
-    asked: Counter[str] = field(default_factory=Counter)
+    request_counts: Counter[str] = field(default_factory=Counter)
     url = "http://provider.invalid"
 
     async def request(self, method: str, *parameters: Any) -> Any:
-        self.asked[method] += 1
+        self.request_counts[method] += 1
         if method != "eth_call":
             return await self.rpc.request(method, *parameters)
         call, block, *override = parameters
@@ -182,7 +182,7 @@ async def test_batched_calls_equal_single_calls_on_every_kind_of_endpoint(shared
         ):
             batched = await reader(chain, provider)
             assert await asyncio.gather(*(outcome(batched, call) for call in calls)) == expected
-            assert (provider.asked["eth_call"] < len(calls)) == is_batched
+            assert (provider.request_counts["eth_call"] < len(calls)) == is_batched
 
 
 async def test_ordinary_calls_need_no_request_of_their_own(shared_chain: SharedChain) -> None:
@@ -191,7 +191,7 @@ async def test_ordinary_calls_need_no_request_of_their_own(shared_chain: SharedC
         await asyncio.gather(
             *(outcome(batched, Call(address, (7).to_bytes(32))) for address in addresses * 2)
         )
-        assert provider.asked == {"eth_getBlockByNumber": 1, "eth_call": 2}
+        assert provider.request_counts == {"eth_getBlockByNumber": 1, "eth_call": 2}
 
 
 @pytest.mark.parametrize(
@@ -205,7 +205,7 @@ async def test_2000_positions_take_at_most_20_requests(
         found = await asyncio.gather(*(outcome(batched, Call(pool, n.to_bytes(32))) for n in range(2_000)))
         assert found.pop(7)[1] == bytes.fromhex("12345678") + bytes(32)
         assert found == [(3 * number).to_bytes(32) for number in range(2_000) if number != 7]
-        assert provider.asked.total() <= 20
+        assert provider.request_counts.total() <= 20
 
 
 async def check_halting_calls(chain: EvmChain, pool: Address, halting: list[Address]) -> None:
@@ -214,7 +214,7 @@ async def check_halting_calls(chain: EvmChain, pool: Address, halting: list[Addr
     for provider in (Provider(chain.rpc), Provider(chain.rpc, GAS_CAP, "rejects")):
         reads = await reader(chain, provider)
         assert [await outcome(reads, call) for call in calls] == expected
-        assert provider.asked["eth_call"] <= 2 * len(calls), "nothing is retried"
+        assert provider.request_counts["eth_call"] <= 2 * len(calls), "nothing is retried"
         assert await asyncio.gather(*(outcome(reads, call) for call in calls)) == expected
         assert not reads.failures
 
@@ -247,7 +247,7 @@ async def test_return_data_beyond_the_limit_fails_without_retries(shared_chain: 
         for bomb in bombs:
             with pytest.raises(ChainReadError) as error:
                 await (await reader(chain, provider := Provider(chain.rpc))).read(Call(bomb, b""))
-            assert (error.value.reason, provider.asked["eth_call"]) == (Reason.TOO_MANY_READS, 1)
+            assert (error.value.reason, provider.request_counts["eth_call"]) == (Reason.TOO_MANY_READS, 1)
 
 
 async def test_failing_calls_take_the_documented_requests(shared_chain: SharedChain) -> None:
@@ -260,7 +260,7 @@ async def test_failing_calls_take_the_documented_requests(shared_chain: SharedCh
             calls = [Call(pool if n % 5 else target, (n + 8).to_bytes(32)) for n in range(200)]
             found = await asyncio.gather(*(outcome(batched, call) for call in calls))
             assert found[1::5] == [(3 * (n + 8)).to_bytes(32) for n in range(1, 200, 5)]
-            assert provider.asked["eth_call"] <= 2 + 40 * most
+            assert provider.request_counts["eth_call"] <= 2 + 40 * most
 
 
 @pytest.mark.parametrize("failed_requests", [1, 2, 3, 7])
@@ -276,8 +276,8 @@ async def test_batch_is_retried_after_an_outage(
 ) -> None:
     class Interrupted(Provider):
         async def request(self, method: str, *parameters: Any) -> Any:
-            if method == "eth_call" and self.asked["failed"] < failed_requests:
-                self.asked["failed"] += 1
+            if method == "eth_call" and self.request_counts["failed"] < failed_requests:
+                self.request_counts["failed"] += 1
                 raise failure
             return await super().request(method, *parameters)
 
@@ -285,7 +285,7 @@ async def test_batch_is_retried_after_an_outage(
     async with deployed(shared_chain, POSITIONS) as (chain, (pool,)):
         batched = await reader(chain, BudgetedRpc(provider := Interrupted(chain.rpc), ChainBudget(100), 10))
         assert await asyncio.gather(*map(batched.read, [Call(pool, bytes(32))] * 50)) == [bytes(32)] * 50
-        assert provider.asked["eth_call"] <= 3
+        assert provider.request_counts["eth_call"] <= 3
 
 
 async def test_slow_single_call_delays_no_other_and_counts_once(shared_chain: SharedChain) -> None:
@@ -331,12 +331,12 @@ async def test_batched_calls_equal_single_calls_on_go_ethereum(tmp_path: Path) -
         calls = [Call(address, (7).to_bytes(32)) for address in addresses]
         reads = await reader(chain, provider := Provider(chain.rpc))
         found = await asyncio.gather(*(outcome(reads, call) for call in calls))
-        assert provider.asked["eth_call"] == 2 + len(MADE_ALONE)
+        assert provider.request_counts["eth_call"] == 2 + len(MADE_ALONE)
         assert found == [await outcome(reads, call) for call in calls]
         reads = await reader(chain, provider := Provider(chain.rpc))
         found = await asyncio.gather(*(outcome(reads, Call(pool, n.to_bytes(32))) for n in range(8, 2_008)))
         assert found == [(3 * number).to_bytes(32) for number in range(8, 2_008)]
-        assert provider.asked["eth_call"] == 8
+        assert provider.request_counts["eth_call"] == 8
 
 
 async def test_quorum_of_endpoints_checks_a_batch_despite_different_gas_caps(
@@ -356,8 +356,8 @@ async def test_quorum_of_endpoints_checks_a_batch_despite_different_gas_caps(
         assert await asyncio.gather(*map(batched.read, calls)) == [
             (3 * n).to_bytes(32) for n in range(8, 508)
         ]
-        assert honest.asked["eth_call"] <= 10
-        other.lies = {f"{3 * 100:064x}": f"{1:064x}"}
+        assert honest.request_counts["eth_call"] <= 10
+        other.replacements = {f"{3 * 100:064x}": f"{1:064x}"}
         batched = await reader(chain, endpoints)
         found = await asyncio.gather(*map(batched.read, calls[90:95]), return_exceptions=True)
         assert isinstance(disputed := found.pop(2), ChainReadError)
@@ -377,7 +377,7 @@ async def test_batch_goes_to_the_archive_if_the_state_is_pruned(shared_chain: Sh
         assert (
             await asyncio.gather(*[batched.read(Call(pool, bytes(32))) for _ in range(9)]) == [bytes(32)] * 9
         )
-        assert archive.asked["eth_call"] == 2
+        assert archive.request_counts["eth_call"] == 2
 
 
 LIQUIDATOR = """
@@ -430,4 +430,4 @@ async def test_release_reads_2000_positions_within_its_default_limits(
             chain=ChainReader(head.number, head.timestamp, reads),
         )
         assert INT.decode(await performer.perform(work, TIMEOUT_S)) == 3 * (sum(range(2_000)) - 7) - 36
-        assert endpoint.asked.total() <= 20
+        assert endpoint.request_counts.total() <= 20

@@ -110,7 +110,7 @@ async def test_a_state_that_the_endpoint_has_let_go_of_is_named_at_once(reading)
         old = await now(world)
         for _ in range(101):
             await world.mine()
-        endpoint.forgets = True
+        endpoint.prunes_state = True
         with pytest.raises(ChainReadError) as error:
             await at(old).balance(world.admin.address)
         assert error.value.reason is Reason.STATE_UNAVAILABLE
@@ -140,11 +140,11 @@ async def test_reads_have_limits(reading) -> None:
             await chain.events(world.chain.state_machine, PAID, since=500_001)
         for _ in range(MAX_READS - 1):
             await chain.balance(world.admin.address)
-        asked = endpoint.asked.total()
+        asked = endpoint.request_counts.total()
         with pytest.raises(ChainReadError) as error:
             await chain.balance(world.admin.address)
         assert error.value.reason is Reason.TOO_MANY_READS
-        assert endpoint.asked.total() == asked
+        assert endpoint.request_counts.total() == asked
         assert BlockNumber(chain.block) == chain.block
 
 
@@ -155,7 +155,7 @@ async def test_an_endpoint_that_goes_on_refusing_is_named_before_the_handler_s_t
     async with reading() as (world, endpoint, at):
         chain = at(await now(world), timeout_s=3_600.0)
         await chain.balance(world.admin.address)
-        endpoint.refuses = "the method is not offered"
+        endpoint.rpc_error = "the method is not offered"
         with pytest.raises(ChainReadError, match="not offered") as error:
             await chain.balance(world.admin.address)
         assert error.value.reason is Reason.ENDPOINT_REFUSED
@@ -228,9 +228,9 @@ async def test_header_is_free_and_stays_that_of_the_reads_after_a_reorg(reading)
         chain, head = at(await now(world)), await world.chain.head()
         await chain.balance(world.admin.address)
         await world.reorg(2)
-        asked = endpoint.asked.total()
+        asked = endpoint.request_counts.total()
         assert {(await chain.header()).hash for _ in range(MAX_READS + 1)} == {head.hash}
-        assert endpoint.asked.total() == asked
+        assert endpoint.request_counts.total() == asked
         for read in (chain.ago(blocks=1), chain.header(head.number - 1)):
             with pytest.raises(ChainReadError) as error:
                 await read

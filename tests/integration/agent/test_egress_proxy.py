@@ -372,7 +372,7 @@ async def test_host_process_reaches_a_proxy_over_tls(world: World) -> None:
 
 @pytest.mark.parametrize("answer", [b"", b"\x05\xff\r\n\r\n"], ids=["hangs up", "speaks no HTTP"])
 async def test_proxy_that_opens_no_tunnel_is_named_and_a_post_is_retried(world: World, answer: bytes) -> None:
-    world.proxy.broken_answers = [answer] * 2
+    world.proxy.broken_responses = [answer] * 2
     gateway = await world.gateway(retries=0)
     assert await reply_to(gateway, world.url()) == {
         "reason": "http_unreachable",

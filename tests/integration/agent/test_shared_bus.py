@@ -8,7 +8,16 @@ from pathlib import Path
 
 import pytest
 from support.closed_port import CLOSED_URL
-from support.servers.secured_bus import AGGREGATOR, ALICE, EXECUTION, SET, end, next_of, observer, secured_bus
+from support.servers.secured_bus import (
+    AGGREGATOR,
+    ALICE,
+    EXECUTION,
+    SET,
+    cancel_task,
+    next_of,
+    observer,
+    secured_bus,
+)
 from support.waiting import TIMEOUT_S, eventually
 
 from agent.bus_identity import resolve_bus_config
@@ -70,7 +79,7 @@ class Agent:
             await self.until_counted()
             yield received
         finally:
-            await end(task)
+            await cancel_task(task)
 
 
 @pytest.mark.processes

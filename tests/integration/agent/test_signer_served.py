@@ -201,7 +201,7 @@ async def test_a_key_that_hangs_holds_up_nobody_who_asks_for_something_else(tmp_
                 asking(agent, remote.attest, samples.unsigned(b"a", slot=slot, began=BEGAN))
                 for slot in (samples.SLOT._replace(round=Round(round)) for round in range(20))
             ]
-            await eventually(lambda: key.asked >= 5)
+            await eventually(lambda: key.sign_count >= 5)
             await asking(agent, remote.read_signed_history, samples.OBSERVATION_SLOT)
             assert not any(task.done() for task in signing)
             key.let.set()

@@ -17,14 +17,14 @@ from support.servers.secured_bus import (
     SecuredBus,
     agent,
     aggregator,
-    answer,
+    cancel_task,
     cluster,
-    end,
-    hearing,
     next_of,
-    request,
+    request_subject,
+    response_subject,
     secured_bus,
-    until,
+    subscribed,
+    until_received,
 )
 from support.waiting import TIMEOUT_S, eventually
 
@@ -74,7 +74,7 @@ async def test_a_server_that_has_a_name_and_no_others_beside_it_works_alone(tmp_
     async with secured_bus(tmp_path, place=alone) as bus:
         asking = await bus.connect(aggregator())
         await asking.ensure_streams(STREAMS)
-        await asking.publish(request(), b"work")
+        await asking.publish(request_subject(), b"work")
 
 
 async def test_servers_find_each_other_by_what_their_certificates_are_for(tmp_path: Path) -> None:
@@ -87,7 +87,7 @@ async def test_servers_find_each_other_by_what_their_certificates_are_for(tmp_pa
     async with secured_bus(tmp_path, place=Topology(tuple(servers))) as bus:
         asking = await bus.connect(aggregator(), publish_timeout_s=ELECTION_S)
         await asking.ensure_streams(STREAMS)
-        await asking.publish(request(), b"work")
+        await asking.publish(request_subject(), b"work")
         said = "".join(server.log.read_text() for server in bus.servers.values())
     assert "Route connection created" in said
     assert "TLS route handshake error" not in said
@@ -101,14 +101,14 @@ async def asking_on_and_on(node: NatsBus) -> AsyncIterator[list[bytes]]:
     async def ask() -> None:
         for number in itertools.count():
             data = str(number).encode()
-            await node.publish(request(), data)
+            await node.publish(request_subject(), data)
             acknowledged.append(data)
 
     task = asyncio.create_task(ask())
     try:
         yield acknowledged
     finally:
-        await end(task)
+        await cancel_task(task)
 
 
 async def until_longer(acknowledged: list[bytes]) -> None:
@@ -118,13 +118,13 @@ async def until_longer(acknowledged: list[bytes]) -> None:
 
 async def test_three_servers_keep_what_is_said_and_how_far_each_node_has_read(pair: Pair) -> None:
     async with (
-        hearing(pair.alice, "PHASES", agent_consumer_name(ALICE)) as requests,
-        hearing(pair.asking, "RESPONSES", aggregator_consumer_name(AGGREGATOR)) as answers,
+        subscribed(pair.alice, "PHASES", agent_consumer_name(ALICE)) as requests,
+        subscribed(pair.asking, "RESPONSES", aggregator_consumer_name(AGGREGATOR)) as answers,
     ):
-        await pair.asking.publish(request(), b"work")
-        assert await next_of(requests) == (request(), b"work")
-        await pair.alice.publish(answer(ALICE), b"done")
-        assert await next_of(answers) == (answer(ALICE), b"done")
+        await pair.asking.publish(request_subject(), b"work")
+        assert await next_of(requests) == (request_subject(), b"work")
+        await pair.alice.publish(response_subject(ALICE), b"done")
+        assert await next_of(answers) == (response_subject(ALICE), b"done")
         stream = await pair.asking.jetstream.stream_info("PHASES")
         assert stream.config.num_replicas == 3
     # An agent may not look at its consumer, but making it again says the same.
@@ -137,24 +137,24 @@ async def test_three_servers_keep_what_is_said_and_how_far_each_node_has_read(pa
 async def test_acknowledged_messages_survive_loss_of_the_leader(pair: Pair) -> None:
     async with (
         asking_on_and_on(pair.asking) as acknowledged,
-        hearing(pair.alice, "PHASES", agent_consumer_name(ALICE)) as requests,
+        subscribed(pair.alice, "PHASES", agent_consumer_name(ALICE)) as requests,
     ):
         await until_longer(acknowledged)
         await (await pair.leader()).kill()
         await until_longer(acknowledged)
-        await until(requests, *acknowledged)
+        await until_received(requests, *acknowledged)
 
 
 async def test_servers_are_started_anew_one_by_one_and_nothing_is_lost(pair: Pair) -> None:
     async with (
         asking_on_and_on(pair.asking) as acknowledged,
-        hearing(pair.alice, "PHASES", agent_consumer_name(ALICE)) as requests,
+        subscribed(pair.alice, "PHASES", agent_consumer_name(ALICE)) as requests,
     ):
         for server in pair.bus.servers.values():
             await server.stop()
             await server.start_process()
             await until_longer(acknowledged)
-        await until(requests, *acknowledged)
+        await until_received(requests, *acknowledged)
 
 
 @pytest.mark.parametrize("limit", [("BATCH", 8), ("BATCH_BYTES", 4_000)], ids=["messages", "bytes"])
@@ -165,15 +165,15 @@ async def test_a_backlog_of_full_batches_arrives_once_and_in_order(
     monkeypatch.setattr(nats_consumer, *limit)
     backlog = [str(number).encode() for number in range(200)]
     for data in backlog:
-        await pair.asking.publish(request(), data)
-    async with hearing(pair.alice, "PHASES", agent_consumer_name(ALICE)) as requests:
+        await pair.asking.publish(request_subject(), data)
+    async with subscribed(pair.alice, "PHASES", agent_consumer_name(ALICE)) as requests:
         for data in backlog:
-            assert await next_of(requests) == (request(), data)
+            assert await next_of(requests) == (request_subject(), data)
 
 
 async def test_a_cluster_without_a_majority_is_waited_for(pair: Pair) -> None:
-    async with hearing(pair.alice, "PHASES", agent_consumer_name(ALICE)) as requests:
-        await pair.asking.publish(request(), b"before")
+    async with subscribed(pair.alice, "PHASES", agent_consumer_name(ALICE)) as requests:
+        await pair.asking.publish(request_subject(), b"before")
         await next_of(requests)
         leader = await pair.leader()
         first, second = [server for server in pair.bus.servers.values() if server is not leader]
@@ -182,12 +182,12 @@ async def test_a_cluster_without_a_majority_is_waited_for(pair: Pair) -> None:
         hurried = await pair.bus.connect(aggregator(), publish_timeout_s=3.0)
         hurried.streams.wanted.update({spec.name: spec for spec in STREAMS})
         with pytest.raises(BusError) as caught:
-            await hurried.publish(request(), b"hurried")
+            await hurried.publish(request_subject(), b"hurried")
         assert caught.value.reason is Reason.BUS_UNREACHABLE
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(pair.asking.publish(request(), b"patient"))
+            tasks.create_task(pair.asking.publish(request_subject(), b"patient"))
             await first.start_process()
-        await until(requests, b"patient")
+        await until_received(requests, b"patient")
 
 
 async def test_a_stream_that_one_server_keeps_gets_two_more_and_never_fewer(tmp_path: Path) -> None:

@@ -13,16 +13,16 @@ from support.servers.secured_bus import (
     SecuredBus,
     agent,
     aggregator,
-    answer,
     cluster,
-    hearing,
     next_of,
     observer,
     publish_timeout,
-    request,
+    request_subject,
+    response_subject,
     secured_bus,
     site,
-    until,
+    subscribed,
+    until_received,
 )
 from support.waiting import TIMEOUT_S, eventually
 
@@ -76,13 +76,13 @@ async def test_a_site_s_nodes_work_with_a_cluster(tmp_path: Path, behind: tuple[
         )
         await asking.ensure_streams(STREAMS)
         async with (
-            hearing(alice, "PHASES", ALICE_S) as requests,
-            hearing(asking, "RESPONSES", AGGREGATOR_S) as answers,
+            subscribed(alice, "PHASES", ALICE_S) as requests,
+            subscribed(asking, "RESPONSES", AGGREGATOR_S) as answers,
         ):
-            await asking.publish(request(), b"work")
-            assert await next_of(requests) == (request(), b"work")
-            await alice.publish(answer(ALICE), b"done")
-            assert await next_of(answers) == (answer(ALICE), b"done")
+            await asking.publish(request_subject(), b"work")
+            assert await next_of(requests) == (request_subject(), b"work")
+            await alice.publish(response_subject(ALICE), b"done")
+            assert await next_of(answers) == (response_subject(ALICE), b"done")
 
 
 async def test_a_node_behind_a_site_s_server_learns_what_it_may_do(sites: Sites) -> None:
@@ -93,32 +93,32 @@ async def test_a_node_behind_a_site_s_server_learns_what_it_may_do(sites: Sites)
 
 
 async def test_a_site_that_was_away_hears_what_was_said_meanwhile(sites: Sites) -> None:
-    async with hearing(sites.alice, "PHASES", ALICE_S) as requests:
-        await sites.asking.publish(request(), b"before")
+    async with subscribed(sites.alice, "PHASES", ALICE_S) as requests:
+        await sites.asking.publish(request_subject(), b"before")
         await next_of(requests)
         await sites.bus.servers["site"].kill()
         for data in (b"1", b"2"):
-            await sites.asking.publish(request(), data)
+            await sites.asking.publish(request_subject(), data)
         await sites.bus.servers["site"].start_process()
-        await until(requests, b"1", b"2")
+        await until_received(requests, b"1", b"2")
 
 
 async def test_a_site_whose_link_was_gone_goes_on_when_it_is_back(sites: Sites) -> None:
     async with (
-        hearing(sites.alice, "PHASES", ALICE_S) as requests,
-        hearing(sites.asking, "RESPONSES", AGGREGATOR_S) as answers,
+        subscribed(sites.alice, "PHASES", ALICE_S) as requests,
+        subscribed(sites.asking, "RESPONSES", AGGREGATOR_S) as answers,
     ):
-        await sites.asking.publish(request(), b"before")
+        await sites.asking.publish(request_subject(), b"before")
         await next_of(requests)
         await sites.bus.server.kill()
         with pytest.raises(BusError) as caught, publish_timeout(sites.alice, 2.0):
-            await sites.alice.publish(answer(ALICE), b"into the void")
+            await sites.alice.publish(response_subject(ALICE), b"into the void")
         assert caught.value.reason is Reason.BUS_UNREACHABLE
         await sites.bus.server.start_process()
-        await sites.asking.publish(request(), b"after")
-        await until(requests, b"after")
-        await sites.alice.publish(answer(ALICE), b"done")
-        await until(answers, b"done")
+        await sites.asking.publish(request_subject(), b"after")
+        await until_received(requests, b"after")
+        await sites.alice.publish(response_subject(ALICE), b"done")
+        await until_received(answers, b"done")
         assert sites.alice.client.stats["reconnects"] == 0
 
 
@@ -129,20 +129,20 @@ async def test_hub_enforces_permissions_that_a_leaf_server_omits(sites: Sites) -
     public = users.read_text("utf-8").partition("nkey: ")[2].partition(",")[0]
     users.write_text(f"authorization {{ users: [ {{ nkey: {public} }} ] }}", "utf-8")
     await server.reload()
-    async with hearing(sites.asking, "RESPONSES", AGGREGATOR_S) as answers:
+    async with subscribed(sites.asking, "RESPONSES", AGGREGATOR_S) as answers:
         overheard = await sites.alice.client.subscribe(">")
         for subject in (
-            answer(BOB),
-            request(),
+            response_subject(BOB),
+            request_subject(),
             "$JS.API.STREAM.DELETE.PHASES",
             "$JS.API.STREAM.PURGE.RESPONSES",
         ):
             await sites.alice.client.publish(subject, b"{}")
         bob = await sites.bus.connect(agent(BOB))
-        await bob.publish(answer(BOB), b"truly Bob's")
-        assert await next_of(answers) == (answer(BOB), b"truly Bob's")
-        await sites.alice.publish(answer(ALICE), b"mine")
-        assert await next_of(answers) == (answer(ALICE), b"mine")
+        await bob.publish(response_subject(BOB), b"truly Bob's")
+        assert await next_of(answers) == (response_subject(BOB), b"truly Bob's")
+        await sites.alice.publish(response_subject(ALICE), b"mine")
+        assert await next_of(answers) == (response_subject(ALICE), b"mine")
         heard = [await overheard.next_msg(timeout=TIMEOUT_S) for _ in range(overheard.pending_msgs)]
         assert b"truly Bob's" not in {message.data for message in heard}
     console = await sites.bus.connect(observer())

@@ -11,11 +11,11 @@ from support.servers.secured_bus import (
     SecuredBus,
     agent,
     aggregator,
-    answer,
-    hearing,
     next_of,
-    request,
+    request_subject,
+    response_subject,
     secured_bus,
+    subscribed,
 )
 
 from hourglass.bus.node_health import find_denied_subjects, inspect_server
@@ -44,17 +44,17 @@ async def test_nothing_is_stored_and_no_message_is_taken(bus: SecuredBus) -> Non
         "it may make them, and has not"
     )
     await anne.ensure_streams(STREAMS)
-    async with hearing(alice, "PHASES", agent_consumer_name(ALICE)) as heard:
-        await anne.publish(request(), b"first")
-        assert await next_of(heard) == (request(), b"first")
-    await anne.publish(request(), b"second")
+    async with subscribed(alice, "PHASES", agent_consumer_name(ALICE)) as heard:
+        await anne.publish(request_subject(), b"first")
+        assert await next_of(heard) == (request_subject(), b"first")
+    await anne.publish(request_subject(), b"second")
     assert await find_denied_subjects(alice, agent_access(ALICE, (SET,))) == ()
     assert await find_denied_subjects(anne, aggregator().access) == ()
-    async with hearing(alice, "PHASES", agent_consumer_name(ALICE)) as heard:
-        assert await next_of(heard) == (request(), b"second"), "the consumer's own, still"
-    async with hearing(anne, "RESPONSES", aggregator_consumer_name(AGGREGATOR)) as heard:
-        await alice.publish(answer(ALICE), b"the only one")
-        assert await next_of(heard) == (answer(ALICE), b"the only one")
+    async with subscribed(alice, "PHASES", agent_consumer_name(ALICE)) as heard:
+        assert await next_of(heard) == (request_subject(), b"second"), "the consumer's own, still"
+    async with subscribed(anne, "RESPONSES", aggregator_consumer_name(AGGREGATOR)) as heard:
+        await alice.publish(response_subject(ALICE), b"the only one")
+        assert await next_of(heard) == (response_subject(ALICE), b"the only one")
 
 
 async def test_what_is_forbidden_is_named(bus: SecuredBus) -> None:

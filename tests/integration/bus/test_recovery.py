@@ -18,12 +18,12 @@ from support.servers.secured_bus import (
     SecuredBus,
     agent,
     aggregator,
-    answer,
+    cancel_task,
     cluster,
-    end,
-    hearing,
+    response_subject,
     secured_bus,
-    until,
+    subscribed,
+    until_received,
 )
 from support.waiting import eventually
 
@@ -94,7 +94,7 @@ async def running(tmp_path: Path) -> AsyncIterator[Cluster]:
         for node in (*aggregators, alice):
             await node.ensure_streams(STREAMS, ELECTION_S)
         received = [
-            await stack.enter_async_context(hearing(node, "RESPONSES", aggregator_consumer_name(address)))
+            await stack.enter_async_context(subscribed(node, "RESPONSES", aggregator_consumer_name(address)))
             for node, address in zip(aggregators, AGGREGATORS, strict=True)
         ]
         running = Cluster(bus, alice, aggregators, received, [], logs)
@@ -102,12 +102,12 @@ async def running(tmp_path: Path) -> AsyncIterator[Cluster]:
         async def keep_answering() -> None:
             for number in itertools.count():
                 with suppress(BusError):
-                    await alice.publish(answer(ALICE), b"%d" % number)
+                    await alice.publish(response_subject(ALICE), b"%d" % number)
                     running.confirmed.append(b"%d" % number)
                 # Real time: the pause sets the rate of the load.
                 await asyncio.sleep(0.2)
 
-        stack.push_async_callback(end, asyncio.create_task(keep_answering()))
+        stack.push_async_callback(cancel_task, asyncio.create_task(keep_answering()))
         await running.until_answers_arrive()
         yield running
     assert not [line for line in logs if line.get("reason") == Reason.BUS_FULL.code]
@@ -175,4 +175,4 @@ async def test_rolling_restart_keeps_every_answer(running: Cluster) -> None:
     assert (await reader.jetstream.stream_info("RESPONSES")).state.first_seq == 1
     assert running.replacements == 0
     for queue in running.received:
-        await until(queue, *confirmed[5:])
+        await until_received(queue, *confirmed[5:])

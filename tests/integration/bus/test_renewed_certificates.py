@@ -6,7 +6,15 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
-from support.servers.secured_bus import ALICE, ELECTION_S, agent, aggregator, cluster, request, secured_bus
+from support.servers.secured_bus import (
+    ALICE,
+    ELECTION_S,
+    agent,
+    aggregator,
+    cluster,
+    request_subject,
+    secured_bus,
+)
 from support.waiting import eventually
 from typer.testing import CliRunner
 
@@ -40,7 +48,7 @@ async def test_the_command_renews_a_running_server_s_certificate_and_no_node_is_
         assert before is not None
         assert after is not None
         assert after > before
-        await anne.publish(request(), b"work")
+        await anne.publish(request_subject(), b"work")
         assert anne.client.stats["reconnects"] == 0
         await bus.connect(agent(ALICE))
 
@@ -67,7 +75,7 @@ async def test_the_servers_of_a_cluster_reload_theirs_and_still_admit_each_other
         first, *_ = bus.servers.values()
         await first.kill()
         await first.start_process()
-        await anne.publish(request(), b"work")
+        await anne.publish(request_subject(), b"work")
         found = (await anne.jetstream.stream_info("PHASES")).cluster
         assert found is not None
         assert len(found.replicas or ()) == 2

@@ -16,14 +16,14 @@ from support.servers.secured_bus import (
     SecuredBus,
     agent,
     aggregator,
-    answer,
-    hearing,
     next_of,
     observer,
     publish_timeout,
-    request,
+    request_subject,
+    response_subject,
     secured_bus,
     site,
+    subscribed,
 )
 from support.waiting import TIMEOUT_S, eventually
 
@@ -88,13 +88,13 @@ async def test_requests_and_answers_travel(bus: SecuredBus) -> None:
     await asking.ensure_streams(STREAMS)
     await alice.ensure_streams(STREAMS)
     async with (
-        hearing(alice, "PHASES", ALICE_S) as requests,
-        hearing(asking, "RESPONSES", aggregator_consumer_name(AGGREGATOR)) as answers,
+        subscribed(alice, "PHASES", ALICE_S) as requests,
+        subscribed(asking, "RESPONSES", aggregator_consumer_name(AGGREGATOR)) as answers,
     ):
-        await asking.publish(request(), b"work")
-        assert await next_of(requests) == (request(), b"work")
-        await alice.publish(answer(ALICE), b"done")
-        assert await next_of(answers) == (answer(ALICE), b"done")
+        await asking.publish(request_subject(), b"work")
+        assert await next_of(requests) == (request_subject(), b"work")
+        await alice.publish(response_subject(ALICE), b"done")
+        assert await next_of(answers) == (response_subject(ALICE), b"done")
 
 
 @pytest.mark.parametrize("is_site", [False, True], ids=["one server", "a site's own server"])
@@ -106,9 +106,9 @@ async def test_acknowledgements_arrive_as_nats_2_16_wants_them(tmp_path: Path, i
             await bus.connect(member) for member in (aggregator(), agent(ALICE), observer())
         ]
         await asking.ensure_streams(STREAMS)
-        async with hearing(alice, "PHASES", ALICE_S) as requests:
-            await asking.publish(request(), b"work")
-            assert await next_of(requests) == (request(), b"work")
+        async with subscribed(alice, "PHASES", ALICE_S) as requests:
+            await asking.publish(request_subject(), b"work")
+            assert await next_of(requests) == (request_subject(), b"work")
             name = consumer_name(ALICE_S, inbox_prefix(alice.config))
 
             async def is_acknowledged() -> bool:
@@ -124,12 +124,12 @@ async def test_a_node_changes_its_key_when_it_likes_while_both_hold(bus: Secured
     asking, alice = await bus.connect(aggregator()), await bus.connect(agent(ALICE))
     await asking.ensure_streams(STREAMS)
     assert (await bus.change(aggregator(), changed, with_former_keys=True)).rekeyed == (changed.name,)
-    await alice.publish(answer(ALICE), b"by the former key")
+    await alice.publish(response_subject(ALICE), b"by the former key")
     again = await bus.connect(changed, nkey_seed_file=seed)
-    await again.publish(answer(ALICE), b"by the new one")
+    await again.publish(response_subject(ALICE), b"by the new one")
     await bus.change(aggregator(), changed)
-    assert (await refusal(alice.publish(answer(ALICE), b"x"))).reason is Reason.BUS_DENIED
-    await again.publish(answer(ALICE), b"still")
+    assert (await refusal(alice.publish(response_subject(ALICE), b"x"))).reason is Reason.BUS_DENIED
+    await again.publish(response_subject(ALICE), b"still")
 
 
 async def test_publishing_as_another_operator_is_denied_immediately(bus: SecuredBus) -> None:
@@ -138,15 +138,20 @@ async def test_publishing_as_another_operator_is_denied_immediately(bus: Secured
         await bus.connect(agent(ALICE), publish_timeout_s=NEVER_S),
     )
     await asking.ensure_streams(STREAMS)
-    error = await refusal(alice.publish(answer(BOB), b"forged"))
+    error = await refusal(alice.publish(response_subject(BOB), b"forged"))
     assert error.reason is Reason.BUS_DENIED
-    assert answer(BOB) in error.detail
-    await alice.publish(answer(ALICE), b"her own is taken all the same")
+    assert response_subject(BOB) in error.detail
+    await alice.publish(response_subject(ALICE), b"her own is taken all the same")
 
 
 @pytest.mark.parametrize(
     "subject",
-    [request(), request("propose"), answer(ALICE).replace("-1.", "-2."), "anything"],
+    [
+        request_subject(),
+        request_subject("propose"),
+        response_subject(ALICE).replace("-1.", "-2."),
+        "anything",
+    ],
     ids=["a request", "a proposal", "another operator set", "a subject of nobody's"],
 )
 async def test_an_operator_says_nothing_but_answers_to_its_own_sets(bus: SecuredBus, subject: str) -> None:
@@ -179,10 +184,10 @@ async def test_an_operator_touches_no_stream_and_no_consumer_but_its_own(
 async def test_an_operator_says_nothing_longer_than_an_answer(bus: SecuredBus) -> None:
     asking, alice = await bus.connect(aggregator()), await bus.connect(agent(ALICE))
     await asking.ensure_streams(STREAMS)
-    await alice.publish(answer(ALICE), bytes(MAX_RESPONSE_BYTES))
+    await alice.publish(response_subject(ALICE), bytes(MAX_RESPONSE_BYTES))
     with pytest.raises(BusError), publish_timeout(alice, 2.0):
-        await alice.publish(answer(ALICE), bytes(MAX_MESSAGE_BYTES))
-    await asking.publish(request(), bytes(MAX_MESSAGE_BYTES))
+        await alice.publish(response_subject(ALICE), bytes(MAX_MESSAGE_BYTES))
+    await asking.publish(request_subject(), bytes(MAX_MESSAGE_BYTES))
     await eventually(lambda: "maximum payload exceeded" in bus.server.log.read_text())
 
 
@@ -194,7 +199,7 @@ async def test_an_operator_s_connection_has_few_subscriptions(bus: SecuredBus) -
     await eventually(lambda: "maximum subscriptions exceeded" in bus.server.log.read_text())
 
 
-@pytest.mark.parametrize("subject", [">", "attest.>", answer(BOB), "_INBOX.>", "bob's inbox"])
+@pytest.mark.parametrize("subject", [">", "attest.>", response_subject(BOB), "_INBOX.>", "bob's inbox"])
 async def test_an_operator_overhears_nobody(bus: SecuredBus, subject: str) -> None:
     alice, seed = await bus.connect(agent(ALICE)), bus.config(agent(BOB)).nkey_seed_file
     assert seed is not None
@@ -206,13 +211,13 @@ async def test_an_operator_overhears_nobody(bus: SecuredBus, subject: str) -> No
 async def test_not_even_an_aggregator_deletes_what_was_said(bus: SecuredBus, deed: str) -> None:
     asking = await bus.connect(aggregator())
     assert (await refusal(ask(asking, f"$JS.API.STREAM.{deed}"))).reason is Reason.BUS_DENIED
-    assert (await refusal(asking.publish(answer(ALICE), b"forged"))).reason is Reason.BUS_DENIED
+    assert (await refusal(asking.publish(response_subject(ALICE), b"forged"))).reason is Reason.BUS_DENIED
 
 
 async def test_an_observer_hears_nobody_but_by_reading_and_says_nothing(bus: SecuredBus) -> None:
     console = await bus.connect(observer())
     assert (await refusal(listen(console, "attest.>"))).reason is Reason.BUS_DENIED
-    assert (await refusal(console.publish(request(), b"x"))).reason is Reason.BUS_DENIED
+    assert (await refusal(console.publish(request_subject(), b"x"))).reason is Reason.BUS_DENIED
 
 
 async def test_an_observer_reads_what_was_said_before_it_came_and_takes_it_from_nobody(
@@ -220,8 +225,8 @@ async def test_an_observer_reads_what_was_said_before_it_came_and_takes_it_from_
 ) -> None:
     asking, console = await bus.connect(aggregator()), await bus.connect(observer())
     await asking.ensure_streams(STREAMS)
-    await asking.publish(request(), b"work")
-    await asking.publish(request("task"), b"more")
+    await asking.publish(request_subject(), b"work")
+    await asking.publish(request_subject("task"), b"more")
     for _ in range(2):
         assert [kept.data async for kept in console.read("PHASES", (">",))] == [b"work", b"more"]
     assert await console.consumer_state("PHASES", agent_consumer_name(ALICE)) is None, "it may ask"
@@ -242,7 +247,7 @@ async def test_reply_subject_cannot_invoke_the_jetstream_api(
     nothing is empty, as an order to delete a stream is."""
     asking, node = await bus.connect(aggregator()), await bus.connect(who)
     await asking.ensure_streams(STREAMS)
-    await asking.publish(request(), b"work")
+    await asking.publish(request_subject(), b"work")
     await pull_into(node, who, f"$JS.API.STREAM.{verb}.PHASES", filter_subject="task.>")
     assert (await asking.jetstream.stream_info("PHASES")).state.messages == 1
 
@@ -252,15 +257,15 @@ async def test_reply_subject_cannot_publish_on_other_nodes_subjects(bus: Secured
     """Else the copies of a request would be requests, and be copied in their turn."""
     asking, node = await bus.connect(aggregator()), await bus.connect(who)
     await asking.ensure_streams(STREAMS)
-    await asking.publish(request(), b"work")
-    await pull_into(node, who, request())
-    await pull_into(node, who, answer(BOB))
+    await asking.publish(request_subject(), b"work")
+    await pull_into(node, who, request_subject())
+    await pull_into(node, who, response_subject(BOB))
     if who.access.publishes:
-        await node.client.publish(answer(ALICE), b"mine", reply=answer(BOB))
-        await node.publish(answer(ALICE), b"mine, too")
+        await node.client.publish(response_subject(ALICE), b"mine", reply=response_subject(BOB))
+        await node.publish(response_subject(ALICE), b"mine, too")
     console = await bus.connect(observer())
     assert [kept.data async for kept in console.read("PHASES", (">",))] == [b"work"]
-    assert [kept async for kept in console.read("RESPONSES", (answer(BOB),))] == []
+    assert [kept async for kept in console.read("RESPONSES", (response_subject(BOB),))] == []
 
 
 @pytest.mark.parametrize("way", ["as an answer", "unasked"])
@@ -273,11 +278,11 @@ async def test_operator_cannot_drain_other_nodes_consumers(
     monkeypatch.setattr("hourglass.bus.nats_consumer.ACK_WAIT_S", 2 * TIMEOUT_S)
     await asking.ensure_streams(STREAMS)
     async with (
-        hearing(bob, "PHASES", BOB_S) as requests,
-        hearing(asking, "RESPONSES", aggregator_consumer_name(AGGREGATOR)) as answers,
+        subscribed(bob, "PHASES", BOB_S) as requests,
+        subscribed(asking, "RESPONSES", aggregator_consumer_name(AGGREGATOR)) as answers,
     ):
-        await asking.publish(request(), b"first")
-        await bob.publish(answer(BOB), b"first")
+        await asking.publish(request_subject(), b"first")
+        await bob.publish(response_subject(BOB), b"first")
         await next_of(requests)
         await next_of(answers)
         if way == "unasked":
@@ -287,8 +292,8 @@ async def test_operator_cannot_drain_other_nodes_consumers(
         else:
             await pull_into(alice, agent(ALICE), pull_subject("PHASES", BOB_S), ack_policy="explicit")
         for number in range(5):
-            await asking.publish(request(), b"%d" % number)
-            await bob.publish(answer(BOB), b"%d" % number)
+            await asking.publish(request_subject(), b"%d" % number)
+            await bob.publish(response_subject(BOB), b"%d" % number)
         async with asyncio.timeout(TIMEOUT_S):
             assert [(await requests.get()).data for _ in range(5)] == [b"0", b"1", b"2", b"3", b"4"]
             assert [(await answers.get()).data for _ in range(5)] == [b"0", b"1", b"2", b"3", b"4"]
@@ -303,9 +308,9 @@ async def test_a_server_whose_settings_know_no_key_in_a_consumer_s_name_is_heard
     await bus.server.reload()
     asking, bob = await bus.connect(aggregator()), await bus.connect(agent(BOB))
     await asking.ensure_streams(STREAMS)
-    async with hearing(bob, "PHASES", BOB_S) as requests:
-        await asking.publish(request(), b"work")
-        assert await next_of(requests) == (request(), b"work")
+    async with subscribed(bob, "PHASES", BOB_S) as requests:
+        await asking.publish(request_subject(), b"work")
+        assert await next_of(requests) == (request_subject(), b"work")
 
 
 async def test_an_observer_sees_when_a_node_last_took_a_message_also_after_a_change_of_its_key(
@@ -316,8 +321,8 @@ async def test_an_observer_sees_when_a_node_last_took_a_message_also_after_a_cha
     await asking.ensure_streams(STREAMS)
     took = []
     for number in range(2):
-        async with hearing(bob, "PHASES", BOB_S) as requests:
-            await asking.publish(request(), b"%d" % number)
+        async with subscribed(bob, "PHASES", BOB_S) as requests:
+            await asking.publish(request_subject(), b"%d" % number)
             while (await next_of(requests))[1] != b"%d" % number:
                 pass
         seen = await console.consumer_state("PHASES", BOB_S)
@@ -372,7 +377,7 @@ async def test_what_one_server_refuses_another_may_grant(bus: SecuredBus, tmp_pa
         url = f"{other.server.url},{bus.server.url}"
         for _ in range(5):  # the client tries them in any order
             alice = await bus.connect(agent(ALICE), url=url)
-            assert (await refusal(alice.publish(answer(BOB), b"x"))).reason is Reason.BUS_DENIED
+            assert (await refusal(alice.publish(response_subject(BOB), b"x"))).reason is Reason.BUS_DENIED
         assert (await refusal(bus.connect(agent(ALICE), url=other.server.url))).reason is Reason.BUS_UNTRUSTED
 
 
@@ -450,32 +455,32 @@ async def test_operators_wait_for_a_wiped_bus_until_an_aggregator_has_made_it_ag
     asking, alice = await bus.connect(aggregator()), await bus.connect(agent(ALICE))
     await asking.ensure_streams(STREAMS)
     await alice.ensure_streams(STREAMS)
-    async with hearing(alice, "PHASES", ALICE_S) as requests:
-        await asking.publish(request(), b"before")
+    async with subscribed(alice, "PHASES", ALICE_S) as requests:
+        await asking.publish(request_subject(), b"before")
         await next_of(requests)
         await bus.server.kill()
         bus.server.delete_store()
         await bus.server.start_process()
         with publish_timeout(alice, 5.0):
-            error = await refusal(alice.publish(answer(ALICE), b"too early"))
+            error = await refusal(alice.publish(response_subject(ALICE), b"too early"))
         assert error.reason is Reason.BUS_UNREACHABLE
-        await asking.publish(request(), b"after")
-        assert await next_of(requests) == (request(), b"after")
-        await alice.publish(answer(ALICE), b"done")
+        await asking.publish(request_subject(), b"after")
+        assert await next_of(requests) == (request_subject(), b"after")
+        await alice.publish(response_subject(ALICE), b"done")
 
 
 async def test_who_has_left_is_cut_off_and_who_stays_notices_nothing(bus: SecuredBus) -> None:
     asking, alice, bob = [await bus.connect(member) for member in (aggregator(), agent(ALICE), agent(BOB))]
     await asking.ensure_streams(STREAMS)
-    async with hearing(alice, "PHASES", ALICE_S) as hers, hearing(bob, "PHASES", BOB_S) as his:
-        await asking.publish(request(), b"both")
+    async with subscribed(alice, "PHASES", ALICE_S) as hers, subscribed(bob, "PHASES", BOB_S) as his:
+        await asking.publish(request_subject(), b"both")
         assert await next_of(hers) == await next_of(his)
 
         changes = await bus.change(agent(ALICE), aggregator())
         assert changes.removed == (BOB_S, observer().name)
-        await asking.publish(request(), b"hers alone")
-        assert await next_of(hers) == (request(), b"hers alone")
-        assert (await refusal(bob.publish(answer(BOB), b"x"))).reason is Reason.BUS_DENIED
+        await asking.publish(request_subject(), b"hers alone")
+        assert await next_of(hers) == (request_subject(), b"hers alone")
+        assert (await refusal(bob.publish(response_subject(BOB), b"x"))).reason is Reason.BUS_DENIED
         assert his.empty()
         assert alice.client.stats["reconnects"] == asking.client.stats["reconnects"] == 0
 
@@ -487,13 +492,13 @@ async def test_who_is_let_in_again_goes_on_without_a_restart(
     monkeypatch.setattr("hourglass.bus.nats_client.REJECTED_RETRY_DELAY_S", 0.1)
     asking, bob = await bus.connect(aggregator()), await bus.connect(agent(BOB))
     await asking.ensure_streams(STREAMS)
-    async with hearing(bob, "PHASES", BOB_S) as his:
-        await asking.publish(request(), b"1")
+    async with subscribed(bob, "PHASES", BOB_S) as his:
+        await asking.publish(request_subject(), b"1")
         await next_of(his)
         seed = bus.config(agent(BOB)).nkey_seed_file
         assert seed is not None
         await bus.change(aggregator())
-        assert (await refusal(bob.publish(answer(BOB), b"x"))).reason is Reason.BUS_DENIED
+        assert (await refusal(bob.publish(response_subject(BOB), b"x"))).reason is Reason.BUS_DENIED
         await bus.change(aggregator(), agent(BOB, public_key(seed)))
-        await asking.publish(request(), b"2")
-        assert await next_of(his) == (request(), b"2")
+        await asking.publish(request_subject(), b"2")
+        assert await next_of(his) == (request_subject(), b"2")

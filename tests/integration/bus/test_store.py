@@ -14,21 +14,21 @@ import pytest
 from support.commands import run
 from support.servers.secured_bus import (
     ALICE,
+    ALL_MEMBERS,
     BOB,
     ELECTION_S,
-    EVERYBODY,
     HOSTS,
     SecuredBus,
     agent,
     aggregator,
-    answer,
     cluster,
-    hearing,
     next_of,
     observer,
-    request,
+    request_subject,
+    response_subject,
     secured_bus,
     site,
+    subscribed,
 )
 from support.waiting import TIMEOUT_S
 
@@ -73,7 +73,7 @@ def admitted(creator: Address, mib: int = 1) -> tuple[BusMember, BusMember]:
     return author(creator, mib), admin(creator, mib)
 
 
-MEMBERS = (*EVERYBODY, *admitted(CAROL), *admitted(DAVE))
+MEMBERS = (*ALL_MEMBERS, *admitted(CAROL), *admitted(DAVE))
 
 
 async def configure(bus: SecuredBus, *creators: Address) -> None:
@@ -132,7 +132,7 @@ async def test_full_bucket_evicts_only_its_own_oldest_bundles(bus: SecuredBus) -
     with pytest.raises(BusError, match="does not fit in the bucket of 1 MiB"):
         await carol.put(CAROL, bundle(5, MIB))
     assert await alice.has(CAROL, digests[2]), "a rejected upload evicts nothing"
-    await bus.change(*EVERYBODY, *admitted(CAROL, 2), *admitted(DAVE))
+    await bus.change(*ALL_MEMBERS, *admitted(CAROL, 2), *admitted(DAVE))
     await configure(bus, CAROL)
     await carol.put(CAROL, bundle(5, MIB))
     assert await read(alice, CAROL, bundle(5, MIB)) == bundle(5, MIB)
@@ -140,10 +140,10 @@ async def test_full_bucket_evicts_only_its_own_oldest_bundles(bus: SecuredBus) -
 
 @pytest.mark.parametrize("restart", [False, True])
 async def test_bucket_can_shrink_below_its_contents(bus: SecuredBus, restart: bool) -> None:
-    await bus.change(*EVERYBODY, *admitted(CAROL, 4))
+    await bus.change(*ALL_MEMBERS, *admitted(CAROL, 4))
     await configure(bus, CAROL)
     await (await store_of(bus, author(CAROL))).put(CAROL, bundle(5, 3 * MIB))
-    await bus.change(*EVERYBODY, *admitted(CAROL))
+    await bus.change(*ALL_MEMBERS, *admitted(CAROL))
     if restart:
         await bus.server.stop()
         await bus.server.start_process()
@@ -197,17 +197,17 @@ async def test_author_reads_readiness_but_cannot_reach_phase_traffic(bus: Secure
     members = (aggregator(), agent(ALICE), author(CAROL), observer())
     sender, alice, carol, console = [await bus.connect(member) for member in members]
     await sender.ensure_streams(STREAMS)
-    async with hearing(alice, "PHASES", agent_consumer_name(ALICE)) as requests:
-        await sender.publish(request(), b"request")
+    async with subscribed(alice, "PHASES", agent_consumer_name(ALICE)) as requests:
+        await sender.publish(request_subject(), b"request")
         await next_of(requests)
-    await alice.publish(answer(ALICE), b"response")
+    await alice.publish(response_subject(ALICE), b"response")
     assert await carol.consumer_state("PHASES", agent_consumer_name(ALICE)) is not None
     assert await carol.consumer_state("PHASES", agent_consumer_name(BOB)) is None
 
     for subject in (
         *(
-            request(),
-            answer(ALICE),
+            request_subject(),
+            response_subject(ALICE),
             get_message("RESPONSES"),
             stream_create_subject("OTHER"),
             stream_update_subject("PHASES"),
@@ -223,21 +223,21 @@ async def test_author_reads_readiness_but_cannot_reach_phase_traffic(bus: Secure
         "max_bytes": MIB,
         "subjects": [*BUCKET.subjects, "attest.>"],
         "sources": [{"name": "RESPONSES"}, {"name": "PHASES", "external": {"api": "$JS.hourglass.API"}}],
-        "republish": {"src": BUCKET.chunk_subject("x"), "dest": request()},
+        "republish": {"src": BUCKET.chunk_subject("x"), "dest": request_subject()},
     }
     await (await bus.connect(admin(CAROL))).api_request(
         stream_update_subject(BUCKET.stream), json.dumps(config).encode()
     )
     for target in (
-        request(),
-        answer(BOB),
+        request_subject(),
+        response_subject(BOB),
         stream_delete_subject("PHASES"),
         "$JS.hourglass.API.STREAM.DELETE.PHASES",
     ):
         await carol.client.publish(BUCKET.chunk_subject("x"), b"forged", reply=target)
         await carol.client.publish("$JS.API.CONSUMER.NAMES.PHASES", b"", reply=target)
-    await alice.client.publish(get_message(BUCKET.stream), b'{"seq": 1}', reply=answer(BOB))
-    await alice.publish(answer(ALICE), b"later")
+    await alice.client.publish(get_message(BUCKET.stream), b'{"seq": 1}', reply=response_subject(BOB))
+    await alice.publish(response_subject(ALICE), b"later")
     # Real time: the server's internal queues have no common order, so no later reply is a marker.
     await asyncio.sleep(SETTLED_S)
     assert [kept.data async for kept in console.read("PHASES", (">",))] == [b"request"]
@@ -343,7 +343,7 @@ async def test_invalid_object_is_rejected_and_replaced_by_the_next_upload(bus: S
 
 
 async def test_bus_without_authors_explains_itself_and_gains_them(tmp_path: Path) -> None:
-    async with secured_bus(tmp_path, *EVERYBODY) as bus:
+    async with secured_bus(tmp_path, *ALL_MEMBERS) as bus:
         alice = await store_of(bus, agent(ALICE))
         with pytest.raises(RefusedError, match=f"hourglass bus init --author 0x{CAROL.hex()}"):
             await fetch_bundle(CAROL, digest_of(bundle(0)), 300_000, (), alice, max_bytes=MIB)
@@ -356,7 +356,7 @@ async def test_bus_without_authors_explains_itself_and_gains_them(tmp_path: Path
         await (await bus.connect(aggregator())).ensure_streams(STREAMS)
         assert await carol.connection.fetch_stream_info("PHASES") is not None
 
-        await bus.change(*EVERYBODY, author(DAVE))
+        await bus.change(*ALL_MEMBERS, author(DAVE))
         with pytest.raises(BusError):
             await carol.put(CAROL, bundle(1))
 
@@ -372,7 +372,7 @@ async def test_agent_behind_a_leaf_reads_buckets_and_nothing_more(tmp_path: Path
         await configure(bus, CAROL)
         for seed in range(5):
             await NatsStore(carol).put(CAROL, bundle(seed))
-        await bob.publish(answer(BOB), b"response")
+        await bob.publish(response_subject(BOB), b"response")
         assert await read(NatsStore(bob), CAROL, bundle(4)) == bundle(4)
         assert await read(NatsStore(bob), DAVE, bundle(4)) is None
         stored = await carol.fetch_stream_info(BUCKET.stream)
@@ -403,10 +403,10 @@ async def test_open_bus_is_compatible_with_the_standard_client(tmp_path: Path) -
 
 async def test_development_user_both_observes_and_uploads(tmp_path: Path) -> None:
     user = BusMember("observer-user", observer_access(CAROL))
-    async with secured_bus(tmp_path, *EVERYBODY, user) as bus:
+    async with secured_bus(tmp_path, *ALL_MEMBERS, user) as bus:
         sender, alice, node = [await bus.connect(member) for member in (aggregator(), agent(ALICE), user)]
         await sender.ensure_streams(STREAMS)
-        await alice.publish(answer(ALICE), b"response")
+        await alice.publish(response_subject(ALICE), b"response")
         assert [kept.data async for kept in node.read("RESPONSES", (">",))] == [b"response"]
         await NatsStore(node).put(CAROL, bundle(0))
         assert await read(NatsStore(alice), CAROL, bundle(0)) == bundle(0)

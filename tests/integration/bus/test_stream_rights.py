@@ -18,12 +18,12 @@ from support.servers.secured_bus import (
     SecuredBus,
     agent,
     aggregator,
-    answer,
-    hearing,
     next_of,
     publish_timeout,
-    request,
+    request_subject,
+    response_subject,
     secured_bus,
+    subscribed,
 )
 from support.waiting import TIMEOUT_S
 
@@ -67,20 +67,20 @@ async def test_an_aggregator_creates_missing_streams_and_exchanges_messages(bus:
         assert (await describe(node, stream.name))[1]["allow_msg_ttl"]
     proposal = bytes(MAX_MESSAGE_BYTES - 1_024)
     async with (
-        hearing(alice, PHASES.name, agent_consumer_name(ALICE)) as requests,
-        hearing(node, RESPONSES.name, aggregator_consumer_name(AGGREGATOR)) as responses,
+        subscribed(alice, PHASES.name, agent_consumer_name(ALICE)) as requests,
+        subscribed(node, RESPONSES.name, aggregator_consumer_name(AGGREGATOR)) as responses,
     ):
-        await node.publish(request("propose"), proposal, ttl_s=60)
-        assert await next_of(requests) == (request("propose"), proposal)
-        await alice.publish(answer(ALICE), b"signed")
-        assert await next_of(responses) == (answer(ALICE), b"signed")
+        await node.publish(request_subject("propose"), proposal, ttl_s=60)
+        assert await next_of(requests) == (request_subject("propose"), proposal)
+        await alice.publish(response_subject(ALICE), b"signed")
+        assert await next_of(responses) == (response_subject(ALICE), b"signed")
 
 
 async def test_an_aggregator_cannot_reconfigure_seal_purge_or_delete_a_stream(bus: SecuredBus) -> None:
     admin, alice = await bus.connect(ADMIN), await bus.connect(agent(ALICE))
     await admin.ensure_streams(STREAMS)
-    await admin.publish(request(), b"work")
-    await alice.publish(answer(ALICE), b"signed")
+    await admin.publish(request_subject(), b"work")
+    await alice.publish(response_subject(ALICE), b"signed")
     before = {stream.name: await describe(admin, stream.name) for stream in STREAMS}
     for member in (CREATOR, PLAIN):
         node = await bus.connect(member)
@@ -107,7 +107,7 @@ async def test_an_aggregator_cannot_delete_a_stream_through_a_reply_subject(bus:
     """The server's reply to a pull that finds nothing is empty, as a request to delete a stream is."""
     node, name = await bus.connect(CREATOR), aggregator_consumer_name(AGGREGATOR)
     await node.ensure_streams(STREAMS)
-    await node.publish(request(), b"work")
+    await node.publish(request_subject(), b"work")
     before = await describe(node, PHASES.name)
     consumer = {"stream_name": RESPONSES.name, "config": {"durable_name": name, "ack_policy": "none"}}
     await node.api_request(durable_create_subject(RESPONSES.name, name), json.dumps(consumer).encode())
@@ -123,7 +123,7 @@ async def test_an_aggregator_cannot_delete_a_stream_through_a_push_consumer(bus:
     """A push consumer's heartbeats, and its messages without their payloads, are empty too."""
     node, alice = await bus.connect(CREATOR), await bus.connect(agent(ALICE))
     await node.ensure_streams(STREAMS)
-    await alice.publish(answer(ALICE), b"signed")
+    await alice.publish(response_subject(ALICE), b"signed")
     before, name = await describe(node, PHASES.name), aggregator_consumer_name(AGGREGATOR)
     config = {
         "durable_name": name,
@@ -149,7 +149,7 @@ async def test_on_a_default_bus_only_the_first_aggregator_creates_a_lost_stream(
             await other.ensure_streams((harmful,))
         await (await bus.connect(first)).ensure_streams(STREAMS)
         await (await bus.connect(second)).ensure_streams(STREAMS)
-        await (await bus.connect(agent(ALICE))).publish(answer(ALICE), b"signed")
+        await (await bus.connect(agent(ALICE))).publish(response_subject(ALICE), b"signed")
 
 
 async def test_repair_leaves_the_stream_to_an_administrator(bus: SecuredBus) -> None:
@@ -178,10 +178,10 @@ async def test_beside_an_administrator_an_aggregator_waits_for_the_streams(bus: 
         await node.ensure_streams(STREAMS)
     assert caught.value.reason is Reason.BUS_UNREACHABLE
     await node.try_recreate_streams()
-    async with hearing(node, RESPONSES.name, PLAIN.name) as responses:
+    async with subscribed(node, RESPONSES.name, PLAIN.name) as responses:
         await (await bus.connect(ADMIN)).ensure_streams(STREAMS)
-        await (await bus.connect(agent(ALICE))).publish(answer(ALICE), b"signed")
-        assert await next_of(responses) == (answer(ALICE), b"signed")
+        await (await bus.connect(agent(ALICE))).publish(response_subject(ALICE), b"signed")
+        assert await next_of(responses) == (response_subject(ALICE), b"signed")
 
 
 async def test_a_rejected_connection_does_not_end_a_node_that_looks_for_lost_streams(bus: SecuredBus) -> None:

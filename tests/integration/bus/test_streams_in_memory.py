@@ -14,11 +14,11 @@ from support.servers.secured_bus import (
     BOB,
     agent,
     aggregator,
-    answer,
-    hearing,
     next_of,
-    request,
+    request_subject,
+    response_subject,
     secured_bus,
+    subscribed,
 )
 
 from hourglass.bus.config import BusConfig
@@ -73,15 +73,15 @@ async def test_a_stream_on_the_disk_moves_to_memory_while_nodes_use_it(tmp_path:
         asking, alice = await bus.connect(aggregator()), await bus.connect(agent(ALICE))
         assert "error" not in await configure(asking, stream_create_subject(RESPONSES.name))
         assert (await settings(asking))["storage"] == "file"
-        async with hearing(asking, RESPONSES.name, aggregator_consumer_name(AGGREGATOR)) as heard:
-            await alice.publish(answer(ALICE), b"before")
-            assert await next_of(heard) == (answer(ALICE), b"before")
+        async with subscribed(asking, RESPONSES.name, aggregator_consumer_name(AGGREGATOR)) as heard:
+            await alice.publish(response_subject(ALICE), b"before")
+            assert await next_of(heard) == (response_subject(ALICE), b"before")
             for _ in range(2):
                 await asking.ensure_streams(STREAMS)
                 await alice.ensure_streams(STREAMS)
             assert (await settings(alice))["storage"] == "memory"
-            await alice.publish(answer(ALICE), b"after")
-            assert await next_of(heard) == (answer(ALICE), b"after")
+            await alice.publish(response_subject(ALICE), b"after")
+            assert await next_of(heard) == (response_subject(ALICE), b"after")
 
 
 async def test_nodes_of_earlier_releases_find_nothing_to_change(tmp_path: Path) -> None:
@@ -102,13 +102,13 @@ async def test_users_that_an_earlier_release_has_written_keep_the_stream_on_the_
         await bus.server.reload()
         asking, bob = await bus.connect(aggregator()), await bus.connect(agent(BOB))
         await configure(asking, stream_create_subject(RESPONSES.name))
-        await bob.publish(answer(BOB), b"kept")
+        await bob.publish(response_subject(BOB), b"kept")
         await asking.ensure_streams(STREAMS)
         await bob.ensure_streams(STREAMS)
         found = await settings(asking)
         assert (found["storage"], found["max_msgs"]) == ("file", RESPONSES.max_messages)
-        async with hearing(asking, RESPONSES.name, aggregator_consumer_name(AGGREGATOR)) as heard:
-            assert await next_of(heard) == (answer(BOB), b"kept")
+        async with subscribed(asking, RESPONSES.name, aggregator_consumer_name(AGGREGATOR)) as heard:
+            assert await next_of(heard) == (response_subject(BOB), b"kept")
         examined: Any = SimpleNamespace(bus=SimpleNamespace(get_or_raise_cause=lambda: bob))
         (found,) = [result async for result in check_bus_server(examined)]
         assert found.verdict is CheckStatus.WARNS
@@ -121,15 +121,15 @@ async def test_what_an_operator_repeats_takes_little_room(tmp_path: Path) -> Non
             await bus.connect(member) for member in (aggregator(), agent(ALICE), agent(BOB))
         ]
         await asking.ensure_streams(STREAMS)
-        await alice.publish(answer(ALICE), b"first")
+        await alice.publish(response_subject(ALICE), b"first")
         for _ in range(2 * MAX_RESPONSES_PER_SUBJECT):
-            await bob.client.publish(answer(BOB), b"again")
-        await bob.publish(answer(BOB), b"last")
+            await bob.client.publish(response_subject(BOB), b"again")
+        await bob.publish(response_subject(BOB), b"last")
         found = await asking.fetch_stream_info(RESPONSES.name)
         assert found is not None
         assert found["state"]["messages"] == MAX_RESPONSES_PER_SUBJECT + 1
-        async with hearing(asking, RESPONSES.name, aggregator_consumer_name(AGGREGATOR)) as heard:
-            assert await next_of(heard) == (answer(ALICE), b"first")
+        async with subscribed(asking, RESPONSES.name, aggregator_consumer_name(AGGREGATOR)) as heard:
+            assert await next_of(heard) == (response_subject(ALICE), b"first")
 
 
 async def test_an_absent_agent_receives_every_tick_certificate_of_a_series(tmp_path: Path) -> None:
@@ -139,10 +139,10 @@ async def test_an_absent_agent_receives_every_tick_certificate_of_a_series(tmp_p
     async with NatsServer.start(tmp_path) as server, NatsBus.connect(BusConfig(url=server.url)) as bus:
         await bus.ensure_streams(STREAMS)
         for certificate in certificates:
-            await bus.publish(request("tick"), certificate)
-        async with hearing(bus, PHASES.name, agent_consumer_name(ALICE)) as heard:
+            await bus.publish(request_subject("tick"), certificate)
+        async with subscribed(bus, PHASES.name, agent_consumer_name(ALICE)) as heard:
             for certificate in certificates:
-                assert await next_of(heard) == (request("tick"), certificate)
+                assert await next_of(heard) == (request_subject("tick"), certificate)
 
 
 async def test_a_full_stream_says_since_when_it_has_all(tmp_path: Path) -> None:
@@ -150,7 +150,7 @@ async def test_a_full_stream_says_since_when_it_has_all(tmp_path: Path) -> None:
     async with NatsServer.start(tmp_path) as server, NatsBus.connect(BusConfig(url=server.url)) as bus:
         await bus.ensure_streams((spec,))
         for number in range(3):
-            await bus.publish(answer(ALICE), b"%d" % number)
+            await bus.publish(response_subject(ALICE), b"%d" % number)
         oldest, _ = [kept.at async for kept in bus.read(spec.name, (">",))]
         assert await bus.history_complete_since(spec.name) == pytest.approx(oldest, abs=1e-3)
 
@@ -168,7 +168,7 @@ async def test_a_server_with_too_little_memory_stores_answers_on_its_disk(
         with capture_logs() as logs:
             await bus.ensure_streams(STREAMS)
         assert [entry["stream"] for entry in logs if entry["log_level"] == "warning"] == [RESPONSES.name]
-        await bus.publish(answer(ALICE), b"kept")
+        await bus.publish(response_subject(ALICE), b"kept")
         await bus.ensure_streams(STREAMS)
         assert (await settings(bus))["storage"] == "file"
         assert [kept.data async for kept in bus.read(RESPONSES.name, (">",))] == [b"kept"]

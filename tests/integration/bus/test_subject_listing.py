@@ -4,7 +4,7 @@ import asyncio
 from pathlib import Path
 
 import pytest
-from support.servers.secured_bus import ALICE, SET, agent, aggregator, answer, cluster, secured_bus
+from support.servers.secured_bus import ALICE, SET, agent, aggregator, cluster, response_subject, secured_bus
 from support.waiting import TIMEOUT_S
 
 from aggregator.sources.stream_hints import list_stored_hints
@@ -57,7 +57,7 @@ async def test_stored_subjects_do_not_disconnect_a_leaf(
         # These sort last, so the largest reply has them and the long ones.
         await store_subjects(other, range(count, count + hints))
         assert len(await list_stored_hints(restarted)) == hints
-        await alice.publish(answer(ALICE), b"attestation")
+        await alice.publish(response_subject(ALICE), b"attestation")
         for server in bus.servers.values():
             log = server.log.read_text()
             assert "Payload Violation" not in log

@@ -7,7 +7,15 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from support.servers.secured_bus import ALICE, agent, aggregator, answer, cluster, request, secured_bus
+from support.servers.secured_bus import (
+    ALICE,
+    agent,
+    aggregator,
+    cluster,
+    request_subject,
+    response_subject,
+    secured_bus,
+)
 from support.waiting import TIMEOUT_S, eventually
 
 from hourglass.bus.config import BusConfig
@@ -52,13 +60,16 @@ async def test_ticks_do_not_displace_another_execution(tmp_path: Path, is_cluste
             await bus.connect(member, publish_timeout_s=TIMEOUT_S) for member in (*AGGREGATORS, agent(ALICE))
         ]
         await first.ensure_streams(small)
-        requests, responses = of_other_execution(request("tick")), of_other_execution(answer(ALICE))
+        requests, responses = (
+            of_other_execution(request_subject("tick")),
+            of_other_execution(response_subject(ALICE)),
+        )
         await first.publish(requests, b"certificate")
         await alice.publish(responses, b"attestation")
         for _ in range(2):  # 40 ticks, of which each stream has room for 24
             for leader in (first, second) * 10:
-                await leader.publish(request("propose"), TICK, ttl_s=1)
-                await alice.publish(answer(ALICE, "observe"), TICK, ttl_s=1)
+                await leader.publish(request_subject("propose"), TICK, ttl_s=1)
+                await alice.publish(response_subject(ALICE, "observe"), TICK, ttl_s=1)
             await until_stored(second, PHASES.name, {requests: 1})
             await until_stored(second, RESPONSES.name, {responses: 1})
 
@@ -81,14 +92,14 @@ async def test_a_bus_of_an_earlier_release_stores_ticks_until_an_aggregator_upgr
             }
             await upgraded.api_request(stream_create_subject(spec.name), json.dumps(as_released).encode())
         await alice.ensure_streams(STREAMS)
-        await alice.publish(answer(ALICE), b"stored without its TTL", ttl_s=1)
+        await alice.publish(response_subject(ALICE), b"stored without its TTL", ttl_s=1)
         warning = await diagnose(alice)
         assert warning.verdict is CheckStatus.WARNS
         assert "PHASES and RESPONSES cannot expire early" in str(warning)
 
         await upgraded.ensure_streams(STREAMS)
         assert (await diagnose(alice)).verdict is CheckStatus.PASSES
-        assert await upgraded.count_by_subject(RESPONSES.name, "attest.>") == {answer(ALICE): 1}
+        assert await upgraded.count_by_subject(RESPONSES.name, "attest.>") == {response_subject(ALICE): 1}
         await upgraded.ensure_streams((replace(PHASES, max_age_s=3_600),))  # an update must keep TTLs allowed
         assert (await diagnose(alice)).verdict is CheckStatus.PASSES
 

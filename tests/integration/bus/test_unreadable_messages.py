@@ -9,10 +9,10 @@ from support.servers.secured_bus import (
     BOB,
     agent,
     aggregator,
-    answer,
-    hearing,
     next_of,
+    response_subject,
     secured_bus,
+    subscribed,
 )
 
 from hourglass.bus.config import BusConfig
@@ -38,7 +38,7 @@ async def test_a_message_that_cannot_be_read_keeps_nobody_from_the_next(odd: byt
         await bus.ensure_streams(STREAMS)
         await bus.client._send_command(odd)
         await bus.publish("attest.b", b"done")
-        async with hearing(bus, "RESPONSES", "reader") as answers:
+        async with subscribed(bus, "RESPONSES", "reader") as answers:
             assert (await next_of(answers))[1] == b"x"
             assert await next_of(answers) == ("attest.b", b"done")
         assert [kept.data async for kept in bus.read("RESPONSES", (">",))] == [b"x", b"done"]
@@ -50,10 +50,10 @@ async def test_no_operator_s_subject_keeps_an_aggregator_from_hearing_the_others
             await bus.connect(member) for member in (aggregator(), agent(ALICE), agent(BOB))
         ]
         await asking.ensure_streams(STREAMS)
-        hers = answer(ALICE).encode().replace(b"00" * 32, b"\xff")
+        hers = response_subject(ALICE).encode().replace(b"00" * 32, b"\xff")
         await alice.client._send_command(b"PUB " + hers + b" 1\r\nx\r\n")
-        async with hearing(asking, "RESPONSES", aggregator_consumer_name(AGGREGATOR)) as answers:
+        async with subscribed(asking, "RESPONSES", aggregator_consumer_name(AGGREGATOR)) as answers:
             assert (await next_of(answers))[1] == b"x"
             # Not before: the server keeps no order between what two of its clients say at one moment.
-            await bob.publish(answer(BOB), b"done")
-            assert await next_of(answers) == (answer(BOB), b"done")
+            await bob.publish(response_subject(BOB), b"done")
+            assert await next_of(answers) == (response_subject(BOB), b"done")

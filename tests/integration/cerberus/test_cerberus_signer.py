@@ -76,7 +76,7 @@ def test_it_signs_as_the_key_itself_would(cerberus: Cerberus, configure: Configu
         assert signer.sign(DIGEST) == sign(SECRET, DIGEST, MCL)
         assert signer.sign(SOME_DATA).to_bytes().hex() == SOME_SIGNATURE
         assert signer.public_key == SECRET.public_key(MCL)
-    assert cerberus.asked[-1] == {1: KEY_ID.encode(), 2: SOME_DATA, 3: PASSWORD.encode()}
+    assert cerberus.requests[-1] == {1: KEY_ID.encode(), 2: SOME_DATA, 3: PASSWORD.encode()}
 
 
 def test_several_threads_may_sign_at_once(cerberus: Cerberus, configure: Configure) -> None:
@@ -109,7 +109,7 @@ def test_several_threads_may_sign_at_once(cerberus: Cerberus, configure: Configu
 def test_a_false_signature_never_leaves_it(
     cerberus: Cerberus, configure: Configure, answer: Callable[[bytes], bytes]
 ) -> None:
-    cerberus.answer = answer
+    cerberus.respond_with = answer
     error = refusal(configure(cerberus.port))
     assert error.reason is Reason.SIGNER_FALSE
     assert KEY_ID in error.detail
@@ -144,7 +144,7 @@ def test_its_secrets_are_in_no_repr_error_or_log(cerberus: Cerberus, configure: 
     config = configure(cerberus.port)
     with capture_logs() as logs, CerberusSigner.open(config, MCL) as signer:
         signer.self_test()
-        cerberus.answer = lambda _: response(API_KEY.encode() + PASSWORD.encode())
+        cerberus.respond_with = lambda _: response(API_KEY.encode() + PASSWORD.encode())
         with pytest.raises(SignerError) as caught:
             signer.sign(DIGEST)
         shown = f"{config!r} {config} {signer!r} {signer} {caught.value!r} {caught.value} {logs}"
@@ -153,7 +153,7 @@ def test_its_secrets_are_in_no_repr_error_or_log(cerberus: Cerberus, configure: 
 
 
 def test_a_server_that_takes_too_long_is_not_waited_for(cerberus: Cerberus, configure: Configure) -> None:
-    cerberus.holds = True
+    cerberus.hangs = True
     error = refusal(configure(cerberus.port, timeout_s=0.2))
     assert error.reason is Reason.SIGNER_UNREACHABLE
     assert "DEADLINE_EXCEEDED" in error.detail
@@ -182,14 +182,14 @@ def test_over_tls_the_server_is_who_the_certificate_says(configure: Configure) -
         trusted = configure(server.port, plaintext=False, ca_file=TLS / "localhost.pem")
         with CerberusSigner.open(trusted, MCL) as signer:
             assert signer.sign(DIGEST) == sign(SECRET, DIGEST, MCL)
-        server.asked.clear()
+        server.requests.clear()
         for distrusted in (
             configure(server.port, plaintext=False, ca_file=TLS / "stranger.pem"),
             configure(server.port, plaintext=False),
             configure(server.port, plaintext=True),
         ):
             assert refusal(distrusted).reason is Reason.SIGNER_UNREACHABLE
-        assert server.asked == []
+        assert server.requests == []
 
 
 def test_a_server_without_tls_is_not_spoken_to_unless_that_is_said(
@@ -197,7 +197,7 @@ def test_a_server_without_tls_is_not_spoken_to_unless_that_is_said(
 ) -> None:
     error = refusal(configure(cerberus.port, plaintext=False, ca_file=TLS / "localhost.pem"))
     assert error.reason is Reason.SIGNER_UNREACHABLE
-    assert cerberus.asked == []
+    assert cerberus.requests == []
 
 
 @pytest.mark.parametrize("key_data", ["00" * 192, "ff" * 192, "11" * 192])

@@ -15,8 +15,8 @@ from hypothesis import HealthCheck, assume, given, settings
 from hypothesis import strategies as st
 from support.cases.certificates import (
     BACKEND,
-    COLUMNS,
-    LARGEST,
+    MAX_OPERATORS,
+    MAX_WEIGHT_TYPES,
     TIMESTAMP,
     Case,
     address,
@@ -27,7 +27,7 @@ from support.cases.certificates import (
     table_of,
     verifier_accepts,
 )
-from support.cases.invalid_certificates import SPOILT, Spoil
+from support.cases.invalid_certificates import CORRUPTIONS, Corruption
 from support.chain.verifier import (
     UNREADABLE,
     WORD,
@@ -35,8 +35,8 @@ from support.chain.verifier import (
     deploy,
     deployed_verifier,
     encoded_by_mailbox,
-    judge,
-    published,
+    published_storage,
+    verify_in_python,
 )
 from support.effort import share
 
@@ -60,7 +60,7 @@ EXAMPLES = share(200)
 """Of `AT_ONCE` cases each: two thousand."""
 SPOILT_EXAMPLES = 20
 LARGE_EXAMPLES = 20
-SIZES = (1, 2, 3, 64, 65, 255, 256, 257, LARGEST)
+SIZES = (1, 2, 3, 64, 65, 255, 256, 257, MAX_OPERATORS)
 SIDE_BY_SIDE = 64
 MESSAGE = MessageHash(bytes(range(32)))
 SIGN_OF_WITNESSES = 9 * 8 * WORD
@@ -96,7 +96,7 @@ async def test_every_certificate_is_accepted_with_exactly_its_signers_weights(
 @pytest.mark.parametrize("size", SIZES)
 async def test_so_it_is_at_the_edges_of_the_tree(verifier: Verifier, size: int) -> None:
     rows = [(3, 0, 1), (10**24, 7, 2**100)]
-    palette = [tuple(map(StakeWeight, row[: 1 + size % COLUMNS])) for row in rows]
+    palette = [tuple(map(StakeWeight, row[: 1 + size % MAX_WEIGHT_TYPES])) for row in rows]
     table = table_of(size, palette)
     everybody = tuple(range(size))
     some = {everybody, everybody[:1], everybody[-1:], everybody[1:], everybody[:-1], everybody[::3]} - {()}
@@ -106,7 +106,7 @@ async def test_so_it_is_at_the_edges_of_the_tree(verifier: Verifier, size: int) 
 
 @pytest.mark.filterwarnings("ignore:Sending a large body:ResourceWarning")
 @settings(laws, max_examples=LARGE_EXAMPLES)
-@given(cases(largest=LARGEST))
+@given(cases(largest=MAX_OPERATORS))
 async def test_so_it_is_in_sets_of_any_size(verifier: Verifier, case: Case) -> None:
     await accepted(verifier, case)
 
@@ -114,7 +114,7 @@ async def test_so_it_is_in_sets_of_any_size(verifier: Verifier, case: Case) -> N
 async def accepted(verifier: Verifier, case: Case) -> None:
     encoded = case.certificate.encode()
     assert encoded == by_hand(case.certificate)
-    assert judge(encoded, case.table) == case.signed
+    assert verify_in_python(encoded, case.table) == case.signed
     assert await verifier.verify(encoded, case.table) == case.signed
     assert case.table.weight_of(address(index) for index in case.signers) == case.signed
 
@@ -128,9 +128,9 @@ async def test_who_was_proven_absent_before_needs_no_proof(
     assume(absent)
     stored = random.sample(absent, random.randint(1, len(absent)))
     encoded = case.certificate.without_stored_proofs(stored).encode()
-    assert judge(encoded, case.table, stored) == case.signed
+    assert verify_in_python(encoded, case.table, stored) == case.signed
     assert await verifier.verify(encoded, case.table, stored) == case.signed
-    assert judge(encoded, case.table, stored[1:]) == "VerificationFailed"
+    assert verify_in_python(encoded, case.table, stored[1:]) == "VerificationFailed"
     assert await verifier.verify(encoded, case.table, stored[1:]) == "VerificationFailed"
 
 
@@ -146,7 +146,9 @@ async def test_a_table_that_is_shown_is_as_if_it_were_published(verifier: Verifi
     latest = verifier.contract.encode_call("latestReferenceTimestamp", (str(LOCAL_AVS), 1))
     call = {"to": str(deployed.operator_table), "data": "0x" + latest.hex()}
     timestamp = int(await chain.request("eth_call", call, "latest"), 16)
-    for slot, value in published(replace(table, reference_timestamp=ReferenceTimestamp(timestamp))).items():
+    for slot, value in published_storage(
+        replace(table, reference_timestamp=ReferenceTimestamp(timestamp))
+    ).items():
         stored = await chain.request("eth_getStorageAt", str(deployed.operator_table), slot, "latest")
         assert stored == value
 
@@ -255,7 +257,7 @@ async def test_without_witnesses_the_sign_of_their_offset_is_the_one_bit_that_ma
     case = Case(table_of(3, [(StakeWeight(5),), (StakeWeight(6),)]), (0, 1, 2), MESSAGE)
     encoded = case.certificate.encode()
     spoilt = flipped(encoded, SIGN_OF_WITNESSES)
-    assert judge(spoilt, case.table) == UNREADABLE
+    assert verify_in_python(spoilt, case.table) == UNREADABLE
     assert await verifier.verify(spoilt, case.table) == case.signed
     others = (bit for bit in range(8 * len(encoded)) if bit != SIGN_OF_WITNESSES)
     assert len(await side_by_side(refused(verifier, encoded, bit, case) for bit in others)) == 8 * 352 - 1
@@ -272,7 +274,7 @@ async def test_no_bit_of_any_certificate_may_change(verifier: Verifier, case: Ca
 
 async def refused(verifier: Verifier, encoded: bytes, bit: int, case: Case) -> str:
     spoilt = flipped(encoded, bit)
-    ours, theirs = judge(spoilt, case.table), await verifier.verify(spoilt, case.table)
+    ours, theirs = verify_in_python(spoilt, case.table), await verifier.verify(spoilt, case.table)
     assert isinstance(ours, str), f"Python takes it: {bit}"
     assert isinstance(theirs, str), f"the contract takes it: {bit}"
     assert ours in (UNREADABLE, theirs), bit
@@ -303,17 +305,17 @@ def batched(
 # ── What somebody spoils is refused ───────────────────────────────────────────────────────────────────
 
 
-@pytest.mark.parametrize("spoil", SPOILT, ids=lambda spoil: spoil.__name__)
+@pytest.mark.parametrize("spoil", CORRUPTIONS, ids=lambda spoil: spoil.__name__)
 @settings(laws, max_examples=SPOILT_EXAMPLES)
 @given(st.data())
 async def test_a_spoilt_certificate_is_refused_for_the_same_reason(
-    verifier: Verifier, spoil: Spoil, data: st.DataObject
+    verifier: Verifier, spoil: Corruption, data: st.DataObject
 ) -> None:
-    reason, absent = SPOILT[spoil]
+    reason, absent = CORRUPTIONS[spoil]
     case = data.draw(cases(smallest=absent + 1).filter(lambda case: case.absent >= absent))
     spoilt = spoil(case)
     assert spoilt != case.certificate
-    assert judge(spoilt.encode(), case.table) == reason
+    assert verify_in_python(spoilt.encode(), case.table) == reason
     assert await verifier.verify(spoilt.encode(), case.table) == reason
 
 
@@ -323,9 +325,9 @@ async def test_another_tables_certificate_is_refused(verifier: Verifier, case: C
     """One operator more, and every index and key is as it was, but not the sum."""
     grown = replace(
         case.table,
-        operators=(*case.table.operators, table_of(LARGEST, [case.signed]).operators[-1]),
+        operators=(*case.table.operators, table_of(MAX_OPERATORS, [case.signed]).operators[-1]),
     )
-    assert judge(case.certificate.encode(), grown) == "VerificationFailed"
+    assert verify_in_python(case.certificate.encode(), grown) == "VerificationFailed"
     assert await verifier.verify(case.certificate.encode(), grown) == "VerificationFailed"
 
 
@@ -337,6 +339,6 @@ async def test_nobody_is_as_good_as_nothing(verifier: Verifier) -> None:
         for index, operator in enumerate(table.operators)
     )
     zeros = Certificate(TIMESTAMP, MESSAGE, G1Point(0, 0), G2Point(0, 0, 0, 0), witnesses)
-    assert judge(zeros.encode(), table) == (0, 0)
+    assert verify_in_python(zeros.encode(), table) == (0, 0)
     assert await verifier.verify(zeros.encode(), table) == (0, 0)
     assert not quorum_reached((StakeWeight(0), StakeWeight(0)), table.total_weights, BasisPoints(0))

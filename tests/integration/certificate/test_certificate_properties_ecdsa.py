@@ -19,7 +19,7 @@ from support.chain.verifier import (
     deploy,
     deployed_ecdsa_verifier,
     encoded_by_mailbox,
-    judge,
+    verify_in_python,
 )
 from support.effort import share
 
@@ -68,7 +68,7 @@ async def test_every_certificate_is_accepted_with_exactly_its_signers_weights(
 ) -> None:
     encoded = case.certificate.encode()
     assert encoded == by_hand(case.certificate)
-    assert judge(encoded, case.table) == case.signed
+    assert verify_in_python(encoded, case.table) == case.signed
     assert await verifier.verify(encoded, case.table) == case.signed
     thresholds = [BasisPoints(bps)] * len(case.signed)
     expected = verifier_accepts(case.signed, case.table.total_weights, BasisPoints(bps))
@@ -80,11 +80,11 @@ async def test_a_table_that_is_shown_is_the_table_the_contract_has(verifier: Ver
         5, [(StakeWeight(5), StakeWeight(2**128)), (StakeWeight(0), StakeWeight(3))], DOMAIN
     )
     of_set = (str(table.operator_set.avs), table.operator_set.number)
-    (rows,) = await verifier.ask(table, "getOperatorTable", of_set, table.reference_timestamp)
+    (rows,) = await verifier.view(table, "getOperatorTable", of_set, table.reference_timestamp)
     assert rows == tuple((row.address, row.key, row.weights) for row in table.operators)
-    (totals,) = await verifier.ask(table, "getTotalStakeWeights", of_set, table.reference_timestamp)
+    (totals,) = await verifier.view(table, "getTotalStakeWeights", of_set, table.reference_timestamp)
     assert totals == table.total_weights
-    assert await verifier.ask(table, "domainSeparator") == (DOMAIN,)
+    assert await verifier.view(table, "domainSeparator") == (DOMAIN,)
 
 
 def by_hand(certificate: EcdsaCertificate) -> bytes:
@@ -204,7 +204,7 @@ async def test_a_spoilt_certificate_is_refused_for_the_same_reason(
     case = data.draw(ecdsa_cases(DOMAIN, signers))
     spoilt = spoil(case)
     assert spoilt != case.certificate
-    assert judge(spoilt.encode(), case.table) == reason
+    assert verify_in_python(spoilt.encode(), case.table) == reason
     assert await verifier.verify(spoilt.encode(), case.table) == reason
 
 
@@ -214,7 +214,7 @@ async def test_another_message_has_no_signer_of_the_table(verifier: Verifier, ca
     """Every signature recovers to somebody, but to nobody known: in which order is chance."""
     other = MessageHash(bytes(byte ^ 1 for byte in case.message_hash))
     spoilt = replace(case.certificate, message_hash=other).encode()
-    ours, theirs = judge(spoilt, case.table), await verifier.verify(spoilt, case.table)
+    ours, theirs = verify_in_python(spoilt, case.table), await verifier.verify(spoilt, case.table)
     assert ours == theirs
     assert ours in ("VerificationFailed", "SignersNotOrdered")
 
@@ -230,7 +230,7 @@ async def test_no_bit_of_a_certificate_may_change_but_padding(verifier: Verifier
     async def check(bit: int) -> None:
         changed = bytearray(encoded)
         changed[bit // 8] ^= 1 << (7 - bit % 8)
-        ours, theirs = judge(bytes(changed), table), await verifier.verify(bytes(changed), table)
+        ours, theirs = verify_in_python(bytes(changed), table), await verifier.verify(bytes(changed), table)
         if bit in padding:
             assert ours == theirs == case.signed
         else:

@@ -10,7 +10,7 @@ import pytest_asyncio
 from hypothesis import HealthCheck, assume, example, given, settings
 from hypothesis import strategies as st
 from support.cases.certificates import (
-    COLUMNS,
+    MAX_WEIGHT_TYPES,
     Case,
     Weights,
     palettes,
@@ -18,7 +18,7 @@ from support.cases.certificates import (
     table_of,
     verifier_accepts,
 )
-from support.chain.verifier import published
+from support.chain.verifier import published_storage
 from support.effort import share
 from support.waiting import TIMEOUT_S
 
@@ -85,7 +85,7 @@ class Open:
         encoded = self.case(index, table, signers).certificate.encode()
         data = MACHINE.encode_call("submitPhaseResult", self.execution, index, 0, RESULT, encoded)
         call = {"to": str(self.machine), "data": "0x" + data.hex(), "gas": hex(CALL_GAS)}
-        shown = {str(self.verifier): {"stateDiff": published(table)}}
+        shown = {str(self.verifier): {"stateDiff": published_storage(table)}}
         try:
             await self.anvil.rpc.request("eth_call", call, "latest", shown)
         except RpcRefusedError as refused:
@@ -135,7 +135,7 @@ THIRDS = [(StakeWeight(1),)]
 @given(
     st.integers(1, 5).flatmap(lambda size: st.permutations(range(size)))
     | st.integers(1, 33).flatmap(lambda size: st.permutations(range(size))),
-    st.integers(1, COLUMNS).flatmap(palettes),
+    st.integers(1, MAX_WEIGHT_TYPES).flatmap(palettes),
     st.integers(0, len(THRESHOLDS) - 1),
 )
 @example(order=[0, 1, 2], palette=THIRDS, index=THRESHOLDS.index(BasisPoints(6_667)))

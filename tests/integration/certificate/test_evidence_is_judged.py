@@ -107,7 +107,7 @@ async def test_evidence_file_from_two_signatures_slashes_the_operator(
         framed = replace(evidence, operator=OPERATORS[0])
         (tmp_path / "framed.json").write_bytes(encode_evidence(framed))
         judged = commands.run("evidence", "submit", "framed.json", "-n", "network.yaml", cwd=tmp_path)
-        assert f"does not belong to {OPERATORS[0]}" in commands.refusal(judged)
+        assert f"does not belong to {OPERATORS[0]}" in commands.error_message(judged)
 
         judged = commands.run("evidence", "submit", "evidence.json", "-n", "network.yaml", cwd=tmp_path)
         assert judged.returncode == 0, judged.stderr
@@ -174,7 +174,7 @@ async def test_released_judge_still_takes_evidence_of_one_slot(
         submit = ("evidence", "submit", "evidence.json", "-n", "network.yaml")
         across = await equivocation(chain, execution, (1, 2), tick=3)
         (tmp_path / "evidence.json").write_bytes(encode_evidence(across))
-        assert "from an earlier release" in commands.refusal(commands.run(*submit, cwd=tmp_path))
+        assert "from an earlier release" in commands.error_message(commands.run(*submit, cwd=tmp_path))
         in_one_slot = await equivocation(chain, execution, (2, 2), tick=3)
         (tmp_path / "evidence.json").write_bytes(encode_evidence(in_one_slot))
         assert "guilty" in commands.run(*submit, cwd=tmp_path).stdout
@@ -193,5 +193,9 @@ async def chain_timestamp(chain: EvmChain, deployed: Deployment) -> ReferenceTim
 @pytest.mark.processes
 def test_what_proves_nothing_is_refused_without_asking_anybody(tmp_path: Path) -> None:
     (tmp_path / "evidence.json").write_text("{}", "utf-8")
-    assert "operator" in commands.refusal(commands.run("evidence", "verify", "evidence.json", cwd=tmp_path))
-    assert "No such file" in commands.refusal(commands.run("evidence", "verify", "none.json", cwd=tmp_path))
+    assert "operator" in commands.error_message(
+        commands.run("evidence", "verify", "evidence.json", cwd=tmp_path)
+    )
+    assert "No such file" in commands.error_message(
+        commands.run("evidence", "verify", "none.json", cwd=tmp_path)
+    )

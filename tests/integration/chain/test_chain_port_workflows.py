@@ -4,7 +4,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from support.cases.invalid_definitions import IMPOSSIBLE, POSSIBLE
+from support.cases.invalid_definitions import BOUNDARY_DEFINITIONS, INVALID_DEFINITIONS
 
 from hourglass.certificate.digests import (
     definition_hash,
@@ -87,7 +87,7 @@ async def test_only_a_creator_registers(world: ChainUnderTest) -> None:
 async def test_an_impossible_definition_is_refused_by_the_name_of_the_rule_that_it_breaks(
     world: ChainUnderTest,
 ) -> None:
-    for rule, broken in IMPOSSIBLE.items():
+    for rule, broken in INVALID_DEFINITIONS.items():
         for definition in broken:
             with pytest.raises(RevertedError) as refused:
                 await world.chain.estimate_gas(RegisterWorkflow(definition), world.admin.address)
@@ -97,7 +97,7 @@ async def test_an_impossible_definition_is_refused_by_the_name_of_the_rule_that_
 async def test_a_definition_at_the_limit_of_a_rule_is_read_back_as_it_was_written(
     world: ChainUnderTest,
 ) -> None:
-    for limit, definition in POSSIBLE.items():
+    for limit, definition in BOUNDARY_DEFINITIONS.items():
         found = await world.chain.workflow(await world.register_workflow(definition))
         assert found is not None, limit
         assert found.definition == definition, limit

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 import yaml
 from support.chain.consumer_contracts import deploy
-from support.chain.transported_tables import WHICH, Member, Transported, keys, operator
+from support.chain.transported_tables import SET_TUPLE, Member, Transported, keys, operator
 from support.servers.faulty_endpoint import FaultyEndpoint, faulty_endpoint
 
 from hourglass.chain.block_time import MIN_BLOCK_S
@@ -64,7 +64,7 @@ class TwoChains:
     def resources(self, node: str = "aggregator", **changes: Any) -> NodeResources:
         chains, creator = [self.entry(**changes)], str(self.source.anvil.accounts[0].address)
         settings = (
-            agent_settings(self.home_settings, [OperatorSetId(Address.parse(WHICH[0]), 1)], chains=chains)
+            agent_settings(self.home_settings, [OperatorSetId(Address.parse(SET_TUPLE[0]), 1)], chains=chains)
             if node == "agent"
             else aggregator_settings(
                 self.home_settings, chains=chains, key={"file": str(self.key)}, feeds_of=[creator]
@@ -97,7 +97,7 @@ async def chains(tmp_path: Path) -> AsyncIterator[TwoChains]:
         reports = await deploy(home, admin, "Reports", str(source.machine), str(deliveries))
         destination = replace(source, anvil=there)
         async with destination.chain() as chain:
-            terms = here.chain_id, str(reports), str(source.verifier), False, WHICH, THRESHOLD
+            terms = here.chain_id, str(reports), str(source.verifier), False, SET_TUPLE, THRESHOLD
             remote = await deploy(chain, admin, "RemoteDeliveries", *terms)
         settings = source.settings(deliveries=str(deliveries), reports=str(reports)).model_dump(mode="json")
         endpoints = [await stack.enter_async_context(faulty_endpoint(there.rpc_url)) for _ in range(3)]
@@ -109,16 +109,16 @@ async def chains(tmp_path: Path) -> AsyncIterator[TwoChains]:
 
 async def test_node_starts_while_all_endpoints_are_down_and_fails_over(chains: TwoChains) -> None:
     for endpoint in chains.endpoints:
-        endpoint.errs = True
+        endpoint.returns_502 = True
     # The first one rejects the WebSocket handshake.
     entry = chains.entry(**chains.fallbacks(), rpc_url=chains.endpoints[0].url.replace("http", "ws"))
     async with open_remote_deliveries(OtherChainConfig(**entry).to_chain_config()) as remote:
-        chains.endpoints[2].errs = False
+        chains.endpoints[2].returns_502 = False
         assert (await remote.read_config()).threshold == THRESHOLD
 
 
 async def test_byzantine_endpoint_is_outvoted(chains: TwoChains) -> None:
-    chains.endpoints[0].lies = {f"{THRESHOLD:064x}": f"{1:064x}"}
+    chains.endpoints[0].replacements = {f"{THRESHOLD:064x}": f"{1:064x}"}
     for quorum, threshold in ((1, 1), (2, THRESHOLD)):
         config = OtherChainConfig(**chains.entry(**chains.fallbacks(), quorum=quorum))
         async with open_remote_deliveries(config.to_chain_config()) as remote:
@@ -130,7 +130,7 @@ async def test_command_reads_its_own_transaction_despite_lag_and_rate_limit(chai
     async with AsyncExitStack() as stack:
         payer = await chains.context(stack).payer(DESTINATION)
         await payer.send(CallContract(operator(7), b"", value_wei=5))
-        endpoint.lag, endpoint.takes_turns, endpoint.most_per_s = 1, True, 12
+        endpoint.lag, endpoint.alternates_lag, endpoint.max_requests_per_s = 1, True, 12
         assert [await payer.chain.balance(operator(7)) for _ in range(4)] == [5] * 4
 
 
@@ -141,7 +141,7 @@ async def test_command_errors_name_the_entry_in_chains(chains: TwoChains) -> Non
             await payer.send(CallContract(operator(7), b""))
         with pytest.raises(ChainError, match=f"`deliveries` {ENTRY}"):
             await chains.context(stack, deliveries=str(operator(7))).payer(DESTINATION)
-        chains.endpoints[0].errs = True
+        chains.endpoints[0].returns_502 = True
         with pytest.raises(ChainError, match=f"`rpc_url` {ENTRY}"):
             await payer.chain.balance(operator(7))
 
@@ -151,7 +151,7 @@ async def test_doctor_names_the_faulty_setting(chains: TwoChains) -> None:
     assert (capped.verdict, capped.remedy) == (CheckStatus.FAILS, f"Raise `budget_ether_per_day` {ENTRY}.")
     (wrong,) = await chains.problems(rpc_url=chains.source.anvil.rpc_url)
     assert (wrong.verdict, wrong.remedy) == (CheckStatus.FAILS, f"Correct `chain_id` or `rpc_url` {ENTRY}.")
-    chains.endpoints[2].errs = True
+    chains.endpoints[2].returns_502 = True
     (spare,) = await chains.problems(**chains.fallbacks())
     assert spare.verdict is CheckStatus.WARNS
     assert f"`fallback_rpc_urls[1]` {ENTRY}" in spare.remedy
@@ -173,7 +173,7 @@ async def test_doctor_judges_the_table_on_the_destination_chain(chains: TwoChain
     assert await found() == [(CheckStatus.WARNS, Reason.TABLE_STALE)]
     await chains.destination.anvil.increase_time(700)
     assert await found() == [(CheckStatus.FAILS, Reason.TABLE_STALE)]
-    await chains.destination.disable(await chains.source.newest(chains.home))
+    await chains.destination.disable(await chains.source.latest_timestamp(chains.home))
     assert await found() == [(CheckStatus.FAILS, Reason.TABLE_DISABLED)]
 
 
@@ -183,7 +183,7 @@ async def test_doctor_judges_each_feed_on_its_own_chain(chains: TwoChains) -> No
     events = [logged.event for logged in (await sender.send(RegisterWorkflow(ONE_PHASE))).events]
     (workflow,) = (event.workflow_id for event in events if isinstance(event, WorkflowRegistered))
     stream = home.chain_id, machine, str(admin.address), bytes(32), 0, bytes(32)
-    source = *stream, WHICH, str(chains.source.verifier), False, THRESHOLD, 60
+    source = *stream, SET_TUPLE, str(chains.source.verifier), False, THRESHOLD, 60
     arguments = "StreamFeed", source, 1, 60, 2, bytes(32), ""
     async with chains.destination.chain() as there:
         near, far = [await deploy(chain, admin, *arguments) for chain in (home, there)]
@@ -193,7 +193,7 @@ async def test_doctor_judges_each_feed_on_its_own_chain(chains: TwoChains) -> No
     ):
         data = load_contract(name).encode_call("setConsumer", workflow, 0, *named)
         await sender.send(CallContract(Address.parse(chains.home_settings[name.lower()]), data))
-    await chains.destination.disable(await chains.source.newest(home))
+    await chains.destination.disable(await chains.source.latest_timestamp(home))
     assert {result.about: result.reason async for result in check_stream_feeds(chains.resources())} == {
         f"{near} on chain {home.chain_id}": None,
         f"{far} on chain {DESTINATION}": Reason.TABLE_DISABLED,

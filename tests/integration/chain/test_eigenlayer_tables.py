@@ -43,7 +43,7 @@ def member(number: int, *weights: int, with_key: bool = True) -> Member:
 async def read(world: Transported, timestamp: ReferenceTimestamp | None = None) -> OperatorTable:
     """By a node that has just started, so that nothing is remembered."""
     async with world.chain() as chain:
-        table = await chain.operator_table(SET, timestamp or await world.newest(chain))
+        table = await chain.operator_table(SET, timestamp or await world.latest_timestamp(chain))
         assert isinstance(table, OperatorTable)
         return table
 
@@ -62,7 +62,7 @@ async def test_what_changes_later_changes_nothing_in_a_pinned_table(world: Trans
     await world.set_members([member(0), member(1), member(2)])
     await world.transport()
     async with world.chain() as chain:
-        pinned = await world.newest(chain)
+        pinned = await world.latest_timestamp(chain)
         before = await read(world, pinned)
         # A slashing, a departure, a newcomer and a rotated key.
         await world.set_members([member(2, 1), member(0), Member(operator(3), (5,), KEYS[9])])
@@ -105,7 +105,7 @@ async def test_with_a_disabled_root_nothing_is_started_and_validate_says_why(wor
         )
         await require_valid_tables(chain, workflow)
         assert not (await operator_set_state(chain, SET)).is_disabled
-        await world.disable(await world.newest(chain))
+        await world.disable(await world.latest_timestamp(chain))
         with pytest.raises(ChainError) as refused:
             await require_valid_tables(chain, workflow)
         assert refused.value.reason is Reason.TABLE_DISABLED
@@ -146,7 +146,7 @@ async def test_a_table_that_does_not_hash_to_the_verifier_s_root_is_believed_by_
     await world.transport()
     async with world.chain(eigenlayer=lying) as chain:
         with pytest.raises(ChainError) as refused:
-            await chain.operator_table(SET, await world.newest(chain))
+            await chain.operator_table(SET, await world.latest_timestamp(chain))
     assert refused.value.reason is Reason.TABLE_MISMATCH
 
 
@@ -170,9 +170,9 @@ async def test_an_endpoint_without_the_state_of_old_blocks_is_named_and_not_the_
         faulty_endpoint(world.anvil.rpc_url) as core,
         world.chain(eigenlayer={**contracts, "rpc_url": core.url}) as chain,
     ):
-        core.refuses = "missing trie node"
+        core.rpc_error = "missing trie node"
         with pytest.raises(ChainError, match="missing trie node") as refused:
-            await chain.operator_table(SET, await world.newest(chain))
+            await chain.operator_table(SET, await world.latest_timestamp(chain))
     assert refused.value.reason is Reason.TABLE_UNAVAILABLE
     assert core.url in refused.value.detail
     assert world.anvil.rpc_url not in refused.value.detail

@@ -67,7 +67,9 @@ def several(shared_chain: SharedChain) -> Callable[..., AbstractAsyncContextMana
     return partial(_several, shared_chain)
 
 
-@pytest.mark.parametrize("fault", [{"errs": True}, {"stalls": True}, {"refuses": "over the limit"}], ids=str)
+@pytest.mark.parametrize(
+    "fault", [{"returns_502": True}, {"stalls": True}, {"rpc_error": "over the limit"}], ids=str
+)
 async def test_failed_endpoint_fails_over_to_the_next(fault: dict[str, Any], several) -> None:
     async with several(2, request_timeout_s=TIMEOUT_S) as net:
         head = await net.chain.head()
@@ -78,29 +80,29 @@ async def test_failed_endpoint_fails_over_to_the_next(fault: dict[str, Any], sev
             await net.endpoints[0].until_requested("eth_getBlockByNumber")
             skip_time(TIMEOUT_S)
         assert await reading == head
-        assert net.endpoints[1].asked["eth_getBlockByNumber"] > 0
+        assert net.endpoints[1].request_counts["eth_getBlockByNumber"] > 0
 
 
 async def test_one_that_failed_is_left_alone_for_a_while_and_the_other_stays_in_use(several) -> None:
     async with several(2) as net:
-        net.endpoints[0].errs = True
+        net.endpoints[0].returns_502 = True
         await net.chain.head()
-        before = sum(net.endpoints[0].asked.values())
-        net.endpoints[0].errs = False
+        before = sum(net.endpoints[0].request_counts.values())
+        net.endpoints[0].returns_502 = False
         for _ in range(5):
             await net.chain.start_block()
-        assert sum(net.endpoints[0].asked.values()) == before
+        assert sum(net.endpoints[0].request_counts.values()) == before
 
 
 async def test_with_every_endpoint_down_it_says_so_and_recovers_with_the_first_that_is_back(several) -> None:
     async with several(2) as net:
         for endpoint in net.endpoints:
-            endpoint.errs = True
+            endpoint.returns_502 = True
         with pytest.raises(ChainError) as down:
             await net.chain.head()
         assert down.value.reason is Reason.CHAIN_UNREACHABLE
         assert KEY not in str(down.value)
-        net.endpoints[1].errs = False
+        net.endpoints[1].returns_502 = False
 
         async def has_recovered() -> bool:
             try:
@@ -115,10 +117,10 @@ async def test_with_every_endpoint_down_it_says_so_and_recovers_with_the_first_t
 async def test_a_transaction_that_one_endpoint_swallows_arrives_through_another(several) -> None:
     async with several(2) as net:
         workflow = await net.world.register_workflow(ONE_PHASE)
-        net.endpoints[0].swallows = True
+        net.endpoints[0].drops_transactions = True
         sender = TransactionSender(net.chain, net.world.admin, timeout_s=TIMEOUT_S)
         assert (await sender.send(ExecuteWorkflow(workflow, b""))).succeeded
-        assert net.endpoints[0].asked["eth_sendRawTransaction"] == 1
+        assert net.endpoints[0].request_counts["eth_sendRawTransaction"] == 1
 
 
 async def test_a_table_that_many_want_at_once_is_read_once(several) -> None:
@@ -132,16 +134,16 @@ async def test_a_table_that_many_want_at_once_is_read_once(several) -> None:
             given_up.cancel()
         table = await net.chain.operator_table(*which)
         assert all(task.result() is table for task in many)
-        assert net.endpoints[0].asked["eth_call"] < 10
+        assert net.endpoints[0].request_counts["eth_call"] < 10
 
 
 async def test_a_workflow_that_many_want_at_once_is_read_once(several) -> None:
     async with several(1) as net:
         workflow = await net.world.register_workflow(ONE_PHASE)
-        before = net.endpoints[0].asked["eth_call"]
+        before = net.endpoints[0].request_counts["eth_call"]
         found = await asyncio.gather(*(net.chain.workflow(workflow) for _ in range(50)))
         assert all(outcome is found[0] is not None for outcome in found)
-        assert net.endpoints[0].asked["eth_call"] == before + 3
+        assert net.endpoints[0].request_counts["eth_call"] == before + 3
 
 
 async def test_a_table_that_cannot_be_read_fails_for_all_who_want_it_and_is_read_anew_afterwards(
@@ -150,12 +152,12 @@ async def test_a_table_that_cannot_be_read_fails_for_all_who_want_it_and_is_read
     async with several(1) as net:
         view = await net.world.view(await net.world.register_and_execute(ONE_PHASE), FIRST)
         which = view.operator_set, view.reference_timestamp
-        net.endpoints[0].refuses = "over the limit"
+        net.endpoints[0].rpc_error = "over the limit"
         outcomes = await asyncio.gather(
             *(net.chain.operator_table(*which) for _ in range(5)), return_exceptions=True
         )
         assert [type(outcome) for outcome in outcomes] == [ChainError] * 5
-        net.endpoints[0].refuses = ""
+        net.endpoints[0].rpc_error = ""
         assert (await net.chain.operator_table(*which)).operator_set == view.operator_set
 
 
@@ -166,18 +168,18 @@ async def test_byzantine_minority_endpoint_is_outvoted_and_marked_unhealthy(seve
     async with several(3, quorum=2) as net:
         execution = await net.world.register_and_execute(ONE_PHASE)
         truth = await net.world.view(execution, FIRST)
-        net.endpoints[0].lies = {truth.inputs_hash.hex(): "66" * 32}
+        net.endpoints[0].replacements = {truth.inputs_hash.hex(): "66" * 32}
         assert await net.chain.phase(execution, FIRST) == truth
-        calls = net.endpoints[0].asked["eth_call"]
+        calls = net.endpoints[0].request_counts["eth_call"]
         assert await net.chain.phase(execution, FIRST) == truth
-        assert net.endpoints[0].asked["eth_call"] == calls, "nobody asks it any more"
+        assert net.endpoints[0].request_counts["eth_call"] == calls, "nobody asks it any more"
 
 
 async def test_two_disagreeing_endpoints_raise_an_error_that_names_both(several) -> None:
     async with several(2, quorum=2) as net:
         execution = await net.world.register_and_execute(ONE_PHASE)
         truth = await net.world.view(execution, FIRST)
-        net.endpoints[1].lies = {truth.inputs_hash.hex(): "66" * 32}
+        net.endpoints[1].replacements = {truth.inputs_hash.hex(): "66" * 32}
         for _ in range(3):
             with pytest.raises(ChainError) as split:
                 await net.chain.phase(execution, FIRST)
@@ -192,7 +194,7 @@ async def test_an_operator_table_is_what_a_quorum_holds(several) -> None:
         view = await net.world.view(execution, FIRST)
         truth = await net.world.chain.operator_table(view.operator_set, view.reference_timestamp)
         weight = f"{20:064x}"
-        net.endpoints[2].lies = {weight: f"{2_000:064x}"}
+        net.endpoints[2].replacements = {weight: f"{2_000:064x}"}
         assert view.operator_set == OperatorSetId(net.world.avs, SET)
         assert await net.chain.operator_table(view.operator_set, view.reference_timestamp) == truth
 
@@ -203,14 +205,14 @@ async def test_events_that_decide_a_condition_are_what_a_quorum_saw(several) -> 
         head = (await net.chain.head()).number
         truth = await net.world.chain.logs_matching(emitter, (b"\x01" * 32,), head, head)
         assert len(truth) == 1
-        net.endpoints[0].lies = {"02" * 32: "03" * 32}
+        net.endpoints[0].replacements = {"02" * 32: "03" * 32}
         assert await net.chain.logs_matching(emitter, (b"\x01" * 32,), head, head) == truth
 
 
 async def test_a_storage_root_is_what_a_quorum_holds(several) -> None:
     async with several(3, quorum=2) as net:
         truth = await net.world.chain.storage_root(net.chain.state_machine)
-        net.endpoints[0].lies = {truth.hex(): "03" * 32}
+        net.endpoints[0].replacements = {truth.hex(): "03" * 32}
         assert await net.chain.storage_root(net.chain.state_machine) == truth
 
 
@@ -218,7 +220,7 @@ async def test_events_of_many_blocks_are_read_in_parts_where_a_quorum_is_given_f
     async with several(3, quorum=2) as net:
         emitter = await net.world.log((b"\x01" * 32,), b"\x02" * 32)
         head = (await net.chain.head()).number
-        net.endpoints[0].most_blocks = net.endpoints[1].most_blocks = 2
+        net.endpoints[0].max_log_blocks = net.endpoints[1].max_log_blocks = 2
         read = partial(net.chain.logs_matching, emitter, (b"\x01" * 32,))
         found = [log async for _, logs in read_in_ranges(read, BlockNumber(0), head) for log in logs]
         assert [log.data for log in found] == [b"\x02" * 32]
@@ -240,11 +242,11 @@ async def test_an_endpoint_that_lags_a_little_is_asked_about_a_block_that_it_has
 async def test_fewer_answers_than_the_quorum_are_none(several) -> None:
     async with several(3, quorum=2) as net:
         execution = await net.world.register_and_execute(ONE_PHASE)
-        net.endpoints[0].errs = net.endpoints[1].errs = True
+        net.endpoints[0].returns_502 = net.endpoints[1].returns_502 = True
         with pytest.raises(ChainError) as few:
             await net.chain.phase(execution, FIRST)
         assert few.value.reason is Reason.CHAIN_UNREACHABLE
-        net.endpoints[0].errs = False
+        net.endpoints[0].returns_502 = False
         assert await net.chain.phase(execution, FIRST) is not None
 
 
@@ -270,11 +272,11 @@ async def test_a_watcher_whose_endpoint_dies_goes_on_at_one_that_lags_and_skips_
             await net.world.send(ExecuteWorkflow(workflow, bytes([number])))
         await _until_seen(net, seen)
         net.endpoints[1].lag = 3
-        net.endpoints[0].errs = True
+        net.endpoints[0].returns_502 = True
         for number in range(4, 8):
             await net.world.send(ExecuteWorkflow(workflow, bytes([number])))
             await net.endpoints[1].until_requested("eth_getBlockByNumber")
-        await eventually(lambda: net.endpoints[1].asked["eth_getLogs"])
+        await eventually(lambda: net.endpoints[1].request_counts["eth_getLogs"])
         net.endpoints[1].lag = 0
         await _until_seen(net, seen)
         following.cancel()
@@ -298,8 +300,8 @@ async def test_an_endpoint_that_does_not_know_a_block_yet_is_not_believed_that_n
         workflow = await net.world.register_workflow(ONE_PHASE)
         await net.world.send(ExecuteWorkflow(workflow, b""))
         head = await net.chain.head()
-        net.endpoints[1].lag, net.endpoints[1].guesses = 1, True
-        net.endpoints[0].errs = True
+        net.endpoints[1].lag, net.endpoints[1].returns_empty_logs = 1, True
+        net.endpoints[0].returns_502 = True
         with pytest.raises(ChainError) as lagging:
             await net.chain.events_in_block(head)
         assert lagging.value.reason is Reason.CHAIN_UNREACHABLE
@@ -319,20 +321,20 @@ async def test_an_endpoint_that_stands_still_is_set_aside(several) -> None:
 
 
 async def test_an_endpoint_that_is_down_at_the_start_does_no_harm(several) -> None:
-    async with several(3, {0: {"errs": True}}, quorum=2) as net:
+    async with several(3, {0: {"returns_502": True}}, quorum=2) as net:
         assert await net.chain.aggregators()
 
 
 async def test_too_few_endpoints_at_the_start_are_told(several) -> None:
     with pytest.raises(ChainError) as few:
-        async with several(2, {0: {"errs": True}}, quorum=2):
+        async with several(2, {0: {"returns_502": True}}, quorum=2):
             pass
     assert few.value.reason is Reason.CHAIN_UNREACHABLE
 
 
 async def test_an_endpoint_of_another_chain_is_refused_at_the_start(several) -> None:
     with pytest.raises(ChainError) as wrong:
-        async with several(2, {1: {"lies": {"0x7a69": "0x1"}}}):
+        async with several(2, {1: {"replacements": {"0x7a69": "0x1"}}}):
             pass
     assert wrong.value.reason is Reason.WRONG_CHAIN
 
@@ -350,7 +352,7 @@ async def test_an_endpoint_that_answers_null_for_a_block_that_it_lacks_has_no_vo
     async with several(3, quorum=2) as net:
         execution = await net.world.register_and_execute(ONE_PHASE)
         await net.world.mine()
-        net.endpoints[2].lag, net.endpoints[2].says_null = 1, True
+        net.endpoints[2].lag, net.endpoints[2].returns_null = 1, True
         for _ in range(3):
             assert await net.chain.phase(execution, FIRST) is not None
         assert isinstance(net.chain.rpc, EndpointPool)

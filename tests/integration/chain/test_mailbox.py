@@ -118,7 +118,7 @@ async def test_tasks_are_found_through_a_node_that_has_let_go_of_old_blocks(anvi
         mailbox = await open_mailbox(chain, config)
         assert mailbox is not None
         head = await mailbox.head()
-        node.oldest = head.number - 150
+        node.oldest_block = head.number - 150
         first = await mailbox.start_block()
         before, after = await block(mailbox, BlockNumber(first - 1)), await block(mailbox, first)
         assert before.timestamp < head.timestamp - 7 * 24 * 3_600 <= after.timestamp

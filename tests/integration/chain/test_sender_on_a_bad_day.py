@@ -272,12 +272,12 @@ async def test_nothing_is_sent_or_offered_more_for_while_the_endpoint_serves_ano
             await eventually(lambda: _waits(day, 1))
             endpoint.node = other.rpc_url
             await endpoint.until_requested("eth_chainId", 2)
-            sent = endpoint.asked["eth_sendRawTransaction"]
+            sent = endpoint.request_counts["eth_sendRawTransaction"]
             await endpoint.until_requested("eth_chainId", round(5 * FEE_BUMP_S / LOOK_S))
             with pytest.raises(ChainError) as refused:
                 await sender.send(day.run(b"never"))
             assert refused.value.reason is Reason.WRONG_CHAIN
-            assert endpoint.asked["eth_sendRawTransaction"] == sent
+            assert endpoint.request_counts["eth_sendRawTransaction"] == sent
             endpoint.node = day.anvil.rpc_url
             assert started(await mined(day, sending)) == b"once"
         assert await payloads(day) == [b"once"]

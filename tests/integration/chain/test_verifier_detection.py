@@ -48,7 +48,7 @@ async def test_verifier_is_detected_where_the_core_contracts_are_known(
     async with world.chain(eigenlayer=None) as chain:
         await chain.require_table_source()
         assert await chain.uses_eigenlayer()
-        table = await chain.operator_table(SET, await world.newest(chain))
+        table = await chain.operator_table(SET, await world.latest_timestamp(chain))
     assert [row.address for row in table.operators] == [operator(0), operator(1)]
 
 
@@ -58,7 +58,7 @@ async def test_endpoint_without_old_state_names_the_setting(
 ) -> None:
     monkeypatch.setitem(CORE_CONTRACTS, ChainId(world.anvil.chain_id), CoreContracts(world.core, world.core))
     async with faulty_endpoint(world.anvil.rpc_url) as endpoint:
-        endpoint.forgets = True
+        endpoint.prunes_state = True
         await world.set_members(
             [Member(operator(0), (10,), keys(1)[0])]
         )  # The latest state yields another table.
@@ -74,7 +74,7 @@ async def test_endpoint_without_old_state_names_the_setting(
 async def test_elsewhere_reading_a_table_names_the_setting(world: Transported) -> None:
     async with world.chain(eigenlayer=None) as chain:
         with pytest.raises(ChainError, match=SETTING):
-            await chain.operator_table(SET, await world.newest(chain))
+            await chain.operator_table(SET, await world.latest_timestamp(chain))
         with pytest.raises(ConfigError, match=SETTING):
             await chain.require_table_source()
 
@@ -120,9 +120,9 @@ async def test_the_core_chain_has_fallback_endpoints_and_a_quorum(world: Transpo
         async def table_with(quorum: int, *others: str):
             core = EigenLayerConfig(rpc_url=first.url, fallback_rpc_urls=others, quorum=quorum, **contracts)
             async with world.chain(eigenlayer=core) as chain:
-                return await chain.operator_table(SET, await world.newest(chain))
+                return await chain.operator_table(SET, await world.latest_timestamp(chain))
 
-        first.forgets = True
+        first.prunes_state = True
         assert len((await table_with(2, second.url, world.anvil.rpc_url)).operators) == 2
         with pytest.raises(ChainError):
             await table_with(2, second.url)

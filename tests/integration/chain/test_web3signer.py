@@ -195,7 +195,7 @@ async def test_whatever_else_it_says_is_no_signature(signer: Web3Signer, said: s
 
     account = account_of(signer)
     await asyncio.to_thread(account.sign, DIGEST)
-    signer.answer = answer
+    signer.respond_with = answer
     assert (await refused_digest(account)).reason is Reason.SIGNER_FALSE
     assert (await refused_transaction(account)).reason is Reason.SIGNER_FALSE
     error = await refused_digest(account_of(signer))
@@ -210,11 +210,11 @@ async def test_a_status_of_http_is_no_signature(signer: Web3Signer, status: int,
     async def answer(_: web.Request) -> web.Response:
         return web.Response(status=status, headers={"Location": "/elsewhere"})
 
-    signer.answer = answer
+    signer.respond_with = answer
     account = account_of(signer)
     assert (await refused_transaction(account)).reason is reason
     assert (await refused_digest(account)).reason is reason
-    assert "/elsewhere" not in signer.asked
+    assert "/elsewhere" not in signer.requests
 
 
 @pytest.mark.parametrize(
@@ -228,7 +228,7 @@ async def test_a_host_that_the_server_does_not_list_is_told_with_the_setting(
     async def answer(_: web.Request) -> web.Response:
         return web.Response(status=403, text=said, content_type="application/json")
 
-    signer.answer = answer
+    signer.respond_with = answer
     for error in (await refused_transaction(account_of(signer)), await refused_digest(account_of(signer))):
         assert error.reason is Reason.SIGNER_REFUSED
         assert "Host not authorized" in error.detail
@@ -245,7 +245,7 @@ async def test_a_server_that_takes_too_long_is_not_waited_for(signer: Web3Signer
             await asyncio.sleep(0.1)
         return response
 
-    signer.answer = answer
+    signer.respond_with = answer
     error = await refused_transaction(account_of(signer, timeout_s=0.3))
     assert error.reason is Reason.SIGNER_UNREACHABLE
     assert "TimeoutError" in error.detail
@@ -259,7 +259,7 @@ async def test_an_answer_without_end_is_cut_off(signer: Web3Signer) -> None:
             await response.write(b" " * 65_536)
         return response
 
-    signer.answer = answer
+    signer.respond_with = answer
     error = await refused_transaction(account_of(signer))
     assert "longer than 1048576 bytes" in error.detail
 
@@ -283,22 +283,22 @@ def server_tls(client_ca: Path | None = None) -> ssl.SSLContext:
 async def test_over_tls_the_server_is_who_the_certificate_says() -> None:
     async with serving(server(), server_tls()) as signer:
         await account_of(signer, ca_file=TLS / "localhost.pem").check_signer()
-        signer.asked.clear()
+        signer.requests.clear()
         for distrusting in (account_of(signer, ca_file=TLS / "stranger.pem"), account_of(signer)):
             error = await refused_transaction(distrusting)
             assert error.reason is Reason.SIGNER_UNREACHABLE
             assert "Certificate" in error.detail
-        assert signer.asked == []
+        assert signer.requests == []
 
 
 async def test_it_tells_who_asks_by_a_certificate() -> None:
     mine = {"client_certificate_file": TLS / "localhost.pem", "client_key_file": TLS / "localhost.key"}
     async with serving(server(), server_tls(client_ca=TLS / "localhost.pem")) as signer:
         await account_of(signer, ca_file=TLS / "localhost.pem", **mine).check_signer()
-        signer.asked.clear()
+        signer.requests.clear()
         error = await refused_transaction(account_of(signer, ca_file=TLS / "localhost.pem"))
         assert error.reason is Reason.SIGNER_UNREACHABLE
-        assert signer.asked == []
+        assert signer.requests == []
 
 
 @pytest.mark.parametrize(

@@ -30,7 +30,7 @@ class Owned:
     timelock: Address
 
     async def holders(self, role: str) -> dict[str, str]:
-        rows = await self.user.ask("admin", "roles")
+        rows = await self.user.run_json("admin", "roles")
         return {row["account"]: row["kind"] for row in rows if row["role"] == role}
 
     async def version(self) -> str:
@@ -89,7 +89,7 @@ async def test_role_changes_wait_in_the_timelock_and_can_be_cancelled_and_repeat
     assert await owned.holders("pauser") == {str(user.safe.address): "Safe, 2 of 3"}
     grant = "admin", "grant", "pauser"
     kept, dropped = [(await user.do(*grant, each))["expected"]["operation"] for each in (NEWCOMER, OTHER)]
-    listed = await user.ask("admin", "operations")
+    listed = await user.run_json("admin", "operations")
     assert [(row["operation"], row["state"]) for row in listed] == [(kept, "waiting"), (dropped, "waiting")]
     assert f"grantRole(role=pauser, account={NEWCOMER})" in listed[0]["calls"]
     with pytest.raises(ConfigError, match="is not ready until"):
@@ -127,7 +127,7 @@ async def test_an_operation_that_another_tool_scheduled_is_executed(owned: Owned
     assert len({None, root, await chain.storage_root(owned.timelock)}) == 3
     assert await chain.storage_root(Address.parse(NEWCOMER)) is None
     await user.safe.chain.increase_time(DELAY_S)
-    (row,) = await user.ask("admin", "operations")
+    (row,) = await user.run_json("admin", "operations")
     await user.do("admin", "execute", row["operation"])
     assert NEWCOMER in await owned.holders("pauser")
 
@@ -138,7 +138,7 @@ async def test_an_operation_with_an_endless_delay_does_not_hide_the_others(owned
     for salt, delay_s in ((b"\1" * 32, 2**200), (b"\2" * 32, DELAY_S)):
         arguments = str(chain.state_machine), 0, data, bytes(32), salt, delay_s
         await user.safe.execute([(owned.timelock, 0, timelock.encode_call("schedule", *arguments))])
-    decoy, real = await user.ask("admin", "operations")
+    decoy, real = await user.run_json("admin", "operations")
     assert (decoy["state"], decoy["ready at"]) == ("waiting", "9999-12-31T23:59:59Z")
     assert f"grantRole(role=pauser, account={NEWCOMER})" in real["calls"]
 
@@ -151,10 +151,10 @@ async def test_the_safe_pauses_at_once_and_each_creator_has_its_own_starters(own
     await user.do("admin", "unpause")
     await owned.world.register_and_execute(TWO_PHASES)
 
-    await user.ask("admin", "add-starter", OTHER, "--key", user.key_file(owned.world.admin))
+    await user.run_json("admin", "add-starter", OTHER, "--key", user.key_file(owned.world.admin))
     for words in (("add-starter", NEWCOMER), ("add-starter", OTHER), ("remove-starter", OTHER)):
         await user.do("admin", *words)
     for creator, starter in ((user.safe.address, NEWCOMER), (owned.world.admin.address, OTHER)):
-        assert await user.ask("admin", "starters", "--creator", str(creator)) == [
+        assert await user.run_json("admin", "starters", "--creator", str(creator)) == [
             {"starter": starter, "kind": "key"}
         ]

@@ -35,27 +35,27 @@ async def test_the_webhook_gets_an_alert_and_its_end_and_a_wrong_token_is_told_w
         ask = ("alerts", "test", "aggregator", "--config", file)
         ran = await asyncio.to_thread(commands.run, *ask, cwd=tmp_path)
         assert ran.returncode == 0, ran.stderr
-        assert [status for status, _ in pager.told("HourglassTest")] == ["firing", "resolved"]
+        assert [status for status, _ in pager.alerts_named("HourglassTest")] == ["firing", "resolved"]
         assert PATH not in ran.stdout
 
         token.write_text("another token")
-        refused = commands.refusal(await asyncio.to_thread(commands.run, *ask, cwd=tmp_path))
+        refused = commands.error_message(await asyncio.to_thread(commands.run, *ask, cwd=tmp_path))
         assert "HTTP status 401" in refused
         assert PATH not in refused
         assert "another token" not in refused
     away = await asyncio.to_thread(commands.run, *ask, cwd=tmp_path)
-    assert "does not respond" in commands.refusal(away, code=3)
+    assert "does not respond" in commands.error_message(away, code=3)
 
 
 def test_settings_that_name_nobody_or_no_alert_are_told_apart(tmp_path: Path) -> None:
     ask = ("alerts", "test", "--config")
-    assert "`alerts` is not configured" in commands.refusal(
+    assert "`alerts` is not configured" in commands.error_message(
         commands.run(*ask, settings(tmp_path), cwd=tmp_path)
     )
     wrong = {"url": "https://alerts.example.org/a-secret", "after_s": {"HourglassBalanceLo": 1}}
-    said = commands.refusal(commands.run(*ask, settings(tmp_path, alerts=wrong), cwd=tmp_path))
+    said = commands.error_message(commands.run(*ask, settings(tmp_path, alerts=wrong), cwd=tmp_path))
     assert "unknown alert HourglassBalanceLo" in said
     wrong = {"url": "https://somebody:a-secret@alerts.example.org"}
-    said = commands.refusal(commands.run(*ask, settings(tmp_path, alerts=wrong), cwd=tmp_path))
+    said = commands.error_message(commands.run(*ask, settings(tmp_path, alerts=wrong), cwd=tmp_path))
     assert "in token_file" in said
     assert "a-secret" not in said

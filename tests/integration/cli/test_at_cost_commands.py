@@ -56,7 +56,7 @@ def wei(shown: str) -> int:
 
 
 async def execute(market: Market, *options: str, name: str = TWO_PHASES.name) -> str:
-    return str((await market.ask("workflow", "execute", name, "--no-wait", *options))["execution"])
+    return str((await market.run_json("workflow", "execute", name, "--no-wait", *options))["execution"])
 
 
 async def complete(market: Market, execution: str, phases: int = 2) -> None:
@@ -71,9 +71,9 @@ async def pass_time(market: Market, seconds: int) -> None:
 
 
 async def test_a_balance_with_a_budget_pays_what_the_bill_shows(market: Market, vault: AtCostVault) -> None:
-    assert (await market.ask("fees", "deposit", "1", "--per-day", "0.1"))["daily budget"] == "0.1 ETH"
+    assert (await market.run_json("fees", "deposit", "1", "--per-day", "0.1"))["daily budget"] == "0.1 ETH"
     execution = await execute(market)
-    running = await market.ask("fees", "show")
+    running = await market.run_json("fees", "show")
     assert 0 < wei(running["locked"]) == ETHER - wei(running["credit in ether"]) < QUOTE
     assert running["spent today"] == "0 ETH"
     with pytest.raises(ConfigError) as early:
@@ -81,11 +81,11 @@ async def test_a_balance_with_a_budget_pays_what_the_bill_shows(market: Market, 
     assert early.value.reason is Reason.REFUND_NOT_DUE
 
     await complete(market, execution)
-    bill, shown = await market.ask("fees", "bill", execution), await market.ask("fees", "show")
+    bill, shown = await market.run_json("fees", "bill", execution), await market.run_json("fees", "show")
     assert (bill["state"], wei(bill["fees"]), shown["locked"]) == ("refunded", 2 * TERMS.phase_fee, "0 ETH")
     assert wei(bill["cost so far"]) == wei(shown["spent today"]) == ETHER - wei(shown["credit in ether"])
-    assert await market.ask("fees", "refund", execution, code=1) == []
-    (row,) = await market.ask("fees", "withdraw")
+    assert await market.run_json("fees", "refund", execution, code=1) == []
+    (row,) = await market.run_json("fees", "withdraw")
     assert row["withdrawn"] == shown["credit in ether"]
 
 
@@ -94,11 +94,11 @@ async def test_without_a_budget_or_with_a_limit_the_quote_is_sent_and_the_rest_r
     market: Market, vault: AtCostVault, budget: tuple[str, ...], limit: tuple[str, ...]
 ) -> None:
     chain, payer = evm(market.world), market.world.admin.address
-    await market.ask("fees", "deposit", "1", *budget)
+    await market.run_json("fees", "deposit", "1", *budget)
     execution = await execute(market, *limit)
     before = await chain.balance(payer)
     await complete(market, execution)
-    bill = await market.ask("fees", "bill", execution)
+    bill = await market.run_json("fees", "bill", execution)
     assert wei(bill["locked at the start"]) == QUOTE
     assert await chain.balance(payer) - before == wei(bill["returned"]) == QUOTE - wei(bill["cost so far"])
     assert await vault.credit(None, payer) == ETHER
@@ -114,7 +114,7 @@ async def test_in_a_gas_spike_the_wallet_sends_what_a_balance_would_lock_up_to_t
     lock = TERMS.most_fees(TWO_PHASES) + 2 * 10**6 * (2 * (await chain.fees()).base_fee_wei + 10**8)
     options = () if limit is None else ("--max-fee", limit)
     started = await market.command("workflow", "execute", TWO_PHASES.name, "--no-wait", *options)
-    bill = await market.ask("fees", "bill", started.stdout.split('"execution": "')[1][:66])
+    bill = await market.run_json("fees", "bill", started.stdout.split('"execution": "')[1][:66])
     assert QUOTE < wei(bill["locked at the start"]) == min(lock, wei(limit or "1"))
     assert ("may not cover the results" in " ".join(started.stderr.split())) == is_short
 
@@ -130,11 +130,11 @@ async def test_in_a_gas_spike_the_wallet_sends_what_a_balance_would_lock_up_to_t
 async def test_a_start_beyond_the_balance_the_budget_or_the_limit_is_refused(
     market: Market, vault: AtCostVault, amount: str, per_day: str, options: tuple[str, ...], reason: Reason
 ) -> None:
-    await market.ask("fees", "deposit", amount, "--per-day", per_day)
+    await market.run_json("fees", "deposit", amount, "--per-day", per_day)
     with pytest.raises(ConfigError) as refused:
         await execute(market, *options)
     assert refused.value.reason is reason
-    await market.ask("fees", "deposit", "1", "--per-day", "1")
+    await market.run_json("fees", "deposit", "1", "--per-day", "1")
     assert await execute(market)
 
 
@@ -153,9 +153,9 @@ async def test_a_balance_is_shown_and_withdrawn_although_the_endpoint_serves_no_
     async def refuse(*_: object) -> None:
         raise ChainError(Reason.ENDPOINT_REFUSED, "eth_getLogs is disabled.")
 
-    await market.ask("fees", "deposit", "1")
+    await market.run_json("fees", "deposit", "1")
     monkeypatch.setattr(EventReader, "logs_matching", refuse)
-    assert (await market.ask("fees", "show"))["credit in ether"] == "1 ETH"
+    assert (await market.run_json("fees", "show"))["credit in ether"] == "1 ETH"
     ran = await market.run("withdraw")
     assert "Replaced vaults may hold more" in ran.stderr
     assert await vault.credit(None, market.world.admin.address) == 0
@@ -171,43 +171,43 @@ async def test_the_client_pays_from_the_balance_and_sponsors_deliveries_unless_a
     async def act(ctx: Context) -> int:
         return 1
 
-    await market.ask("fees", "deposit", "1", "--per-day", "0.1")
+    await market.run_json("fees", "deposit", "1", "--per-day", "0.1")
     async with Client.from_network(market.network_file, on_progress=notes.append) as client:
         await client.register(delivering)
         await client.execute(delivering)
-        shown = await market.ask("fees", "show")
+        shown = await market.run_json("fees", "show")
         assert shown["deliveries may cost it a day"] == "0.1 ETH"
         assert shown["sponsors"].startswith("0x")
         assert wei(shown["locked"]) == ETHER - wei(shown["credit in ether"])
         assert wei(notes[-1].split()[2]) == pytest.approx(wei(shown["locked"]), rel=0.25)
 
-        await market.ask("fees", "allow", "0")
+        await market.run_json("fees", "allow", "0")
         await client.register(delivering)
-    shown = await market.ask("fees", "show")
+    shown = await market.run_json("fees", "show")
     assert (shown["deliveries may cost it a day"], shown["sponsors"]) == ("0 ETH", "nothing")
 
 
 async def test_a_streams_ticks_are_shown_and_its_held_deposit_is_refunded(
     market: Market, vault: AtCostVault
 ) -> None:
-    await market.ask("fees", "deposit", "1", "--per-day", "0.1")
+    await market.run_json("fees", "deposit", "1", "--per-day", "0.1")
     execution = await execute(market, name="ticker")
     await pass_time(market, 2 * INTERVAL_S)
-    rows = await market.ask("fees", "ticks", execution)
+    rows = await market.run_json("fees", "ticks", execution)
     assert [(row["operator"], row["due"], row["charged"]) for row in rows] == [
         (str(o), 3, 0) for o in OPERATORS
     ]
-    due = (await market.ask("fees", "bill", execution))["due, not yet charged"]
+    due = (await market.run_json("fees", "bill", execution))["due, not yet charged"]
     assert wei(due) == 3 * TERMS.tick_price(INTERVAL_S)
 
-    await market.ask("workflow", "cancel", execution)
-    held = await market.ask("fees", "bill", execution)
+    await market.run_json("workflow", "cancel", execution)
+    held = await market.run_json("fees", "bill", execution)
     assert (held["state"], held["due, not yet charged"]) == ("settling", due)
     with pytest.raises(ConfigError) as early:
         await market.run("refund", execution)
     assert early.value.reason is Reason.REFUND_NOT_DUE
     await pass_time(market, TERMS.window_s)
-    (row,) = await market.ask("fees", "refund", execution)
+    (row,) = await market.run_json("fees", "refund", execution)
     assert row["refund"] == held["deposit left"]
     assert await vault.credit(None, market.world.admin.address) == ETHER
 
@@ -218,7 +218,7 @@ async def test_an_operator_sees_its_pay_and_sends_only_an_overdue_payout(
     chain, operator = evm(market.world), OPERATORS[4]
     await complete(market, execution := await execute(market))
     share = 2 * TERMS.phase_fee * 3 // 4 * WEIGHTS[4] // sum(WEIGHTS)
-    assert wei((await market.ask("fees", "show", str(operator)))["earnings pending"]) == share
+    assert wei((await market.run_json("fees", "show", str(operator)))["earnings pending"]) == share
     await pass_time(market, 8 * DAY_S)
     (row,), sent = await market.claim(4, execution)
     assert (wei(row["share"]), sent) == (share, [])
@@ -229,7 +229,7 @@ async def test_an_operator_sees_its_pay_and_sends_only_an_overdue_payout(
     before = await chain.balance(operator)
     (row,), (_payout,) = await market.claim(4, execution)
     assert await chain.balance(operator) - before == share
-    shown = await market.ask("fees", "show", str(operator))
+    shown = await market.run_json("fees", "show", str(operator))
     assert (shown["earnings pending"], wei(shown["earnings paid"])) == ("0 ETH", share)
     assert await market.claim(4) == ([], [])
 
@@ -243,7 +243,7 @@ async def test_an_operator_sees_what_was_withheld_for_its_absence(market: Market
     await market.world.send(
         Pools(vault).build_payout_call(share.table, share.members, 0, {0: 10_000}), THIRD_PARTY
     )
-    shown = await market.ask("fees", "show", str(OPERATORS[0]))
+    shown = await market.run_json("fees", "show", str(OPERATORS[0]))
     assert shown["earnings paid"] == "0 ETH"
     assert wei(shown["withheld for absences"]) == pytest.approx(share.wei, rel=0.05)
 
@@ -252,27 +252,30 @@ async def test_the_buyer_of_insurance_gets_the_unused_gas_deposit_back_even_afte
     market: Market, vault: AtCostVault
 ) -> None:
     await market.world.register_workflow(covered.compile())
-    await market.ask("deploy", "execution-cover")
-    await market.ask("cover", "offer", "covered", "5", "--premium", "2")
+    await market.run_json("deploy", "execution-cover")
+    await market.run_json("cover", "offer", "covered", "5", "--premium", "2")
     started = await market.command("workflow", "execute", "covered", "--no-wait", "--cover", "0.5")
     execution: Any = started.stdout.split('"execution": "')[1][:66]
     assert f"hourglass cover claim {execution}" in " ".join(started.stderr.split())
     await complete(market, execution, phases=1)
     await market.install()
-    bill, claimed = await market.ask("fees", "bill", execution), await market.ask("cover", "claim", execution)
+    bill, claimed = (
+        await market.run_json("fees", "bill", execution),
+        await market.run_json("cover", "claim", execution),
+    )
     assert wei(claimed["fees paid back"]) == TERMS.quote(covered.compile()) - wei(bill["cost so far"])
 
 
 async def test_a_pricer_follows_the_load_and_not_the_base_fee(market: Market, vault: AtCostVault) -> None:
     bounds = "deploy", "load-pricer", "--floor", "0.00002", "--ceiling", "0.01", "--busy", "1"
-    deployed = await market.ask(*bounds, "--charge")
+    deployed = await market.run_json(*bounds, "--charge")
     assert str((await vault.terms()).pricer) == deployed["load pricer"]
     await raise_base_fee(evm(market.world))
     execution = await execute(market)
     await complete(market, execution)
-    bill = await market.ask("fees", "bill", execution)
+    bill = await market.run_json("fees", "bill", execution)
     assert (wei(bill["locked at the start"]), bill["fees"]) == (QUOTE, "0.00004 ETH")
 
     await execute(market)
     await pass_time(market, 1_200)
-    assert wei((await market.ask(*bounds))["a phase costs now"]) > TERMS.phase_fee
+    assert wei((await market.run_json(*bounds))["a phase costs now"]) > TERMS.phase_fee

@@ -360,7 +360,7 @@ async def kill_apply(launch: Launch, times: int, endpoints: list[FaultyEndpoint]
 
     def has_polled_nonces() -> bool:
         """Return True after three polls, each of which reads the mined nonce and the pending nonce."""
-        return any(endpoint.asked["eth_getTransactionCount"] >= 6 for endpoint in endpoints)
+        return any(endpoint.request_counts["eth_getTransactionCount"] >= 6 for endpoint in endpoints)
 
     async def has_sent_or_ended(process: asyncio.subprocess.Process) -> bool:
         return process.returncode is not None or bool(await pending())
@@ -375,7 +375,7 @@ async def kill_apply(launch: Launch, times: int, endpoints: list[FaultyEndpoint]
         try:
             if earlier:
                 for endpoint in endpoints:
-                    endpoint.asked.clear()
+                    endpoint.request_counts.clear()
                 await eventually(has_polled_nonces)
                 assert await pending() == earlier
                 await mine()

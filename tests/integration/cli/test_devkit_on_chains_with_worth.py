@@ -20,7 +20,7 @@ async def test_nothing_is_deployed_with_anvils_accounts_where_money_has_worth(
 ) -> None:
     monkeypatch.chdir(TEMPLATE)
     async with shared_chain.as_deployed() as (anvil, _), faulty_endpoint(anvil.rpc_url) as endpoint:
-        endpoint.lies = {'"anvil/': '"Geth/'}
+        endpoint.replacements = {'"anvil/': '"Geth/'}
         made = context(endpoint.url, deployer_private_key=OWN_KEY, app_private_key=KEYS[2])
         asked = read_context(json.dumps({"context": made}))
         with pytest.raises(ConfigError) as refused:
@@ -28,7 +28,7 @@ async def test_nothing_is_deployed_with_anvils_accounts_where_money_has_worth(
         assert "app_private_key (0x3C44" in refused.value.detail
         assert "aggregator.operators[0] (0x14dC" in refused.value.detail
         assert "deployer_private_key" not in refused.value.detail
-        assert not endpoint.asked["eth_sendRawTransaction"]
+        assert not endpoint.request_counts["eth_sendRawTransaction"]
 
 
 async def test_on_a_development_chain_they_are_what_one_has(shared_chain: SharedChain) -> None:

@@ -109,7 +109,7 @@ async def test_an_endpoint_that_gives_few_blocks_at_once_is_no_fault_of_the_node
     network: LocalNetwork,
 ) -> None:
     async with faulty_endpoint(network.anvil.rpc_url) as endpoint:
-        endpoint.most_blocks = 3
+        endpoint.max_log_blocks = 3
 
         def limited(settings: dict[str, Any], _: Path) -> None:
             settings["chain"]["rpc_url"] = endpoint.url
@@ -118,7 +118,7 @@ async def test_an_endpoint_that_gives_few_blocks_at_once_is_no_fault_of_the_node
         assert [(ill.check, ill.verdict) for ill in ills(findings)] == [
             ("endpoint limits", CheckStatus.WARNS)
         ]
-        assert endpoint.too_wide
+        assert endpoint.oversized_log_requests
     assert "Each workflow is registered in this version." in [result.seen for result in findings]
 
 
@@ -126,7 +126,7 @@ async def test_an_endpoint_that_gives_few_blocks_at_once_is_no_fault_of_the_node
 @pytest.mark.parametrize("node", [NodeType.agent, NodeType.aggregator])
 async def test_what_could_not_be_checked_is_no_pass(network: LocalNetwork, node: NodeType) -> None:
     async with faulty_endpoint(network.anvil.rpc_url) as endpoint:
-        endpoint.too_many = frozenset({"eth_call", "eth_getCode", "eth_getLogs"})
+        endpoint.rate_limited_methods = frozenset({"eth_call", "eth_getCode", "eth_getLogs"})
 
         def limited(settings: dict[str, Any], _: Path) -> None:
             settings["chain"]["rpc_url"] = endpoint.url
@@ -148,8 +148,8 @@ async def test_each_request_that_an_endpoint_does_not_answer_costs_a_node_its_gr
             settings["chain"]["rpc_url"] = endpoint.url
 
         assert compute_grade(await examined(network, NodeType.aggregator, limited)) is Grade.A
-        for method in sorted(endpoint.asked):
-            endpoint.too_many = frozenset({method})
+        for method in sorted(endpoint.request_counts):
+            endpoint.rate_limited_methods = frozenset({method})
             findings = await examined(network, NodeType.aggregator, limited)
             assert not compute_grade(findings).is_ready, method
             assert {result.reason for result in ills(findings)} == {Reason.RATE_LIMITED}, findings

@@ -138,7 +138,7 @@ async def test_current_contracts_and_sound_released_ones_pass(network: Network) 
 async def test_released_contracts_in_settings_and_project_are_named(network: Network, build: Build) -> None:
     machine = network.deployed.state_machine
     await put_behind_proxy(network.anvil, network.deployed, "0.5.0")
-    schedules = await released_schedules.deployed_beside(network.anvil, machine, build)
+    schedules = await released_schedules.deploy_schedules_build(network.anvil, machine, build)
     judge, guard, feed = [
         await network.released(name) for name in ("EquivocationJudge", "FixedCall", "StreamFeed")
     ]

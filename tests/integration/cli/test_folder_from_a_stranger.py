@@ -13,8 +13,8 @@ from threading import Thread
 
 import pytest
 from support.cases.evidence import equivocation
-from support.commands import refusal, run
-from support.shell_completion import completed
+from support.commands import error_message, run
+from support.shell_completion import complete
 
 from hourglass.certificate.evidence_file import encode_evidence
 from hourglass.cli.app import main
@@ -189,9 +189,9 @@ def test_malicious_yaml_runs_no_code_and_does_not_hang(
 @pytest.mark.processes
 def test_shell_completion_contacts_no_server_and_runs_no_code(stranger: Stranger) -> None:
     stranger.network(more=f"names: {{'{ACCOUNT}': {json.dumps(TRICK)}}}")
-    assert completed("status", "0x", cwd=stranger.folder) == []
-    assert completed("status", "--operator", "", cwd=stranger.folder) == []
-    assert completed("workflow", "register", "w", cwd=stranger.folder) == ["workflow.py:taken"]
+    assert complete("status", "0x", cwd=stranger.folder) == []
+    assert complete("status", "--operator", "", cwd=stranger.folder) == []
+    assert complete("workflow", "register", "w", cwd=stranger.folder) == ["workflow.py:taken"]
 
 
 def test_untrusted_text_in_file_arguments_is_printed_literally(
@@ -243,6 +243,6 @@ def test_code_that_another_user_has_put_above_is_not_run(stranger: Stranger) -> 
     for path in (stranger.folder, *stranger.folder.rglob("*")):
         if path != below:
             os.chown(path, 12_345, 12_345, follow_symlinks=False)
-    said = refusal(run("dev", cwd=below))
+    said = error_message(run("dev", cwd=below))
     assert f"{stranger.folder} belongs to the user" in said
     assert f"`hourglass trust {stranger.folder}`" in said

@@ -37,7 +37,9 @@ class Guarded:
     guardian: Account
 
     async def as_guardian(self, *words: str, code: int = 0) -> Any:
-        return await self.user.ask("guardian", *words, "--key", self.user.key_file(self.guardian), code=code)
+        return await self.user.run_json(
+            "guardian", *words, "--key", self.user.key_file(self.guardian), code=code
+        )
 
     async def as_owner(self, *words: str) -> list[str]:
         answer = await self.user.propose("guardian", *words)
@@ -92,20 +94,20 @@ async def test_the_guardian_stops_both_chains_and_only_the_owner_resumes(guarded
     assert await guarded.as_owner("resume") == ["scheduled"] * 2
     assert await guarded.as_owner("replace", NEWCOMER) == ["scheduled"] * 2
     assert await guarded.as_owner("resume") == ["waiting"] * 2
-    shown = await user.ask("guardian", "status")
+    shown = await user.run_json("guardian", "status")
     assert all(row["state"] == "stopped" and row["can resume at"] for row in shown)
     assert all(row["guardian's ether"].replace(".", "", 1).isdigit() for row in shown)
-    assert len(await user.ask("admin", "operations", "--chain", "8453")) == 2
-    await user.ask("admin", "operations", "--check", code=5)
+    assert len(await user.run_json("admin", "operations", "--chain", "8453")) == 2
+    await user.run_json("admin", "operations", "--check", code=5)
 
     await guarded.pass_the_delay()
     assert await guarded.as_owner("resume") == ["running"] * 2
     assert await guarded.as_owner("replace", NEWCOMER) == ["done"] * 2
-    assert await user.ask("admin", "operations", "--check") == []
+    assert await user.run_json("admin", "operations", "--check") == []
     refused = await guarded.as_guardian("stop", code=1)
     assert states(refused) == ["failed"] * 2
     assert all(row["remedy"].startswith("Only the guardian or the owner may") for row in refused)
-    shown = await user.ask("guardian", "status")
+    shown = await user.run_json("guardian", "status")
     assert [(row["state"], row["guardian"]) for row in shown] == [("running", NEWCOMER)] * 2
 
 
@@ -158,27 +160,27 @@ async def test_status_check_reports_each_proposal_that_the_guardian_can_veto(
     user, check = guarded.user, ("guardian", "status", "--check")
     monkeypatch.setattr("hourglass.avs.history.MAX_RANGE", 0)  # a young chain's searches are not cached
     await policy_with_proposal(guarded, guardian=NEWCOMER)
-    assert [row["proposals"] for row in await user.ask(*check)] == [[], []]
+    assert [row["proposals"] for row in await user.run_json(*check)] == [[], []]
     assert await cron_mail("trust-policies.md", user.folder) == ""
 
     here = str(await policy_with_proposal(guarded, guardian=str(guarded.guardian.address)))
     there = str(await policy_with_proposal(guarded, 1))
     await guarded.safes[1].chain.request("anvil_mine", 100, 12)
     for _ in ("searched", "cached"):
-        rows = await user.ask(*check, code=5)
+        rows = await user.run_json(*check, code=5)
         assert [[each["policy"] for each in row["proposals"]] for row in rows] == [[here], [there]]
-    shown = await user.ask("policy", "show", here, "--check", code=5)
+    shown = await user.run_json("policy", "show", here, "--check", code=5)
     assert shown["admitted at"] == rows[0]["proposals"][0]["veto until"]
     assert there in await cron_mail("trust-policies.md", user.folder)
-    await user.ask("guardian", "status", code=0)
-    await user.ask(*check, "--ignore", here, code=5)
-    await user.ask(*check, "--ignore", here.lower(), "--ignore", there, code=0)
+    await user.run_json("guardian", "status", code=0)
+    await user.run_json(*check, "--ignore", here, code=5)
+    await user.run_json(*check, "--ignore", here.lower(), "--ignore", there, code=0)
 
     user.settings["chains"][0]["rpc_url"] = CLOSED_URL
-    assert states(await user.ask(*check, code=5)) == ["running", "failed"]
+    assert states(await user.run_json(*check, code=5)) == ["running", "failed"]
     await guarded.as_guardian("veto", here, "--chain", str(rows[0]["chain"]))
-    await user.ask("policy", "show", here, "--check", code=0)
-    await user.ask(*check, code=1)
+    await user.run_json("policy", "show", here, "--check", code=0)
+    await user.run_json(*check, code=1)
 
 
 async def read_policy(guarded: Guarded, policy: Address, *call: Any) -> Any:

@@ -52,14 +52,14 @@ async def test_publishing_and_top_ups_give_forwarders_their_share_and_closing_re
         },
     )
     publish = author.write()
-    await user.ask("deploy", "contracts")
-    await user.ask("deploy", "contracts", "--chain", str(CHAINS[1]))
+    await user.run_json("deploy", "contracts")
+    await user.run_json("deploy", "contracts", "--chain", str(CHAINS[1]))
 
     plan = await said(author, *publish, code=2)
     assert f"Each action costs the gas deposit on chain {CHAINS[1]}" in plan
     assert f"Raise `funding.chains.{CHAINS[1]}.per_day`" in plan
     assert "heartbeat" not in plan
-    validated = (await user.ask("workflow", "validate"))["forecast"]
+    validated = (await user.run_json("workflow", "validate"))["forecast"]
     await author.publish()
     async with connect(author) as payer, open_site(payer, CHAINS[1]) as site:
         for chain in (payer.chain, site.target.chain):  # until the policies admit the release
@@ -71,11 +71,11 @@ async def test_publishing_and_top_ups_give_forwarders_their_share_and_closing_re
         assert [each["chain id"] for each in forecast["forwarders"]] == [None, CHAINS[1]]
         assert forecast["forwarders"][0]["actions"] > 100
 
-    await user.ask("fees", "deposit", "4")
+    await user.run_json("fees", "deposit", "4")
     assert (await ether_in(author))[0] == pytest.approx(2 * ETHER, rel=0.01)
 
-    closing = await user.ask("release", "close", "--yes", code=5)
+    closing = await user.run_json("release", "close", "--yes", code=5)
     assert (closing["kept"], await ether_in(author)) == ([], [0, 0])
     await wait_until(author, closing["collect at"])
-    await user.ask("release", "close", "--yes")
+    await user.run_json("release", "close", "--yes")
     assert await ether_in(author, vault) == [0, 0, 0]

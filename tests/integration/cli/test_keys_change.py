@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 import typer
 import yaml
-from support.chain.transported_tables import SET, WHICH, Member, Transported, keys, operator
+from support.chain.transported_tables import SET, SET_TUPLE, Member, Transported, keys, operator
 
 from hourglass.bls.signatures import SecretKey
 from hourglass.cli.common.context import Context
@@ -48,7 +48,7 @@ async def operating(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Async
         me, (mine, other) = anvil.accounts[1], keys(2).values()
         await tables.set_members([Member(me.address, (60,), mine), Member(operator(1), (40,), other)])
         script = await DeploymentScript.for_account(anvil, anvil.accounts[0])
-        script.call("LocalCore", tables.core, SETUP_GAS, "setCurve", WHICH, 2)
+        script.call("LocalCore", tables.core, SETUP_GAS, "setCurve", SET_TUPLE, 2)
         await script.run()
         await tables.transport()
         (tmp_path / "key").write_text(me.secret.hex())
@@ -84,7 +84,7 @@ async def test_an_operator_changes_its_key_by_running_the_command_whenever_it_sa
     assert over["registered key"] == over["new key"]
     assert "latest operator table contains the new key" in over["next"]
     async with operating.tables.chain() as chain:
-        table = await chain.operator_table(SET, await operating.tables.newest(chain))
+        table = await chain.operator_table(SET, await operating.tables.latest_timestamp(chain))
     assert over["new key"] in {"0x" + operator.pubkey_g1.to_bytes().hex() for operator in table.operators}  # type: ignore[union-attr]
 
 

@@ -8,7 +8,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 from support.chain.fee_vaults import open_at_cost_vault, open_vault
-from support.chain.released_schedules import deployed_beside
+from support.chain.released_schedules import deploy_schedules_build
 from support.chain.safe_commands import functions
 from support.projects.declared_projects import SOURCE, Author, Interrupted, open_author
 
@@ -110,9 +110,9 @@ async def test_two_numbers_per_chain_fund_an_oracle_and_one_command_tops_it_up(a
     paying = "setBudget", "deposit", "create", "sponsor", "startNow"
     assert [author.sent.count(function) for function in paying] == [1, 2, 2, 1, 1]
 
-    answer = await user.ask(*author.write())
+    answer = await user.run_json(*author.write())
     assert (author.sent, answer["plan"]) == ([], [])
-    schedule, renewals = answer["schedules"][0]["schedule"], await user.ask("schedule", "renewals")
+    schedule, renewals = answer["schedules"][0]["schedule"], await user.run_json("schedule", "renewals")
     account, sponsored = await standing(author, owner, schedule, renewals["account"])
     assert (account.budget, sponsored, renewals["state"]) == (ETHER, [True, True], "is active")
     assert 0.9 * ETHER < account.balance < ETHER, "the first start has locked its fees"
@@ -122,9 +122,9 @@ async def test_two_numbers_per_chain_fund_an_oracle_and_one_command_tops_it_up(a
     assert answer["forecast"]["balance"] == str(account.balance)
     assert 20 < answer["forecast"]["idle days"] < 30, "a tick every second costs about 0.035 ether a day"
 
-    await user.ask("fees", "withdraw")
-    await user.ask("fees", "deposit", "2", "--per-day", "3")
-    await user.ask("fees", "deposit", "0.1", "--per-day", "0.2", "--chain", "31338")
+    await user.run_json("fees", "withdraw")
+    await user.run_json("fees", "deposit", "2", "--per-day", "3")
+    await user.run_json("fees", "deposit", "0.1", "--per-day", "0.2", "--chain", "31338")
     account, _ = await standing(author, owner)
     assert (account.balance, account.budget) == (1.25 * ETHER, 1.5 * ETHER)
     assert (await author.gas(owner, 31_337))[:2] == ("3.75 ETH", "1.5 ETH")
@@ -133,9 +133,9 @@ async def test_two_numbers_per_chain_fund_an_oracle_and_one_command_tops_it_up(a
     assert author.sent == []
     assert "from 1.5 ETH to 1 ETH" in await said(author, "fees", "deposit", "0", "--per-day", "2")
 
-    await author.user.ask(*author.write(2), "--yes", "--skip-policies")
+    await author.user.run_json(*author.write(2), "--yes", "--skip-policies")
     assert "startNow" in author.sent
-    await user.ask("release", "rollback", "--force", "--no-wait", "--skip-policies")
+    await user.run_json("release", "rollback", "--force", "--no-wait", "--skip-policies")
     assert author.sent.count("startNow") == 2
     assert not {"setBudget", "sponsor", "allow"}.intersection(author.sent)
 
@@ -151,10 +151,10 @@ async def test_a_keeper_gets_the_advised_budget_and_only_ended_schedules_lose_it
         [True, True],
     )
     assert first["forecast"]["actions per day"] > 288
-    report = await user.ask("workflow", "validate", "w.py:ticker")
+    report = await user.run_json("workflow", "validate", "w.py:ticker")
     assert (report["forecast"]["budget"], report["forecast"]["balance"]) == (str(advised), str(ETHER))
 
-    await user.ask("schedule", "run-now", old)
+    await user.run_json("schedule", "run-now", old)
     author.source = author.source.replace('every("1m")', 'every("2m")')
     new = (await author.publish(2))["schedules"][0]["schedule"]
     assert "setBudget" not in author.sent
@@ -171,7 +171,7 @@ async def test_a_keeper_gets_the_advised_budget_and_only_ended_schedules_lose_it
     assert (after.balance - before.balance, sponsored, await ether_of(author, new)) == (ETHER // 2, [True], 0)
 
     # A stopped balance stays stopped.
-    await user.ask("fees", "deposit", "0", "--per-day", "0")
+    await user.run_json("fees", "deposit", "0", "--per-day", "0")
     assert "has no daily budget" in await said(author, *author.write(2))
     assert author.sent == []
 
@@ -204,7 +204,7 @@ async def test_the_numbers_fund_separate_accounts_until_the_avs_moves_to_the_new
     assert answer["forecast"] is None
     await author.publish()
     assert author.sent == []
-    await author.user.ask("fees", "deposit", "0.9")
+    await author.user.run_json("fees", "deposit", "0.9")
     assert await ether_of(author, schedule) == pytest.approx(1.6 * ETHER, rel=0.01)
     async with connect(author) as payer:
         earlier.chain = payer.chain
@@ -219,12 +219,12 @@ async def test_the_numbers_fund_separate_accounts_until_the_avs_moves_to_the_new
     assert await ether_of(author, schedule) == 0
     collected = await said(author, "fees", "withdraw")
     assert await standing(author, owner, schedule, deliveries) == expected
-    await author.user.ask("schedule", "run-now", schedule)
+    await author.user.run_json("schedule", "run-now", schedule)
     async with connect(author) as payer:
         earlier.chain, current = payer.chain, await AtCostVault.current(payer.chain)
         assert await earlier.credit(None, owner) == 0
     assert f"fees withdraw --vault {current.address}" in collected
-    await author.user.ask("fees", "withdraw", "--vault", str(current.address))
+    await author.user.run_json("fees", "withdraw", "--vault", str(current.address))
     assert (await standing(author, owner))[0].balance == 0
 
 
@@ -234,17 +234,17 @@ async def test_schedules_of_an_earlier_release_get_deposits_and_the_balance_pays
     await install_vault(author)
     settings = author.user.settings["chain"]
     machine, build = Address.parse(settings["state_machine"]), Build("Schedules", "2766dd98")
-    settings["schedules"] = str(await deployed_beside(author.user.safe.chain, machine, build))
+    settings["schedules"] = str(await deploy_schedules_build(author.user.safe.chain, machine, build))
     deliveries = declare_keeper(author, deposit="0.9 ether", per_day="1.8 ether")
     schedule = (await author.publish())["schedules"][0]["schedule"]
     expected = PayerAccount(ETHER // 10, ETHER // 5, 0, 0), [False, True]
     assert await standing(author, author.account.address, schedule, deliveries) == expected
     assert await ether_of(author, schedule) == 0.8 * ETHER
     assert "No balance can pay for schedules" in await said(author, *author.write())
-    assert (await author.user.ask("workflow", "validate", "w.py:ticker"))["forecast"] is None
-    await author.user.ask("schedule", "run-now", schedule)
+    assert (await author.user.run_json("workflow", "validate", "w.py:ticker"))["forecast"] is None
+    await author.user.run_json("schedule", "run-now", schedule)
     with pytest.raises(ConfigError, match="earlier release"):
-        await author.user.ask("schedule", "create", "ticker", "--every", "1h")
+        await author.user.run_json("schedule", "create", "ticker", "--every", "1h")
 
 
 async def test_a_schedule_with_its_own_deposit_is_warned_of_unpaid_deliveries_and_deleted_without_a_search(
@@ -255,12 +255,12 @@ async def test_a_schedule_with_its_own_deposit_is_warned_of_unpaid_deliveries_an
     author.project["funding"], warning = {"schedules": {"deposit": "1 ether"}}, "may not deliver"
     shown = await said(author, *author.write(), "--yes")
     assert shown.index(warning) < shown.index("now pays for the gas"), "it precedes the registration"
-    await author.user.ask("fees", "deposit", "1")
+    await author.user.run_json("fees", "deposit", "1")
     assert "has no daily budget" in await said(author, *author.write())
-    await author.user.ask("fees", "deposit", "0", "--per-day", "1")
+    await author.user.run_json("fees", "deposit", "0", "--per-day", "1")
     assert warning not in await said(author, *author.write())
 
-    (row,) = await author.user.ask("schedule", "list")
+    (row,) = await author.user.run_json("schedule", "list")
     refusal = ChainError(Reason.ENDPOINT_REFUSED, "The block range is too large.")
     monkeypatch.setattr(FeeVault, "find_installed", AsyncMock(side_effect=refusal))
     await said(author, "schedule", "delete", row["schedule"])
@@ -270,9 +270,9 @@ async def test_a_schedule_with_its_own_deposit_is_warned_of_unpaid_deliveries_an
 async def test_without_a_vault_the_option_deposit_takes_the_schedule_out_of_the_split(author: Author) -> None:
     declare_oracle(author)
     author.project["funding"] |= {"deposit": "1.1 ether", "gas": {"per_day": "0.3 ether"}}
-    answer = await author.user.ask(*author.write(), "--yes", "--deposit", "0.7")
+    answer = await author.user.run_json(*author.write(), "--yes", "--deposit", "0.7")
     assert await ether_of(author, answer["schedules"][0]["schedule"]) == 7 * ETHER // 10
-    assert (await author.user.ask("schedule", "renewals"))["deposit"] == "0.1 ETH"
+    assert (await author.user.run_json("schedule", "renewals"))["deposit"] == "0.1 ETH"
     assert (await author.gas(author.account.address, 31_337))[:2] == ("1 ETH", "0.3 ETH")
 
 
@@ -281,13 +281,13 @@ async def test_the_schedule_commands_use_the_balance_without_a_project_file(auth
     await install_vault(author)
     await author.publish()
     with pytest.raises(ConfigError, match="no daily budget"):
-        await user.ask("schedule", "create", "w.py:ticker")
-    await user.ask("fees", "deposit", "1", "--per-day", "0.01")
+        await user.run_json("schedule", "create", "w.py:ticker")
+    await user.run_json("fees", "deposit", "1", "--per-day", "0.01")
     assert "leaves gaps in the service" in await said(author, "schedule", "create", "w.py:ticker")
-    (row,) = await user.ask("schedule", "create", "w.py:ticker")
+    (row,) = await user.run_json("schedule", "create", "w.py:ticker")
     assert author.sent.count("create") == 1
-    renewals = await user.ask("schedule", "renewals", "ticker")
-    assert (await user.ask("schedule", "renewals", "--deposit", "0.5"))["deposit"] == "1.5 ETH"
+    renewals = await user.run_json("schedule", "renewals", "ticker")
+    assert (await user.run_json("schedule", "renewals", "--deposit", "0.5"))["deposit"] == "1.5 ETH"
     account, sponsored = await standing(author, author.account.address, row["schedule"], renewals["account"])
     assert (account.balance, sponsored) == (3 * ETHER // 2, [True, True])
 
@@ -299,7 +299,7 @@ def declare_listener(author: Author, **funding: Any) -> None:
 
 
 async def own_limit(author: Author, schedule: str) -> str:
-    return str((await author.user.ask("schedule", "show", schedule))["spent today"]).partition(" of ")[2]
+    return str((await author.user.run_json("schedule", "show", schedule))["spent today"]).partition(" of ")[2]
 
 
 async def test_a_sponsored_event_schedule_has_a_limit_of_its_own(
@@ -323,13 +323,13 @@ async def test_a_sponsored_event_schedule_has_a_limit_of_its_own(
     monkeypatch.setattr(sponsoring, "read_storage_prices_or_default", AsyncMock(return_value=AMSTERDAM))
     await author.publish()
     assert (author.sent, await own_limit(author, schedule)) == (["setLimits"], "0.31 ETH")
-    (again,) = await author.user.ask("schedule", "create", "w.py:ticker", "--again")
+    (again,) = await author.user.run_json("schedule", "create", "w.py:ticker", "--again")
     assert await own_limit(author, again["schedule"]) == "0.31 ETH"
     await said(author, "schedule", "delete", again["schedule"])
 
     declare_listener(author, schedules={"per_day": "1 gwei"})
     assert (await author.publish())["forecast"]["actions per day"] == 0
-    shown = await author.user.ask("schedule", "show", schedule)
+    shown = await author.user.run_json("schedule", "show", schedule)
     assert "its own daily limit" in shown["why"]
     assert f"schedule limit {schedule} --per-day" in shown["to do"]
 
@@ -364,8 +364,8 @@ async def test_a_workflow_without_a_schedule_gets_its_deposit_once(author: Autho
     await author.publish()
     expected = PayerAccount(ETHER, 2 * ETHER, 0, 0), [True]
     assert await standing(author, author.account.address, deliveries) == expected
-    await author.user.ask("fees", "withdraw")
-    await author.user.ask("fees", "deposit", "0", "--per-day", "0")
-    await author.user.ask("fees", "allow", "0")
+    await author.user.run_json("fees", "withdraw")
+    await author.user.run_json("fees", "deposit", "0", "--per-day", "0")
+    await author.user.run_json("fees", "allow", "0")
     await author.publish()
     assert author.sent == []

@@ -84,7 +84,7 @@ class Team:
     guard: str
 
     async def as_creator(self, *words: str) -> Any:
-        return await self.user.ask(*words, "--key", self.user.key_file(self.creator))
+        return await self.user.run_json(*words, "--key", self.user.key_file(self.creator))
 
     async def as_owner(self, *words: str) -> None:
         (batch,) = (await self.user.propose(*words))["batches"]
@@ -141,9 +141,9 @@ async def test_an_abandoned_proposal_is_undone_as_the_manual_says(team: Team) ->
     with pytest.raises(ConfigError, match=str(team.safes[0].address)):
         await team.as_creator("policy", "propose", policy, team.write(62))
     await team.as_owner("policy", "propose", policy, "watch", "--creator", str(team.creator.address))
-    assert (await team.user.ask(*show))["trusted"]
+    assert (await team.user.run_json(*show))["trusted"]
     await chain.increase_time(30 * 86_400)
-    assert (await team.user.ask(*show))["trusted"]
+    assert (await team.user.run_json(*show))["trusted"]
 
     await team.as_owner("policy", "allow-proposals", policy, "--proposer", str(team.creator.address))
     assert (await team.as_creator("policy", "propose", policy, team.write(62)))["state"] == "pending"
@@ -188,7 +188,7 @@ async def test_only_a_policys_owner_proposes_other_tolerances(
     team: Team, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def required() -> str:
-        return str((await team.user.ask("policy", "show", policy))["required tolerances"])
+        return str((await team.user.run_json("policy", "show", policy))["required tolerances"])
 
     policy = await deploy_tolerant_policy(team, monkeypatch)
     with pytest.raises(ConfigError, match="TolerancesChanged"):
@@ -239,7 +239,7 @@ async def test_the_commands_check_tolerances_for_a_released_policy(
             "hourglass.extensions.delivery.contracts.trust_policy.load_contract", lambda _: released
         )
         policy = await deploy_tolerant_policy(team, monkeypatch)
-    assert "not enforced" in (await team.user.ask("policy", "show", policy))["required tolerances"]
+    assert "not enforced" in (await team.user.run_json("policy", "show", policy))["required tolerances"]
     with pytest.raises(ConfigError, match="'price' has no tolerance"):
         await team.as_creator("workflow", "register", "--without-release", team.write_tolerant(None))
     with pytest.raises(ConfigError, match="changes the tolerance"):

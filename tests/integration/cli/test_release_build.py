@@ -9,7 +9,7 @@ from unittest.mock import AsyncMock
 import pytest
 from support.cases.release_samples import release, source
 from support.cases.wheel_samples import locked, write_wheel
-from support.commands import refusal, run
+from support.commands import error_message, run
 
 from hourglass.errors import ReleaseError
 from hourglass.operations.releases import rehearsal
@@ -95,11 +95,13 @@ def test_another_checkout_rebuilds_the_digest_and_shows_differences(project: Pat
 
 def test_omitted_module_is_rejected(project: Path) -> None:
     (project / "hourglass.yaml").write_text("workflows: [first.py]\nrelease: {exclude: [helper.py]}\n")
-    assert "import 'helper.py', which the bundle omits" in refusal(run("release", "build", cwd=project))
+    assert "import 'helper.py', which the bundle omits" in error_message(run("release", "build", cwd=project))
 
 
 def test_output_file_may_not_change_the_next_digest(project: Path) -> None:
-    assert "part of the next bundle" in refusal(run("release", "build", "--file", "first.py", cwd=project))
+    assert "part of the next bundle" in error_message(
+        run("release", "build", "--file", "first.py", cwd=project)
+    )
     assert (project / "first.py").read_text() == WORKFLOW.format(name="first")
 
 
@@ -139,7 +141,7 @@ def test_usual_layout_builds_and_loads(
 )
 def test_release_that_cannot_load_at_operators_does_not_build(tmp_path: Path, top: str, named: str) -> None:
     folder = write_project(tmp_path, {"workflow.py": f"{top}\n" + source("b''"), "build/Pool.json": "[]"})
-    message = refusal(run("release", "build", cwd=folder))
+    message = error_message(run("release", "build", cwd=folder))
     assert "cannot load the release" in message
     assert named in message
 
@@ -149,7 +151,7 @@ def test_project_with_its_own_agent_module_is_loaded_in_the_sandbox(tmp_path: Pa
     outside.write_text("")
     top = f"open({str(outside)!r}).close()\n"
     folder = write_project(tmp_path / "project", {"workflow.py": top + source("b''"), "agent.py": ""})
-    assert "PermissionError" in refusal(run("release", "build", cwd=folder))
+    assert "PermissionError" in error_message(run("release", "build", cwd=folder))
 
 
 async def test_system_without_a_sandbox_hides_the_same_packages(monkeypatch: pytest.MonkeyPatch) -> None:

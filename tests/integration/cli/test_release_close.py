@@ -110,19 +110,19 @@ async def test_closing_returns_every_wei_on_both_chains_and_the_project_can_be_p
     vault, user = await install_vault(author), author.user
     author.project["funding"] = FUNDING
     schedule = (await author.publish())["schedules"][0]["schedule"]
-    renewals = (await user.ask("schedule", "renewals"))["account"]
+    renewals = (await user.run_json("schedule", "renewals"))["account"]
     before = await ether_in(author, vault, schedule, renewals)
     assert all((before[0], *before[-2:]))
 
     author.sent.clear()
-    preview = await user.ask(*CLOSE, "--dry-run")
+    preview = await user.run_json(*CLOSE, "--dry-run")
     assert {step["chain id"] for step in preview["plan"]} == set(CHAINS)
     assert f"Withdraw the gas deposit: 0.4 ETH from {GAS_DEPOSITS}." in await said(author, *CLOSE, code=2)
     with pytest.raises(ConfigError, match="no workflow 'tiker'"):
         await user.run(*CLOSE, "ticker", "tiker", "--yes")
     assert (author.sent, preview["returned"]) == ([], [])
 
-    first = await user.ask(*CLOSE, "--yes", code=5)
+    first = await user.run_json(*CLOSE, "--yes", code=5)
     (lock,) = first["pending"]
     assert (lock["contract"], lock["until"]) == (str(vault), first["collect at"])
     assert (first["plan"], first["kept"], total(preview["pending"])) == (preview["plan"], [], total([lock]))
@@ -133,13 +133,13 @@ async def test_closing_returns_every_wei_on_both_chains_and_the_project_can_be_p
     assert f"until {lock['until']}" in await said(author, *CLOSE, code=5)
     assert author.sent == []
     await wait_until(author, lock["until"])
-    assert total((await user.ask(*CLOSE, "--yes"))["returned"]) == total([lock])
+    assert total((await user.run_json(*CLOSE, "--yes"))["returned"]) == total([lock])
     assert await ether_in(author, vault, schedule, renewals) == [0] * 5
     assert "No money remains" in await said(author, *CLOSE)
 
     assert (await author.publish())["schedules"][0]["schedule"] != schedule
     assert await ether_in(author, vault, schedule, renewals) == before
-    assert (await user.ask("schedule", "renewals"))["state"] == "is active"
+    assert (await user.run_json("schedule", "renewals"))["state"] == "is active"
 
 
 async def test_a_close_that_is_interrupted_after_every_transaction_empties_a_replaced_vault_too(
@@ -147,10 +147,10 @@ async def test_a_close_that_is_interrupted_after_every_transaction_empties_a_rep
 ) -> None:
     earlier = await install_earlier_vault(author)
     schedule = (await author.publish())["schedules"][0]["schedule"]
-    renewals = (await author.user.ask("schedule", "renewals"))["account"]
-    await author.user.ask("fees", "deposit", "0.3", "--vault", str(earlier))
+    renewals = (await author.user.run_json("schedule", "renewals"))["account"]
+    await author.user.run_json("fees", "deposit", "0.3", "--vault", str(earlier))
     current = await install_vault(author)
-    await author.user.ask("fees", "deposit", "0.2", "--per-day", "1", "--vault", str(current))
+    await author.user.run_json("fees", "deposit", "0.2", "--per-day", "1", "--vault", str(current))
     assert all(await ether_in(author, earlier, current, schedule, renewals))
 
     author.sent.clear()
@@ -180,10 +180,10 @@ async def test_another_service_keeps_running_and_keeps_the_shared_money(author: 
     author.source = author.source.replace('Workflow("ticker")', 'Workflow("other")')
     author.project["policies"]["Policy"]["workflow"] = "other"
     other = await author.publish()
-    before, standing = await ether_in(author, vault), await user.ask("fees", "show")
+    before, standing = await ether_in(author, vault), await user.run_json("fees", "show")
 
     # The project no longer has the workflow, and a running service of another project is never closed with it.
-    closing = await user.ask(*CLOSE, "ticker", "--yes", code=5)
+    closing = await user.run_json(*CLOSE, "ticker", "--yes", code=5)
     kept = [(row["chain id"], row["what"]) for row in closing["kept"]]
     assert kept == [
         (CHAINS[0], "the balance in the fee vault"),
@@ -191,19 +191,19 @@ async def test_another_service_keeps_running_and_keeps_the_shared_money(author: 
     ]
     assert all("other (schedule 0x" in row["why"] for row in closing["kept"])
     assert (closing["returned"], await ether_in(author, vault)) == ([], before)
-    assert (await user.ask("fees", "show"))["daily budget"] == standing["daily budget"]
+    assert (await user.run_json("fees", "show"))["daily budget"] == standing["daily budget"]
     for chain_id, feed in feeds_of(other).items():
         assert (await author.gas(owner, chain_id))[2] == [feed] != [closed_feeds[chain_id]]
-    (row,) = await user.ask("schedule", "list")
+    (row,) = await user.run_json("schedule", "list")
     assert (row["workflow"], row["state"]) == ("other", "running")
-    assert (await user.ask("schedule", "renewals"))["state"] == "is active"
-    started = (await user.ask("schedule", "run-now", row["schedule"]))["execution"]
-    assert (await user.ask("fees", "bill", started))["state"] == "running"
+    assert (await user.run_json("schedule", "renewals"))["state"] == "is active"
+    started = (await user.run_json("schedule", "run-now", row["schedule"]))["execution"]
+    assert (await user.run_json("fees", "bill", started))["state"] == "running"
 
-    closing = await user.ask(*CLOSE, "--yes", code=5)
+    closing = await user.run_json(*CLOSE, "--yes", code=5)
     assert (len(closing["pending"]), closing["kept"]) == (3, [])
     await wait_until(author, closing["collect at"])
-    await user.ask(*CLOSE, "--yes")
+    await user.run_json(*CLOSE, "--yes")
     assert await ether_in(author, vault) == [0, 0, 0]
 
 
@@ -223,12 +223,12 @@ async def test_an_unreachable_chain_is_reported_and_the_source_chain_is_still_cl
     assert author.sent == []
 
     author.user.settings["chains"] = [reachable | {"rpc_url": CLOSED_URL}]
-    closing = await author.user.ask(*CLOSE, "--yes", code=3)
+    closing = await author.user.run_json(*CLOSE, "--yes", code=3)
     assert [failure["chain id"] for failure in closing["failures"]] == [CHAINS[1]]
     assert total(closing["returned"]) == ETHER.parse_amount("2.75")
 
     author.user.settings["chains"] = []
-    (failure,) = (await author.user.ask(*CLOSE, code=2))["failures"]
+    (failure,) = (await author.user.run_json(*CLOSE, code=2))["failures"]
     assert (failure["chain id"], failure["reason"]) == (CHAINS[1], "invalid_config")
     reports = author.user.settings["chain"].pop("reports")
     assert f"No money remains on chain {CHAINS[0]}." in await said(author, *CLOSE)
@@ -238,7 +238,7 @@ async def test_an_unreachable_chain_is_reported_and_the_source_chain_is_still_cl
     assert "No money remains" not in await said(author, *CLOSE, code=2)
     author.user.settings["chain"]["reports"] = reports
     author.user.settings["chains"] = [reachable]
-    assert total((await author.user.ask(*CLOSE, "--yes"))["returned"]) == ETHER.parse_amount("0.5")
+    assert total((await author.user.run_json(*CLOSE, "--yes"))["returned"]) == ETHER.parse_amount("0.5")
     assert await ether_in(author, schedule) == [0, 0, 0]
 
 
@@ -257,12 +257,12 @@ async def test_a_safe_reads_its_schedules_without_a_key_and_closes_its_service(a
         await payer.send(CallContract(payer.chain.state_machine, allow))
     await execute(*author.write())
     for chain_id in CHAINS:
-        await user.ask("gas", "deposit", "0.1", "--to", str(user.safe.address), "--chain", str(chain_id))
+        await user.run_json("gas", "deposit", "0.1", "--to", str(user.safe.address), "--chain", str(chain_id))
     key = user.settings.pop("key")
-    (row,) = await user.ask("schedule", "list")
+    (row,) = await user.run_json("schedule", "list")
     assert (row["owner"], row["state"]) == (str(user.safe.address), "running")
-    assert (await user.ask("schedule", "show", row["schedule"]))["owner"] == row["owner"]
-    assert (await user.ask("schedule", "renewals", "ticker"))["state"] == "is active"
+    assert (await user.run_json("schedule", "show", row["schedule"]))["owner"] == row["owner"]
+    assert (await user.run_json("schedule", "renewals", "ticker"))["state"] == "is active"
     with pytest.raises(ConfigError, match="0 creators have a schedule of 'rates'"):
         await user.run("schedule", "renewals", "rates")
 
@@ -271,7 +271,7 @@ async def test_a_safe_reads_its_schedules_without_a_key_and_closes_its_service(a
     assert (functions(ending), functions(rest)[0]) == (["setLimits", "setLimits"], "cancel")
     assert functions(destination) == ["withdraw"]
     user.settings["key"] = key
-    assert await user.ask("schedule", "list") == []
+    assert await user.run_json("schedule", "list") == []
     async with connect(author) as payer:
         (lock,) = await find_locks(await find_vaults(payer.chain), [user.safe.address])
     await wait_until(author, format_timestamp(lock.due_at))
@@ -285,26 +285,26 @@ async def test_insurance_returns_and_an_insured_execution_is_not_cancelled_befor
     vault, user = await install_vault(author), author.user
     author.source, author.project = INSURABLE, {"workflows": ["w.py:ticker"]}
     await author.publish()
-    await user.ask("deploy", "execution-cover")
-    await user.ask("cover", "offer", "ticker", "5", "--premium", "2")
+    await user.run_json("deploy", "execution-cover")
+    await user.run_json("cover", "offer", "ticker", "5", "--premium", "2")
     await said(author, "workflow", "execute", "ticker", "--cover", "0.5", "--no-wait")
     async with connect(author) as payer:
         cover = (await EvmCover.find(payer.chain)).address
 
     author.sent.clear()
-    closing = await user.ask(*CLOSE, "--yes", code=5)
+    closing = await user.run_json(*CLOSE, "--yes", code=5)
     assert "offer 0 for 'ticker'" in closing["plan"][0]["step"]
     assert (author.sent, total(closing["returned"])) == (["reduce", "withdraw"], ETHER.parse_amount("4.51"))
     assert [row["contract"] for row in closing["pending"]] == [str(cover), str(vault)]
     await wait_until(author, closing["collect at"])
-    await user.ask(*CLOSE, "--yes")
+    await user.run_json(*CLOSE, "--yes")
     assert author.sent[2:4] == ["settle", "withdraw"]
     assert await ether_in(author, vault, cover) == [0] * 4
 
     author.source = INSURABLE.replace('Workflow("ticker"', 'Workflow("other"')
     await author.publish()
-    await user.ask("cover", "offer", "other", "1", "--premium", "2")
-    closing = await user.ask(*CLOSE, "ticker", "--yes")
+    await user.run_json("cover", "offer", "other", "1", "--premium", "2")
+    closing = await user.run_json(*CLOSE, "ticker", "--yes")
     assert [row["what"] for row in closing["kept"]] == ["the insurance offer 1 for 'other'"]
     assert (closing["plan"], total(closing["kept"])) == ([], ETHER.parse_amount("1"))
 
@@ -315,25 +315,25 @@ async def test_a_workflow_without_a_schedule_and_an_unknown_spender_each_keep_th
     vault, user = await install_vault(author), author.user
     author.project = {"workflows": ["w.py:markets", "w.py:rates"]}
     await author.publish()
-    await user.ask("fees", "deposit", "1", "--per-day", "1")
+    await user.run_json("fees", "deposit", "1", "--per-day", "1")
     await said(author, "workflow", "execute", "rates", "--no-wait")
 
     async def reason_to_keep(*names: str) -> str:
-        (kept,) = (await user.ask(*CLOSE, *names, "--yes"))["kept"]
+        (kept,) = (await user.run_json(*CLOSE, *names, "--yes"))["kept"]
         return str(kept["why"])
 
     running = await reason_to_keep("markets")
     await said(author, "workflow", "cancel", running.partition("rates (running execution ")[2][:66])
     assert "rates (started within 30 days)" in await reason_to_keep("markets")
     spender = str(user.safe.address)
-    await user.ask("fees", "allow", "0.1", "--spender", spender)
+    await user.run_json("fees", "allow", "0.1", "--spender", spender)
     assert f"You allow {spender}" in await reason_to_keep()
-    await user.ask("fees", "allow", "0", "--spender", spender)
+    await user.run_json("fees", "allow", "0", "--spender", spender)
 
     await said(author, "workflow", "execute", "rates", "--no-wait")
     async with connect(author) as payer:  # Nobody times the execution out.
         await payer.chain.rpc.request("evm_mine", (await payer.chain.head()).timestamp + 86_400)
-    await user.ask(*CLOSE, "--yes")
+    await user.run_json(*CLOSE, "--yes")
     assert await ether_in(author, vault) == [0, 0, 0]
 
 
@@ -346,9 +346,9 @@ async def test_a_deleted_schedule_shows_its_refunds_until_they_are_collected(
     vault, user = await install(author), author.user
     author.project = {"workflows": ["w.py:ticker"], "funding": {"schedules": {"deposit": "2 ether"}}}
     first = (await author.publish())["schedules"][0]["schedule"]
-    (row,) = await user.ask("schedule", "create", "ticker", "--every", "2d", "--deposit", "1")
+    (row,) = await user.run_json("schedule", "create", "ticker", "--every", "2d", "--deposit", "1")
     second = row["schedule"]
-    await user.ask("schedule", "run-now", second)
+    await user.run_json("schedule", "run-now", second)
     assert "refunded after it ends" in await said(author, "schedule", "delete", first)
     deletions = [await said(author, "schedule", "delete", each, "--cancel") for each in (first, second)]
 
@@ -358,7 +358,7 @@ async def test_a_deleted_schedule_shows_its_refunds_until_they_are_collected(
         )
     assert await ether_in(author, vault) == [sum(lock.amount for lock in locks), 0, 0]
     rows, withdrawal = (
-        await user.ask("schedule", "list", "--all"),
+        await user.run_json("schedule", "list", "--all"),
         await said(author, "fees", "withdraw", code=1),
     )
     for lock, deletion, row in zip(locks, deletions, rows, strict=True):
@@ -366,13 +366,18 @@ async def test_a_deleted_schedule_shows_its_refunds_until_they_are_collected(
         assert row["refunds"] == f"up to {amount} from {date}"
         assert all(amount in text and date in text for text in (deletion, withdrawal))
     assert rows[0]["refunds"] in await said(author, "schedule", "list")
-    assert (await user.ask("schedule", "show", first))["refunds to come"] == rows[0]["refunds"]
+    assert (await user.run_json("schedule", "show", first))["refunds to come"] == rows[0]["refunds"]
 
     await wait_until(author, date)
     assert f"has received {amount}" in await said(author, "schedule", "delete", second)
     async with connect(author) as payer:  # An aggregator sends the refund, which credits the schedule.
         await send_refund(payer, locks[0])
     amount = ETHER.format_amount(locks[0].amount)
-    assert [row["refunds"] for row in await user.ask("schedule", "list", "--all")] == [f"{amount} ready", ""]
-    assert await user.ask("fees", "withdraw") == [{"withdrawn": amount, "to": str(author.account.address)}]
+    assert [row["refunds"] for row in await user.run_json("schedule", "list", "--all")] == [
+        f"{amount} ready",
+        "",
+    ]
+    assert await user.run_json("fees", "withdraw") == [
+        {"withdrawn": amount, "to": str(author.account.address)}
+    ]
     assert await ether_in(author, vault, first, second) == [0] * 5

@@ -85,9 +85,9 @@ async def test_every_kind_of_feed_is_deployed_and_covered_on_both_chains_and_a_r
     )
     assert (len(answer["schedules"]), len(answer["started"])) == (1, 1)
 
-    again = await author.user.ask(*author.write())
+    again = await author.user.run_json(*author.write())
     assert (author.sent, again["plan"], again["feeds"]) == ([], [], answer["feeds"])
-    await author.user.ask("workflow", "register", "w.py:ticker")
+    await author.user.run_json("workflow", "register", "w.py:ticker")
     assert author.sent == []
 
 
@@ -137,7 +137,7 @@ async def test_a_deposit_that_is_still_pending_on_a_destination_is_not_paid_agai
 ) -> None:
     del author.project["funding"]
     await author.publish()
-    await author.user.ask("gas", "deposit", "0.1", "--chain", "31338")
+    await author.user.run_json("gas", "deposit", "0.1", "--chain", "31338")
     chain, creator = author.safes[31_338].chain, author.account.address
     await chain.set_automine(False)
     data = build_call(GAS_DEPOSITS, "deposit", creator).data
@@ -241,8 +241,8 @@ async def test_a_plan_warns_about_a_schedule_that_cannot_pay_for_the_release(aut
 async def test_a_rerun_neither_tops_up_nor_restarts_what_the_author_has_stopped(author: Author) -> None:
     answer = await author.publish()
     schedule = answer["schedules"][0]["schedule"]
-    await author.user.ask("gas", "withdraw")
-    await author.user.ask("workflow", "cancel", answer["started"][0])
+    await author.user.run_json("gas", "withdraw")
+    await author.user.run_json("workflow", "cancel", answer["started"][0])
     ran = await author.user.run(*author.write())
     assert (ran.exit_code, author.sent) == (0, [])
     assert "holds 0 ETH of the declared 0.5 ETH" in " ".join(ran.output.split())
@@ -272,7 +272,7 @@ async def test_changed_limits_are_applied_without_a_new_release(author: Author) 
     ran = await author.user.run(*author.write(), "--yes")
     assert author.sent == ["setTerms"]
     assert f"not aggregators: {former}" in " ".join(ran.output.split())
-    assert (await author.user.ask("gas", "show"))["relayers"] == f"{former}, {later}"
+    assert (await author.user.run_json("gas", "show"))["relayers"] == f"{former}, {later}"
 
     # The paused schedule is not created again, so nothing restarts the shorter executions.
     await author.user.run("schedule", "pause", first["schedules"][0]["schedule"])
@@ -296,7 +296,7 @@ async def test_a_changed_immutable_choice_is_rejected_until_the_feed_is_replaced
     ):
         before = dict(entry)
         entry[setting] = value
-        assert setting in await author.refusal()
+        assert setting in await author.publish_error()
         entry.clear()
         entry.update(before)
     feed |= {"stale_after": "2h", "replaces": list(old.values())}
@@ -304,7 +304,7 @@ async def test_a_changed_immutable_choice_is_rejected_until_the_feed_is_replaced
     assert tuple(new) == CHAINS
     assert not {*new.values()} & {*old.values()}
     assert "deposit" not in author.sent
-    await author.user.ask("gas", "cover", old[31_337], "--max-gas", "0", "--chain", "31337")
+    await author.user.run_json("gas", "cover", old[31_337], "--max-gas", "0", "--chain", "31337")
     ran = await author.user.run(*author.write(), "-o", "json")
     assert (feeds_of(json.loads(ran.stdout)), author.sent) == (new, [])
     shown = " ".join(ran.stderr.split())
@@ -398,7 +398,7 @@ async def test_a_registration_keeps_the_feeds_of_the_workflows_project_or_names_
     del author.project["funding"]
     feeds, folder, chain = feeds_of(await author.publish()), author.user.folder, author.user.settings["chain"]
     monkeypatch.chdir(folder)
-    await author.user.ask(*REGISTER, "project/w.py:ticker")
+    await author.user.run_json(*REGISTER, "project/w.py:ticker")
     assert await author.connected() == (2, feeds)
 
     notes: list[str] = []
@@ -434,7 +434,7 @@ async def test_a_registration_refuses_a_phase_that_its_feed_cannot_follow(author
     }.items():
         (author.folder / f"{name}.py").write_text(SOURCE.format(code=1).replace(*change))
         with pytest.raises(ConfigError, match=feeds[31_337]):
-            await author.user.ask(*REGISTER, f"{name}.py:ticker")
+            await author.user.run_json(*REGISTER, f"{name}.py:ticker")
     assert await author.connected() == (1, feeds)
 
     laxer = SOURCE.format(code=1).replace("66.67%", "60%").replace('"1h"', '"70m"')
@@ -449,16 +449,16 @@ async def test_a_network_file_that_lacks_a_chain_does_not_drop_its_feed(
 ) -> None:
     del author.project["funding"]
     feeds, user = feeds_of(await author.publish()), author.user
-    await user.ask(*author.write(2), "--yes", "--skip-policies")
+    await user.run_json(*author.write(2), "--yes", "--skip-policies")
     del user.settings["chains"]
-    assert f"{feeds[31_338]} is connected on chain 31338" in await author.refusal()
+    assert f"{feeds[31_338]} is connected on chain 31338" in await author.publish_error()
 
     # Outside the project, the chain is the only record of the feeds.
     with monkeypatch.context() as outside:
         outside.chdir(user.folder)
-        await user.ask(*ROLLBACK)
+        await user.run_json(*ROLLBACK)
     assert await author.connected() == (3, feeds)
-    await user.ask(*REGISTER, "w.py:ticker")
+    await user.run_json(*REGISTER, "w.py:ticker")
     assert await author.connected() == (4, feeds)
 
     reports = user.settings["chain"].pop("reports")
@@ -480,9 +480,9 @@ async def test_a_successor_is_reconnected_after_a_rollback_outside_the_project(
     new = feeds_of(await author.publish(2))
     with monkeypatch.context() as outside:
         outside.chdir(author.user.folder)
-        await author.user.ask(*ROLLBACK)
+        await author.user.run_json(*ROLLBACK)
     assert await author.connected() == (3, old)
-    await author.user.ask(*author.write(3), "--yes", "--skip-policies")
+    await author.user.run_json(*author.write(3), "--yes", "--skip-policies")
     assert await author.connected() == (4, new)
 
 
@@ -493,7 +493,7 @@ async def test_a_successor_that_its_policy_would_reject_is_refused_before_the_ol
     author.project["feeds"]["Price"]["min_stake"] = 50
     old = feeds_of(await author.publish())
     author.project["feeds"]["Price"] |= {"min_stake": 9, "replaces": list(old.values())}
-    assert "min_stake" in await author.refusal()
+    assert "min_stake" in await author.publish_error()
     author.project["feeds"]["Price"]["min_stake"] = 10
     assert tuple(feeds_of(await author.publish())) == CHAINS
 
@@ -502,16 +502,16 @@ async def test_a_successor_that_its_policy_would_reject_is_refused_before_the_ol
     author.project["workflows"].append("w.py:rates")
     author.project["policies"]["rates"] = {"workflow": "rates", "operator_sets": [1]}
     author.project["feeds"]["rates"] = {"policy": "rates", "decimals": 8}
-    assert "On chain 31338, the policy rates does not allow the quorum" in await author.refusal()
+    assert "On chain 31338, the policy rates does not allow the quorum" in await author.publish_error()
     author.project["policies"]["rates"]["min_stake"] = 50
-    answer = await author.user.ask(*author.write(), "--yes", "--skip-policies")
+    answer = await author.user.run_json(*author.write(), "--yes", "--skip-policies")
     assert tuple(feeds_of(answer, "rates")) == CHAINS
 
     async with open_silent_payer(load_network(author.user.folder / "network.yaml")) as payer:
         (verifier,) = await payer.chain.view(payer.chain.machine, payer.chain.state_machine, "verifier")
     await author.safes[31_338].chain.request("anvil_setCode", str(verifier), "0x")
     author.project["feeds"]["Price"]["replaces"] += feeds_of(answer).values()
-    assert "Chain 31338 has no verifier" in await author.refusal()
+    assert "Chain 31338 has no verifier" in await author.publish_error()
 
 
 async def test_a_successor_for_an_earlier_release_gets_no_policy_that_retires_that_release(
@@ -551,11 +551,11 @@ async def test_a_stream_keeps_running_if_its_feeds_would_reject_the_starter_of_i
     author.project["policies"]["Policy"]["list_starters"] = True
     author.source = SOURCE.replace('overlap="start"', 'overlap="skip"')
     first = await author.publish()
-    (kept,) = (await author.user.ask(*author.write(2), "--yes", "--skip-policies"))["streams"]
+    (kept,) = (await author.user.run_json(*author.write(2), "--yes", "--skip-policies"))["streams"]
     assert (kept["execution"], kept["state"], kept["replacement"]) == (first["started"][0], "kept", None)
 
-    await author.user.ask("schedule", "run-now", first["schedules"][0]["schedule"])
-    (moved,) = (await author.user.ask(*author.write(2), "--yes", "--skip-policies"))["streams"]
+    await author.user.run_json("schedule", "run-now", first["schedules"][0]["schedule"])
+    (moved,) = (await author.user.run_json(*author.write(2), "--yes", "--skip-policies"))["streams"]
     assert (moved["execution"], moved["state"]) == (first["started"][0], "replaced")
 
 
@@ -571,7 +571,7 @@ async def test_an_interrupted_edit_lists_the_successor_before_the_old_schedule_e
             await publish_project(
                 payer, author.folder, options, mirrors=[author.mirror], isolates_imports=True
             )
-    await author.user.ask(*author.write(), "--yes", "--skip-policies")
+    await author.user.run_json(*author.write(), "--yes", "--skip-policies")
     assert [each for each in author.sent if each in ("allowStarter", "setLimits")] == [
         "allowStarter",
         "setLimits",
@@ -595,9 +595,9 @@ async def test_a_schedule_outlives_its_trigger_until_the_policys_owner_lists_the
         await owner.execute([(policy, 0, call)])
 
     async def publish() -> tuple[Any, list[str]]:
-        answer = await author.user.ask(*author.write(), "--yes", "--skip-policies")
+        answer = await author.user.run_json(*author.write(), "--yes", "--skip-policies")
         return answer, [
-            row["every"] for row in await author.user.ask("schedule", "list") if row["state"] != "ended"
+            row["every"] for row in await author.user.run_json("schedule", "list") if row["state"] != "ended"
         ]
 
     await list_starter(first)
@@ -631,7 +631,7 @@ async def test_a_rollback_restores_the_replaced_feed_if_its_successor_cannot_fol
     author.project["feeds"]["Price"]["replaces"] = list(old.values())
     assert not {*feeds_of(await author.publish()).values()} & {*old.values()}
     for _ in range(2):
-        await author.user.ask(*ROLLBACK)
+        await author.user.run_json(*ROLLBACK)
         assert await author.connected() == (3, old)
 
 
@@ -666,22 +666,22 @@ async def test_a_forced_release_keeps_the_feed_on_an_unreachable_chain_connected
     monkeypatch.setattr(EvmRemoteDeliveries, "read_config", outage)
     command = author.write(2)
     with pytest.raises(ChainError, match="--force"):
-        await author.user.ask(*(word for word in command if word != "--force"), "--yes")
+        await author.user.run_json(*(word for word in command if word != "--force"), "--yes")
     assert author.sent == []
 
     author.source = SOURCE.replace('every("1d"', 'every("12h"')
-    answer = await author.user.ask(*author.write(2), "--yes", "--skip-policies")
+    answer = await author.user.run_json(*author.write(2), "--yes", "--skip-policies")
     assert feeds_of(answer) == {31_337: feeds[31_337]}
     assert await author.connected() == (2, feeds)
     # The unreadable policy may list only the old schedule.
-    old, new = await author.user.ask("schedule", "list")
+    old, new = await author.user.run_json("schedule", "list")
     assert (old["state"], new["state"]) == ("running", "running")
     assert (await author.user.run("schedule", "delete", old["schedule"])).exit_code == 0
 
     # A chain for which the project declares nothing is not contacted.
     author.project["feeds"]["Price"]["chains"] = [31_337]
     outage.reset_mock()
-    await author.user.ask(*author.write(2), "--yes", "--skip-policies")
+    await author.user.run_json(*author.write(2), "--yes", "--skip-policies")
     outage.assert_not_called()
 
 
@@ -699,7 +699,7 @@ async def test_a_new_phase_does_not_inherit_the_feed_of_the_phase_that_it_displa
     old, feeds = feeds_of(await author.publish()), author.project["feeds"]
     author.source, feeds["Other"] = with_first_stream("other"), feeds["Price"] | {"phase": "other"}
     feeds["Price"] |= {"phase": "price", "replaces": list(old.values())}
-    answer = await author.user.ask(*author.write(), "--yes", "--skip-policies")
+    answer = await author.user.run_json(*author.write(), "--yes", "--skip-policies")
     assert tuple(feeds_of(answer, "Other")) == CHAINS
     assert not {feed["feed"] for feed in answer["feeds"]} & {*old.values()}
 
@@ -715,7 +715,7 @@ async def test_no_command_gives_a_feed_a_renamed_phase(author: Author) -> None:
         ("policy", "propose", policy, "w.py:ticker"),
     ):
         with pytest.raises(ConfigError, match=r"was 'price' and would be 'other'.*`name=.price.`"):
-            await author.user.ask(*command)
+            await author.user.run_json(*command)
     assert author.sent == []
     author.source = author.source.replace("sign_definition=True", "sign_definition=True, name='price'")
     await author.publish()
@@ -750,13 +750,13 @@ async def test_a_policy_remembers_its_streams_without_a_connected_feed(author: A
     propose = "policy", "propose", policy, "w.py:ticker"
     # The policy's current definition is admitted, but was never registered.
     author.write(2)
-    await author.user.ask(*propose)
+    await author.user.run_json(*propose)
     await author.safes[31_337].chain.increase_time(3_601)
     # The latest version has the new name, but the policy has never trusted it.
     author.source = SOURCE.replace("def price(", "def other(")
     await author.publish()
     with pytest.raises(ConfigError, match="was 'price' and would be 'other'"):
-        await author.user.ask(*propose)
+        await author.user.run_json(*propose)
 
 
 async def test_a_feed_is_refused_for_a_stream_without_prices(author: Author) -> None:
@@ -767,7 +767,7 @@ async def test_a_feed_is_refused_for_a_stream_without_prices(author: Author) -> 
     author.source = author.source.replace("price(ctx: Context) -> int", "price(ctx: Context) -> bool")
     author.source = author.source.replace("sign_definition=True", "sign_definition=True, reduce=majority")
     author.source = author.source.replace("moved_by\n", "majority\n")
-    assert "must return int" in await author.refusal()
+    assert "must return int" in await author.publish_error()
 
 
 async def test_a_release_is_not_registered_while_the_creator_cannot_pay_the_deposits(author: Author) -> None:
@@ -801,9 +801,9 @@ async def test_other_decimals_need_another_phase_name_so_that_a_rollback_cannot_
     old = feeds_of(await author.publish(3_000 * 10**2))
     # The source chain gets its first feed, which would misread the first release too.
     feed |= {"chains": list(CHAINS), "decimals": 8, "replaces": list(old.values())}
-    assert f"{old[31_338]} on chain 31338 has 2 decimals" in await author.refusal()
+    assert f"{old[31_338]} on chain 31338 has 2 decimals" in await author.publish_error()
     with pytest.raises(ConfigError, match="has 2 decimals"):
-        await author.user.ask(*REGISTER, "w.py:ticker")
+        await author.user.run_json(*REGISTER, "w.py:ticker")
     author.source = SOURCE.replace("def price(", "def finer(")
     assert tuple(feeds_of(await author.publish(3_000 * 10**8))) == CHAINS
     for _ in range(2):
@@ -826,16 +826,16 @@ async def test_the_feeds_of_a_phase_without_decimals_must_agree(author: Author) 
     feeds = author.project["feeds"]
     feed = feeds["Price"]
     feed["chains"], feeds["Other"] = [31_338], feed | {"chains": [31_337], "decimals": 8}
-    assert "has 8 decimals, and the feed Price has 2 decimals" in await author.refusal()
+    assert "has 8 decimals, and the feed Price has 2 decimals" in await author.publish_error()
     del feeds["Other"]["decimals"]
-    assert "states no decimals" in await author.refusal()
+    assert "states no decimals" in await author.publish_error()
     del feeds["Other"]
     old = feeds_of(await author.publish())
     feeds.clear()
     await author.publish(2)
     assert await author.connected() == (2, dict.fromkeys(CHAINS))
     feeds["Other"] = feed | {"chains": [31_337], "decimals": 8}
-    assert f"{old[31_338]} on chain 31338 has 2 decimals" in await author.refusal()
+    assert f"{old[31_338]} on chain 31338 has 2 decimals" in await author.publish_error()
     feeds["Other"]["payload"] = "BTC"
     assert tuple(feeds_of(await author.publish(), "Other")) == (31_337,)
 
@@ -846,7 +846,7 @@ async def test_a_registration_rejects_other_decimals_for_a_declared_feed_that_st
     author.project["feeds"]["Price"]["decimals"] = 8
     author.write(3_000 * 10**8)
     with pytest.raises(ConfigError, match=r"has 2 decimals, and hourglass\.yaml gives Price 8"):
-        await author.user.ask(*REGISTER, "w.py:ticker")
+        await author.user.run_json(*REGISTER, "w.py:ticker")
     assert author.sent == []
 
 
@@ -858,7 +858,7 @@ async def test_a_phase_keeps_its_decimals_after_its_feed_was_removed(author: Aut
     await author.publish()
     assert await author.connected() == (1, dict.fromkeys(CHAINS))
     author.project["feeds"]["Other"] = feed | {"decimals": 8}
-    assert "'price' states 2" in await author.refusal()
+    assert "'price' states 2" in await author.publish_error()
 
 
 async def test_a_results_feeds_take_its_decimals_and_a_rollback_restores_the_matching_ones(
@@ -878,7 +878,7 @@ async def test_a_results_feeds_take_its_decimals_and_a_rollback_restores_the_mat
         )
     assert meaning[1:] == (True, 2)
     state(18)
-    assert "has 2 decimals, and 'rate' states 18, so the feed will reject" in await author.refusal()
+    assert "has 2 decimals, and 'rate' states 18, so the feed will reject" in await author.publish_error()
     feed["replaces"] = list(old.values())
     assert sum("decimals 18" in step["step"] for step in (await author.publish())["plan"]) == len(CHAINS)
     assert "feeds with 18 will reject" in " ".join((await author.user.run(*ROLLBACK)).output.split())
@@ -910,7 +910,7 @@ async def test_a_rollback_keeps_a_successor_on_an_unreachable_chain(
     new = feeds_of(await author.publish(2))
     error = ChainError(Reason.WRONG_CHAIN, "The endpoint serves another chain.")
     monkeypatch.setattr(EvmRemoteDeliveries, "read_config", AsyncMock(side_effect=error))
-    await author.user.ask(*ROLLBACK)
+    await author.user.run_json(*ROLLBACK)
     assert await author.connected() == (3, {31_337: None} | new)
 
 
@@ -918,9 +918,9 @@ async def test_a_rollback_drops_a_feed_that_was_connected_by_hand_with_other_dec
     del author.project["funding"]
     author.project["feeds"]["Price"]["chains"] = [31_337]
     answer = await author.publish()
-    await author.user.ask(*author.write(2), "--yes", "--skip-policies")
+    await author.user.run_json(*author.write(2), "--yes", "--skip-policies")
     policy = answer["feeds"][0]["policy"]
-    await author.user.ask(
+    await author.user.run_json(
         "deploy", "stream-feed", "ticker", "--policy", policy, "--decimals", "8", "--connect"
     )
     assert "gets its own consumers back" in " ".join((await author.user.run(*ROLLBACK)).output.split())
@@ -933,13 +933,13 @@ async def test_a_policy_that_is_listed_after_the_launch_does_not_cost_the_feed_i
     del author.project["funding"]
     author.project["feeds"]["Price"]["chains"] = [31_337]
     feeds = feeds_of(await author.publish())
-    await author.user.ask("deploy", "contracts")
+    await author.user.run_json("deploy", "contracts")
     assert not (author.folder / "addresses.json").exists()
     # An earlier release deployed and listed a second copy.
     declared = author.project.pop("feeds")
     author.write()
-    await author.user.ask("deploy", "contracts")
+    await author.user.run_json("deploy", "contracts")
     author.project["feeds"] = declared
-    assert "To keep the feed, delete Policy from addresses.json" in await author.refusal()
+    assert "To keep the feed, delete Policy from addresses.json" in await author.publish_error()
     (author.folder / "addresses.json").unlink()
     assert feeds_of(await author.publish()) == feeds

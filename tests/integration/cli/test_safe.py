@@ -85,9 +85,9 @@ async def test_a_safe_registers_schedules_and_executes_a_workflow(user: SafeUser
     assert "has started" not in ran.output
     await user.safe.execute_file(next(line for line in ran.stdout.split() if line.endswith(".json")))
     for creator, count in ((user.safe.address, 1), (user.safe.owners[0].address, 0)):
-        listed = await user.ask("status", "--workflow", "shop", "--creator", str(creator))
+        listed = await user.run_json("status", "--workflow", "shop", "--creator", str(creator))
         assert sum("execution" in row for row in listed) == count
-    assert await user.ask("logs", "--workflow", "shop", "--creator", str(user.safe.address))
+    assert await user.run_json("logs", "--workflow", "shop", "--creator", str(user.safe.address))
 
 
 async def test_nothing_is_written_for_calls_that_would_fail(user: SafeUser) -> None:
@@ -115,13 +115,15 @@ async def test_a_release_with_fees_is_published_through_a_restrictive_provider(u
     (user.folder / "hourglass.yaml").write_text("workflows: [w.py:shop]")
     async with EvmChain.connect(config) as chain, faulty_endpoint(anvil.rpc_url) as provider:
         await open_vault(chain, anvil.accounts[0])
-        provider.most_blocks, user.settings["chain"]["rpc_url"] = 5, provider.url
+        provider.max_log_blocks, user.settings["chain"]["rpc_url"] = 5, provider.url
         # No agent runs, so nothing requests the mirror.
         publish = "release", "publish", "--force", "--mirror", anvil.rpc_url.replace("http", "https")
         answer = await user.do(*publish, "--deposit", "1")
         assert functions(answer["batches"][0])[:2] == ["announce", "registerWorkflow"]
         assert "The Safe must hold the ether" in answer["batches"][0]["caveats"][-1]
-        assert not any(method.startswith(("eth_send", "anvil_", "evm_")) for method in provider.asked)
+        assert not any(
+            method.startswith(("eth_send", "anvil_", "evm_")) for method in provider.request_counts
+        )
         assert (await user.propose(*publish, "--deposit", "1"))["batches"] == []
         with pytest.raises(ConfigError, match=r"has .* left on chain"):
             await user.propose("fees", "deposit", "100")
@@ -184,6 +186,6 @@ async def test_a_second_run_is_advised_when_the_endpoint_discards_the_forked_sta
     async with faulty_endpoint(user.safe.chain.rpc_url) as provider:
         config = ChainConfig(**user.settings["chain"] | {"rpc_url": provider.url})
         async with EvmChain.connect(config) as chain, Fork.start(chain.rpc, chain.chain_id) as fork:
-            provider.refuses = "missing trie node 5a1c (path )"
+            provider.rpc_error = "missing trie node 5a1c (path )"
             with pytest.raises(ChainError, match=f"state of block {fork.block} .* Run the command again"):
                 await fork.execute(user.safe.address, chain.state_machine, b"")

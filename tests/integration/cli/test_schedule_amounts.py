@@ -6,7 +6,7 @@ from pathlib import Path
 
 import yaml
 from click.testing import Result
-from support.chain.released_schedules import deployed_beside
+from support.chain.released_schedules import deploy_schedules_build
 from support.chain.shared_chain import SharedChain
 from typer.testing import CliRunner
 
@@ -64,7 +64,7 @@ async def test_a_contract_of_the_first_release_is_refused_with_the_remedy(
     shared_chain: SharedChain, tmp_path: Path
 ) -> None:
     async with shared_chain.as_deployed() as (chain, deployed):
-        old = await deployed_beside(chain, deployed.state_machine)
+        old = await deploy_schedules_build(chain, deployed.state_machine)
         _, refused = await created(chain, deployed, old, tmp_path)
         assert isinstance(refused.exception, ConfigError)
         assert "hourglass deploy schedules" in str(refused.exception)
@@ -75,7 +75,7 @@ async def test_a_filter_for_zero_is_refused_on_a_released_contract_and_created_o
 ) -> None:
     burns = DESK.replace("at_least=10**6", "None, bytes(20)")
     async with shared_chain.as_deployed() as (chain, deployed):
-        old = await deployed_beside(chain, deployed.state_machine, Build("Schedules", "2766dd98"))
+        old = await deploy_schedules_build(chain, deployed.state_machine, Build("Schedules", "2766dd98"))
         _, refused = await created(chain, deployed, old, tmp_path, burns)
         assert "does not support a filter for zero" in str(refused.exception)
         _, made = await created(chain, deployed, deployed.schedules, tmp_path, burns)

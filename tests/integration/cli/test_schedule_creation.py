@@ -74,7 +74,7 @@ class User:
         assert finished.exit_code == 0, f"{finished.output} {finished.exception!r}"
         return finished
 
-    async def ask(self, *command: str) -> Any:
+    async def run_json(self, *command: str) -> Any:
         return json.loads((await self.run(*command, "-o", "json")).stdout)
 
 
@@ -88,17 +88,17 @@ async def test_each_written_schedule_is_created_and_trusted_once(
 ) -> None:
     async with shared_chain.as_deployed() as (chain, deployed), faulty_endpoint(chain.rpc_url) as provider:
         user = User(tmp_path, chain, deployed)
-        await user.ask("workflow", "register", "prices.py")
-        provider.most_per_s, provider.lag, provider.takes_turns = 30, 2, True
+        await user.run_json("workflow", "register", "prices.py")
+        provider.max_requests_per_s, provider.lag, provider.alternates_lag = 30, 2, True
         user.use(provider.url, chain.chain_id)
         create = ("schedule", "create", "prices.py", "--deposit", "0.1")
-        made = await user.ask(*create)
+        made = await user.run_json(*create)
         assert [row["every"] for row in made[:2]] == ["3600s", "86400s"]
         user.use(chain.rpc_url, chain.chain_id)
         assert "3 schedules get 0.1 ETH each: 0.3 ETH." in (await user.run(*create, "--again")).stderr
         again = await user.run(*create)
         assert again.stderr.count("has the same terms") == 3
-        assert len(await user.ask("schedule", "list")) == 6
+        assert len(await user.run_json("schedule", "list")) == 6
         for entry in made:
             assert await trusted(chain, deployed, deployed.admin.address, entry["schedule"])
 
@@ -122,11 +122,11 @@ async def test_a_monitors_default_daily_limit_admits_a_busy_day(
         user, fee_wei = User(tmp_path, chain, deployed), 10**17
         await open_vault(evm(world), world.admin, replace(PRICES, workflow_fee=0, phase_fee=fee_wei))
         (tmp_path / "guard.py").write_text(MONITOR)
-        await user.ask("workflow", "register", "guard.py")
+        await user.run_json("workflow", "register", "guard.py")
 
         async def starts_per_day(*options: str) -> int:
             options = "--max-gas-price", "1", *options
-            (made,) = await user.ask("schedule", "create", "guard.py", "--again", *options)
+            (made,) = await user.run_json("schedule", "create", "guard.py", "--again", *options)
             limits = await EvmSchedules(evm(world), deployed.schedules).limits(
                 Address.parse(made["schedule"])
             )
@@ -136,7 +136,7 @@ async def test_a_monitors_default_daily_limit_admits_a_busy_day(
         assert await starts_per_day("--deposit", "0.5") == 60, "a top-up needs no new limit"
         assert await starts_per_day("--deposit", "1", "--per-day", "0.2") == 2
         assert await starts_per_day("--deposit", "1", "--per-day", "0.05") == 0
-        *_, roomy, blocked = await user.ask("schedule", "list")
+        *_, roomy, blocked = await user.run_json("schedule", "list")
         for row in (roomy, blocked):
             notes = (await user.run("schedule", "deposit", row["schedule"], "1")).stderr
             assert ("--per-day" in notes) == (row is blocked)
@@ -149,8 +149,8 @@ async def test_each_schedule_of_a_workflow_gets_its_own_default_limit(
         user, fee_wei = User(tmp_path, chain, deployed), 10**17
         await open_vault(evm(world), world.admin, replace(PRICES, workflow_fee=0, phase_fee=fee_wei))
         (tmp_path / "often.py").write_text(WORKFLOW.format(deliver_to="").replace('"1h"', '"1m"'))
-        await user.ask("workflow", "register", "often.py")
-        made = await user.ask("schedule", "create", "often.py", "--deposit=1", "--max-gas-price=0.01")
+        await user.run_json("workflow", "register", "often.py")
+        made = await user.run_json("schedule", "create", "often.py", "--deposit=1", "--max-gas-price=0.01")
         schedules = EvmSchedules(evm(world), deployed.schedules)
         limits = [await schedules.limits(Address.parse(row["schedule"])) for row in made]
         assert [limit.per_day_wei // fee_wei for limit in limits] == [1_800, 2, 30]
@@ -161,13 +161,13 @@ async def test_consumers_refuse_another_account_s_schedule_until_the_creator_tru
 ) -> None:
     async with shared_chain.as_deployed() as (chain, deployed):
         user, payer = User(tmp_path, chain, deployed), chain.accounts[3]
-        feed = await user.ask("deploy", "price-feed", "prices.py", "--decimals", "2")
+        feed = await user.run_json("deploy", "price-feed", "prices.py", "--decimals", "2")
         user.write_workflow(f', deliver_to="{feed["consumer"]}"')
-        await user.ask("workflow", "register", "prices.py")
+        await user.run_json("workflow", "register", "prices.py")
         creator = deployed.admin.address
         by_payer = ("--creator", str(creator), "--key", user.write_key("payer.key", payer))
         made = await user.run("schedule", "create", "prices", "--every", "1h", "--deposit", "1", *by_payer)
-        (row,) = [row for row in await user.ask("schedule", "list", "--all") if row["every"] == "3600s"]
+        (row,) = [row for row in await user.run_json("schedule", "list", "--all") if row["every"] == "3600s"]
         remedy = f"until {creator} runs `hourglass schedule trust {row['schedule']}`"
         assert f"{feed['consumer']} rejects the results" in made.stderr
         assert remedy in made.stderr
@@ -192,9 +192,10 @@ async def test_deposits_left_in_replaced_schedules_are_named_until_they_are_with
             code = build.contract.encode_creation_code(machine)
             await deploy_if_missing(evm(world), TransactionSender(evm(world), world.admin), code)
         user = User(tmp_path, chain, replace(deployed, schedules=build.create2_address(machine)))
-        await user.ask("workflow", "register", "prices.py")
+        await user.run_json("workflow", "register", "prices.py")
         made = [
-            row["schedule"] for row in await user.ask("schedule", "create", "prices.py", "--deposit", "1")
+            row["schedule"]
+            for row in await user.run_json("schedule", "create", "prices.py", "--deposit", "1")
         ]
         assert "schedule delete" not in (await user.run("schedule", "list")).output
 

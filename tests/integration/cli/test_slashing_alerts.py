@@ -110,9 +110,11 @@ async def test_a_joined_agent_alerts_its_operator_and_the_alerts_commands_work(
 
         async def receive(name: str, status: str = "firing") -> Any:
             await eventually(
-                lambda: [told[0] for told in pager.told(name)[-1:]] == [status], name, details=log.read_text
+                lambda: [told[0] for told in pager.alerts_named(name)[-1:]] == [status],
+                name,
+                details=log.read_text,
             )
-            return pager.told(name)[-1][1]
+            return pager.alerts_named(name)[-1][1]
 
         async def follow(alert: Any, index: int = 0, *more: str) -> Any:
             assert alert["labels"]["alertname"] in log.read_text()
@@ -155,7 +157,7 @@ async def test_a_joined_agent_alerts_its_operator_and_the_alerts_commands_work(
 
         await launch.source._process.stop()
         await receive("HourglassSlashingUnknown")
-        assert [status for status, _ in pager.told("HourglassOperatorSlashed")] == ["firing"]
+        assert [status for status, _ in pager.alerts_named("HourglassOperatorSlashed")] == ["firing"]
         assert "Exit code 3" in await cron_mail(GUIDE, tmp_path, AVS=str(drill.key.avs))
 
 

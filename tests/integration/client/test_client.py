@@ -95,12 +95,12 @@ async def test_blocks_with_long_extra_data_are_read_and_the_chain_s_id_only_befo
 ) -> None:
     """As on chains with proof of authority."""
     async with faulty_endpoint(url_of(world)) as endpoint:
-        endpoint.lies = {'"extraData": "0x"': f'"extraData": "0x{"5e" * 97}"'}
+        endpoint.replacements = {'"extraData": "0x"': f'"extraData": "0x{"5e" * 97}"'}
         w3 = AsyncWeb3(AsyncHTTPProvider(endpoint.url))
         async with client_of(world, w3 if is_own else endpoint.url) as client:
             await works(client, world)
             assert await client.w3.eth.get_balance(str(world.admin.address)) > 0
-        assert endpoint.asked["eth_chainId"] == 3, "at first, to register and to execute"
+        assert endpoint.request_counts["eth_chainId"] == 3, "at first, to register and to execute"
         await w3.provider.disconnect()
 
 

@@ -134,6 +134,6 @@ async def test_a_phase_as_of_an_earlier_block_than_its_execution_is_read_again(w
         before = hex(await client.w3.eth.block_number)
         await certify(world, execution)
         get_phase = "0x" + keccak(b"getPhase(bytes32,uint32)")[:4].hex()
-        endpoint.earlier = {get_phase: before}
+        endpoint.block_overrides = {get_phase: before}
         assert await execution.result(agree) == 4_998
-        assert not endpoint.earlier, "it was asked twice"
+        assert not endpoint.block_overrides, "it was asked twice"

@@ -133,7 +133,7 @@ async def test_register_proposes_to_a_trust_policy_only_when_asked(
     async with setting.client() as client:
         await client.register(shop(60))
         rules = "--owner", str(safe.address), "--delay", "3600", "--key", user.key_file(admin)
-        address = Address.parse((await user.ask("deploy", "policy", "shop", *rules))["policy"])
+        address = Address.parse((await user.run_json("deploy", "policy", "shop", *rules))["policy"])
         monkeypatch.setattr(
             "hourglass.operations.policies.finding.project_policies", lambda *_: {"Policy": address}
         )

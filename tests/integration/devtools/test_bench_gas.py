@@ -6,7 +6,7 @@ from statistics import fmean
 
 import pytest
 from support.projects.bench_keepers import KEEPER, UNTIL_KEEPER, earlier_form
-from support.projects.margins import CHEAPEST, DEAREST, assert_everybody_gains_but_not_by_sending
+from support.projects.margins import CHEAPEST, MOST_EXPENSIVE, assert_everybody_gains_but_not_by_sending
 
 from hourglass.chain.fees.measured_gas import SPONSORED_START
 from hourglass.chain.transactions.measured_gas import STORE_HASHES
@@ -51,7 +51,7 @@ async def test_each_transaction_is_measured_on_the_given_contracts() -> None:
 
 @pytest.mark.processes
 async def test_keeper_is_profitable_for_every_party_at_lowest_and_highest_gas_price() -> None:
-    for market in (CHEAPEST, DEAREST):
+    for market in (CHEAPEST, MOST_EXPENSIVE):
         assert_everybody_gains_but_not_by_sending(await measure_month(KEEPER, market, max_executions=3))
         with earlier_form():
             assert_everybody_gains_but_not_by_sending(

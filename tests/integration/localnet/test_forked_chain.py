@@ -64,7 +64,9 @@ async def test_a_transaction_and_a_certificate_of_the_fork_are_rejected_upstream
                 async with open_upstream(fork.rpc_url, None, print):
                     pass
         assert await evm(real_world).head() == head
-        assert not [method for method in endpoint.asked if "send" in method or not method.startswith("eth_")]
+        assert not [
+            method for method in endpoint.request_counts if "send" in method or not method.startswith("eth_")
+        ]
         # Only the chain ID makes the difference: the same operators' certificate for this chain is accepted.
         await real_world.send(await real_world.build_result_submission(execution, FIRST, b"result"))
 
@@ -106,13 +108,13 @@ async def test_a_fork_mines_without_its_endpoint_and_a_read_outlasts_an_outage(
         open_upstream(endpoint.url, None, print) as upstream,
         upstream.start_fork() as fork,
     ):
-        endpoint.errs = True
-        endpoint.asked.clear()
+        endpoint.returns_502 = True
+        endpoint.request_counts.clear()
         await fork.mine(3)
-        assert not endpoint.asked
+        assert not endpoint.request_counts
         reading = asyncio.create_task(fork.request("eth_getStorageAt", str(deployed.judge), "0x5", "latest"))
-        await eventually(lambda: endpoint.asked.total() > 3, "retries")
-        endpoint.errs = False
+        await eventually(lambda: endpoint.request_counts.total() > 3, "retries")
+        endpoint.returns_502 = False
         assert await reading == await real.request("eth_getStorageAt", str(deployed.judge), "0x5", "latest")
         for number in (upstream.block - 1, upstream.block + 1):
             call = {"to": BLOCK_HASHES, "data": f"0x{number:064x}"}

@@ -6,7 +6,7 @@ import signal
 from pathlib import Path
 
 import pytest
-from support.leftover_processes import is_there
+from support.leftover_processes import is_running
 from support.waiting import eventually_blocking
 
 from hourglass.errors import ConfigError
@@ -25,14 +25,14 @@ async def test_a_node_is_killed_if_nobody_can_wait_for_it(tmp_path: Path) -> Non
     node = NodeProcess("deaf", FOR_EVER, tmp_path / "log")
     await node.start()
     assert node.pid is not None
-    assert is_there(node.pid)
+    assert is_running(node.pid)
     os.kill(node.pid, signal.SIGSTOP)
     stopping = asyncio.create_task(node.stop())
     await asyncio.sleep(0)
     stopping.cancel()
     await asyncio.wait([stopping])
     assert not node.is_running
-    assert not is_there(node.pid)
+    assert not is_running(node.pid)
 
 
 async def test_whoever_gives_up_on_a_node_that_starts_can_still_end_it(tmp_path: Path) -> None:
@@ -54,7 +54,7 @@ def test_the_fork_server_outlives_a_client_that_stopped_waiting(tmp_path: Path) 
     with open(os.devnull, "wb") as output, open(write_end, "wb") as exit_code:
         descriptors = [output.fileno(), output.fileno(), exit_code.fileno()]
         abandoned = server.fork(launch, descriptors)
-        eventually_blocking(lambda: not is_there(abandoned))
+        eventually_blocking(lambda: not is_running(abandoned))
         assert server.fork(launch, descriptors) != abandoned
     server.stop()
     assert server.process.returncode == 0

@@ -83,7 +83,7 @@ def at_once(url: str, token: Path | None) -> AlertsConfig:
 
 
 def states(pager: Pager, alert: str) -> list[str]:
-    return [status for status, _ in pager.told(alert)]
+    return [status for status, _ in pager.alerts_named(alert)]
 
 
 async def test_it_hears_what_is_wrong_and_when_it_is_over(pager: Pager, token: Path) -> None:
@@ -94,7 +94,7 @@ async def test_it_hears_what_is_wrong_and_when_it_is_over(pager: Pager, token: P
         node.ether, node.evidence_at = 1.0, time.time()
         await pager.until(lambda pager: states(pager, "HourglassBalanceLow") == ["firing", "resolved"])
         await pager.until(lambda pager: states(pager, "HourglassEvidenceFound") == ["firing"])
-    (_, alert), _ = pager.told("HourglassBalanceLow")
+    (_, alert), _ = pager.alerts_named("HourglassBalanceLow")
     assert alert["annotations"]["summary"] == "The account of 0xaa has 0.01 ether left."
 
 
@@ -105,13 +105,15 @@ async def test_webhook_outage_blocks_nothing_logs_once_and_ends_with_current_ale
     node.ether, pager.status = 0.01, 503
     with capture_logs() as logs:
         async with watched(node, at_once(pager.url, token)):
-            await pager.until(lambda pager: pager.refused >= 5)
+            await pager.until(lambda pager: pager.rejected_count >= 5)
             await node.until_looked_at()
             node.evidence_at = time.time()
             await node.until_looked_at()
             pager.status = 200
             await pager.until(
-                lambda pager: bool(pager.told("HourglassBalanceLow") and pager.told("HourglassEvidenceFound"))
+                lambda pager: bool(
+                    pager.alerts_named("HourglassBalanceLow") and pager.alerts_named("HourglassEvidenceFound")
+                )
             )
     warnings = [entry for entry in logs if entry["log_level"] == "warning"]
     assert [entry["reason"] for entry in warnings] == ["webhook_unreachable"]

@@ -104,7 +104,7 @@ async def test_both_judge_every_condition_and_its_data_alike(contract: Contract)
         encoded, facts = encode(condition), cases.facts()
         data = cases.data(condition, facts)
         if number % 10 == 0:
-            data = cases.spoiled(data)
+            data = cases.corrupted(data)
         answer = judged(encoded, facts, data)
         assert await contract.holds(encoded, facts, data) == answer, (condition, facts, data.hex())
         seen[encoded[31], answer] += 1
@@ -133,7 +133,7 @@ async def test_both_refuse_the_same_conditions_by_the_same_rule(contract: Contra
 
     async def agree(number: int) -> None:
         sound, facts = encode(cases.condition()), cases.facts()
-        encoded = cases.unruly() if number % 2 else cases.spoiled(sound)
+        encoded = cases.invalid_condition() if number % 2 else cases.corrupted(sound)
         answer = checked(encoded)
         assert await contract.check(encoded) == answer, encoded.hex()
         if number % 5 == 0:

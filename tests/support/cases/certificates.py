@@ -26,10 +26,10 @@ from hourglass.workflow.identifiers import (
 )
 
 BACKEND = default_backend()
-LARGEST = 1_024
-MOSTLY_UP_TO = 5
-COLUMNS = 3
-PALETTE = 4
+MAX_OPERATORS = 1_024
+SMALL_TABLE_SIZE = 5
+MAX_WEIGHT_TYPES = 3
+MAX_PALETTE_SIZE = 4
 MAX_WEIGHT = 2**128
 SET = OperatorSetId(Address(b"\xa5" * 20), 1)
 TIMESTAMP = ReferenceTimestamp(1_700_000_000)
@@ -51,7 +51,7 @@ def public_keys() -> tuple[PublicKey, ...]:
     )
     step = SecretKey(STEP).public_key(BACKEND)
     keys = []
-    for _ in range(LARGEST):
+    for _ in range(MAX_OPERATORS):
         keys.append(PublicKey(g1, g2))
         g1, g2 = BACKEND.g1_sum([g1, step.g1]), BACKEND.g2_sum([g2, step.g2])
     return tuple(keys)
@@ -129,24 +129,24 @@ def palettes(columns: int) -> st.SearchStrategy[list[Weights]]:
     """Generate rows of `columns` weights. They include zeros, which the verifier accepts."""
     weight = st.integers(0, 9) | st.integers(0, MAX_WEIGHT)
     row = st.tuples(*[weight.map(StakeWeight)] * columns)
-    return st.lists(row, min_size=1, max_size=PALETTE)
+    return st.lists(row, min_size=1, max_size=MAX_PALETTE_SIZE)
 
 
 def signer_sets(size: int) -> st.SearchStrategy[tuple[int, ...]]:
     """Generate non-empty signer sets, with a bias towards all, all but one, and a single signer."""
     everybody = 2**size - 1
-    one = st.integers(0, size - 1).map(lambda index: 1 << index)
-    masks = st.integers(1, everybody) | st.just(everybody) | one
+    single = st.integers(0, size - 1).map(lambda index: 1 << index)
+    masks = st.integers(1, everybody) | st.just(everybody) | single
     if size > 1:
-        masks |= one.map(lambda bit: everybody ^ bit)
+        masks |= single.map(lambda bit: everybody ^ bit)
     return masks.map(lambda mask: tuple(index for index in range(size) if mask >> index & 1))
 
 
 @st.composite
 def cases(draw: st.DrawFn, smallest: int = 1, largest: int = 17) -> Case:
     """Generate cases that are mostly small, and sometimes exceed the next powers of two."""
-    size = draw(st.integers(smallest, MOSTLY_UP_TO) | st.integers(smallest, largest))
-    palette = draw(st.integers(1, COLUMNS).flatmap(palettes))
+    size = draw(st.integers(smallest, SMALL_TABLE_SIZE) | st.integers(smallest, largest))
+    palette = draw(st.integers(1, MAX_WEIGHT_TYPES).flatmap(palettes))
     signers = draw(signer_sets(size))
     message_hash = MessageHash(draw(st.binary(min_size=32, max_size=32)))
     return Case(table_of(size, palette), signers, message_hash)

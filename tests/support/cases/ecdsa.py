@@ -6,7 +6,15 @@ from functools import cached_property
 
 from eth_hash.auto import keccak
 from hypothesis import strategies as st
-from support.cases.certificates import COLUMNS, SET, TIMESTAMP, Weights, address, palettes, signer_sets
+from support.cases.certificates import (
+    MAX_WEIGHT_TYPES,
+    SET,
+    TIMESTAMP,
+    Weights,
+    address,
+    palettes,
+    signer_sets,
+)
 
 from hourglass.certificate.ecdsa import SIGNATURE_BYTES, address_of, sign_digest
 from hourglass.certificate.ecdsa_table import (
@@ -17,8 +25,8 @@ from hourglass.certificate.ecdsa_table import (
 )
 from hourglass.workflow.identifiers import MessageHash, StakeWeight
 
-LARGEST = 40
-FOREIGN = b"\x11" * 32
+MAX_OPERATORS = 40
+NON_MEMBER_KEY = b"\x11" * 32
 """A key that is in no table."""
 
 
@@ -59,7 +67,7 @@ class EcdsaCase:
     @property
     def foreign(self) -> bytes:
         """A non-member's signature of the message."""
-        return sign_digest(FOREIGN, self.table.digest(self.message_hash))
+        return sign_digest(NON_MEMBER_KEY, self.table.digest(self.message_hash))
 
     @property
     def signed(self) -> Weights:
@@ -74,8 +82,8 @@ class EcdsaCase:
 @st.composite
 def ecdsa_cases(draw: st.DrawFn, domain_separator: bytes, fewest_signers: int = 1) -> EcdsaCase:
     """Generate cases that are mostly small."""
-    size = draw(st.integers(fewest_signers, 5) | st.integers(fewest_signers, LARGEST))
-    palette = draw(st.integers(1, COLUMNS).flatmap(palettes))
+    size = draw(st.integers(fewest_signers, 5) | st.integers(fewest_signers, MAX_OPERATORS))
+    palette = draw(st.integers(1, MAX_WEIGHT_TYPES).flatmap(palettes))
     signers = draw(signer_sets(size).filter(lambda found: len(found) >= fewest_signers))
     message_hash = MessageHash(draw(st.binary(min_size=32, max_size=32)))
     return EcdsaCase(ecdsa_table_of(size, palette, domain_separator), signers, message_hash)

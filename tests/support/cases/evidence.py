@@ -28,7 +28,7 @@ TASK_SLOT = task_slot(samples.CHAIN_ID, samples.MACHINE, b"\x7a" * 32).in_round(
 ECDSA_TABLE = ecdsa_table_of(5, [(StakeWeight(1),)], b"\xd0" * 32)
 
 
-def stated(
+def signed_statement(
     number: int, result: bytes, slot: Slot = samples.SLOT, table: AnyTable = samples.TABLE
 ) -> Statement:
     """Return a statement that operator `number` of this table has signed."""
@@ -49,7 +49,7 @@ def equivocation(
 ) -> Equivocation:
     """Return evidence that operator `number` signed both results for one slot."""
     operator = table.operators[number].address
-    first, second = (stated(number, result, slot, table) for result in results)
+    first, second = (signed_statement(number, result, slot, table) for result in results)
     return Equivocation(
         operator, slot, operator_set_of(table), member_signing_key(table, operator), first, second
     )
@@ -64,14 +64,14 @@ def across_rounds(
     """Return evidence that operator 0 signed one result in each of two rounds."""
     slot, other = (samples.SLOT._replace(tick=Tick(tick), round=Round(round)) for round in rounds)
     evidence = equivocation(0, results, slot, table)
-    return replace(evidence, second=stated(0, results[1], other, table), second_round=other.round)
+    return replace(evidence, second=signed_statement(0, results[1], other, table), second_round=other.round)
 
 
 def operator_set_of(table: AnyTable) -> OperatorSetId:
     return table.operator_set
 
 
-def elsewhere(slot: Slot) -> tuple[Slot, ...]:
+def different_slots(slot: Slot) -> tuple[Slot, ...]:
     """Return slots that each differ from `slot` in one field."""
     return (
         slot._replace(chain_id=ChainId(slot.chain_id + 1)),

@@ -9,7 +9,7 @@ from hourglass.bls.curve import FIELD_MODULUS, G1_GENERATOR, G1Point, G2Point
 from hourglass.certificate.certificates import Certificate, NonSignerWitness
 from hourglass.workflow.identifiers import WORD_BYTES, MessageHash, ReferenceTimestamp, StakeWeight
 
-Spoil = Callable[[Case], Certificate]
+Corruption = Callable[[Case], Certificate]
 
 
 def with_witnesses(certificate: Certificate, witnesses: Iterable[NonSignerWitness]) -> Certificate:
@@ -65,12 +65,12 @@ def more_weight(case: Case) -> Certificate:
     return with_first(case, operator_info=replace(info, weights=more))
 
 
-def one_column_less(case: Case) -> Certificate:
+def one_weight_fewer(case: Case) -> Certificate:
     info = case.certificate.non_signer_witnesses[0].operator_info
     return with_first(case, operator_info=replace(info, weights=info.weights[:-1]))
 
 
-def one_column_more(case: Case) -> Certificate:
+def one_weight_more(case: Case) -> Certificate:
     info = case.certificate.non_signer_witnesses[0].operator_info
     return with_first(case, operator_info=replace(info, weights=(*info.weights, StakeWeight(0))))
 
@@ -172,7 +172,7 @@ def key_in_the_other_order(case: Case) -> Certificate:
     return replace(case.certificate, apk=G2Point(x_real, x_imaginary, y_real, y_imaginary))
 
 
-def somebody_signed_something_else(case: Case) -> Certificate:
+def signer_of_another_message(case: Case) -> Certificate:
     """Replace one signature of the aggregate with a signature of another message."""
     who = case.signers[0]
     right, wrong = (
@@ -187,7 +187,7 @@ def _other(message_hash: MessageHash) -> MessageHash:
 
 
 FAILED, ORDER, INDEX = "VerificationFailed", "NonSignerIndicesNotSorted", "InvalidOperatorIndex"
-SPOILT: dict[Spoil, tuple[str, int]] = {
+CORRUPTIONS: dict[Corruption, tuple[str, int]] = {
     witness_missing: (FAILED, 1),
     witness_of_a_signer: (FAILED, 0),
     witness_twice: (ORDER, 1),
@@ -195,8 +195,8 @@ SPOILT: dict[Spoil, tuple[str, int]] = {
     index_past_the_end: (INDEX, 1),
     index_of_a_signer: (FAILED, 1),
     more_weight: (FAILED, 1),
-    one_column_less: (FAILED, 1),
-    one_column_more: (FAILED, 1),
+    one_weight_fewer: (FAILED, 1),
+    one_weight_more: (FAILED, 1),
     key_of_a_signer: (FAILED, 1),
     key_from_the_bytes_of_g2: (FAILED, 1),
     proofs_swapped: (FAILED, 2),
@@ -214,6 +214,6 @@ SPOILT: dict[Spoil, tuple[str, int]] = {
     no_key: (FAILED, 0),
     key_negated: (FAILED, 0),
     key_in_the_other_order: (FAILED, 0),
-    somebody_signed_something_else: (FAILED, 0),
+    signer_of_another_message: (FAILED, 0),
 }
 """For each corruption, the verifier's error and the number of non-signers that the corruption needs."""

@@ -53,8 +53,8 @@ def attempt(
     """Return an attempt that `signers` certified, or one that timed out if `signers` is None."""
     certified = None
     if signers is not None:
-        whom = frozenset(table.operators[number].address for number in signers)
-        certified = CertifiedResult(Round(round), result, ChainTime(samples.STARTED_AT + MINED_S), whom)
+        signing = frozenset(table.operators[number].address for number in signers)
+        certified = CertifiedResult(Round(round), result, ChainTime(samples.STARTED_AT + MINED_S), signing)
     return samples.attempt(
         phase=samples.phase(phase_type),
         table=table,
@@ -64,39 +64,39 @@ def attempt(
     )
 
 
-def answer(
+def signed_attestation(
     number: int, result: bytes = RESULT, table: AnyTable = samples.TABLE, slot: Slot = samples.SLOT
 ) -> Attestation:
     """Return a member's validly signed attestation."""
-    who = table.operators[number].address
+    operator = table.operators[number].address
     digest = table.digest(message_hash(slot, table.operator_set, samples.INPUTS, result))
     if table is ECDSA_TABLE:
         signature = sign_digest(secret(number), digest)
     else:
         signature = sign(samples.KEYS[number], digest, samples.BACKEND).to_bytes()
     return Attestation(
-        slot, table.operator_set, who, samples.INPUTS, table.reference_timestamp, result, signature
+        slot, table.operator_set, operator, samples.INPUTS, table.reference_timestamp, result, signature
     )
 
 
-def judged(one: PhaseAttempt, said: dict[Message, int]) -> ClassifiedAttempt:
+def classify(ended: PhaseAttempt, messages: dict[Message, int]) -> ClassifiedAttempt:
     """Classify each operator's participation, given the messages and their timestamps."""
-    return classify_attempt(one, said, entropy)
+    return classify_attempt(ended, messages, entropy)
 
 
-def _kept(message: Message) -> Message:
+def _stripped(message: Message) -> Message:
     kept = strip_message(message)
     assert kept is not None
     return kept
 
 
-REQUEST = _kept(samples.request())
+REQUEST = _stripped(samples.request())
 
 
-def refused(number: int, table: AnyTable = samples.TABLE, code: str = "handler_failed") -> Message:
+def refusal_message(number: int, table: AnyTable = samples.TABLE, code: str = "handler_failed") -> Message:
     """Return an operator's refusal message, which has no signature."""
     made = samples.refusal(number, code)
-    return _kept(replace(made, operator=table.operators[number].address))
+    return _stripped(replace(made, operator=table.operators[number].address))
 
 
 tables = st.sampled_from(TABLES)
@@ -107,28 +107,30 @@ members = st.sampled_from(MEMBERS)
 @st.composite
 def attempts(draw: st.DrawFn) -> PhaseAttempt:
     """Generate attempts on either curve, with or without a certificate."""
-    whom = st.sets(members, min_size=1).map(lambda found: tuple(sorted(found)))
-    return attempt(draw(st.none() | whom), draw(tables))
+    signing = st.sets(members, min_size=1).map(lambda found: tuple(sorted(found)))
+    return attempt(draw(st.none() | signing), draw(tables))
 
 
 @cache
-def _answers(curve: CurveType) -> tuple[Attestation, ...]:
+def _attestations(curve: CurveType) -> tuple[Attestation, ...]:
     (table,) = (table for table in TABLES if table.curve is curve)
-    return tuple(answer(number, result, table) for number in MEMBERS for result in (RESULT, OTHER))
+    return tuple(
+        signed_attestation(number, result, table) for number in MEMBERS for result in (RESULT, OTHER)
+    )
 
 
 def honest(table: AnyTable) -> st.SearchStrategy[dict[Message, int]]:
     """Generate validly signed attestations of this table's members, with timestamps."""
-    return st.dictionaries(st.sampled_from(_answers(table.curve)), times, max_size=8)
+    return st.dictionaries(st.sampled_from(_attestations(table.curve)), times, max_size=8)
 
 
 @st.composite
 def forged(draw: st.DrawFn, table: AnyTable) -> dict[Message, int]:
     """Generate a member's attestation whose signature is another member's, of another result, or random."""
     number, result = draw(members), draw(st.sampled_from((RESULT, OTHER)))
-    real = answer(number, result, table)
-    other = answer((number + 1) % len(MEMBERS), result, table)
-    elsewhere = answer(number, result + b"!", table)
+    real = signed_attestation(number, result, table)
+    other = signed_attestation((number + 1) % len(MEMBERS), result, table)
+    elsewhere = signed_attestation(number, result + b"!", table)
     size = len(real.signature)
     signatures = st.sampled_from((other.signature, elsewhere.signature)) | st.binary(
         min_size=size, max_size=size

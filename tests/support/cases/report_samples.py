@@ -13,7 +13,7 @@ from hourglass.workflow.identifiers import Address, ChainId, PhaseIndex
 from messages.types import ReportRequest
 
 REPORTS = Address(b"\x4e" * 20)
-ELSEWHERE = ChainId(8_453)
+DESTINATION_CHAIN = ChainId(8_453)
 CONSUMER = Address(b"\xc0" * 20)
 PHASE = PhaseIndex(1)
 NUMBER = 7
@@ -21,9 +21,9 @@ RESULT = b"result"
 ME = Identity(samples.OPERATORS[0], samples.CHAIN_ID, samples.MACHINE, reports=REPORTS)
 
 
-def slot(expiry: int | None = None, definition: bytes | None = None, **told: Any) -> ObservationSlot:
+def slot(expiry: int | None = None, definition: bytes | None = None, **changes: Any) -> ObservationSlot:
     """Return the slot of the report that `encoded_report` returns."""
-    (report,) = decode([REPORT_ABI], answer(**told))
+    (report,) = decode([REPORT_ABI], encoded_report(**changes))
     which = report_id(samples.SET, report)
     if expiry is not None:
         which = expiring_report_id(which, expiry)
@@ -37,7 +37,7 @@ def request(**changes: Any) -> ReportRequest:
     about: dict[str, Any] = {
         "slot": slot(),
         "operator_set": samples.SET,
-        "chain_id": ELSEWHERE,
+        "chain_id": DESTINATION_CHAIN,
         "execution_id": samples.EXECUTION,
         "phase_index": PHASE,
         "number": NUMBER,
@@ -48,7 +48,7 @@ def request(**changes: Any) -> ReportRequest:
     return ReportRequest(**(about | changes))
 
 
-def answer(result: bytes = RESULT, confirmations: int = 0, is_own_start: bool = True) -> bytes:
+def encoded_report(result: bytes = RESULT, confirmations: int = 0, is_own_start: bool = True) -> bytes:
     """Return the result of `Reports.reportOf`, which operators sign."""
     owner = str(samples.OPERATORS[1])
     times = samples.STARTED_AT - 1, samples.STARTED_AT
@@ -57,4 +57,4 @@ def answer(result: bytes = RESULT, confirmations: int = 0, is_own_start: bool = 
         *(samples.PAYLOAD, result),
     )
     consumer = str(CONSUMER), 500_000, times[0], confirmations
-    return encode([REPORT_ABI], [(ELSEWHERE, consumer, is_own_start, certified)])
+    return encode([REPORT_ABI], [(DESTINATION_CHAIN, consumer, is_own_start, certified)])

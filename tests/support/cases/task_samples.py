@@ -63,7 +63,7 @@ def task(**changes: Any) -> TaskView:
     return replace(made, **changes)
 
 
-def evidence(**changes: Any) -> ChainSnapshot:
+def chain_snapshot(**changes: Any) -> ChainSnapshot:
     """Return the chain snapshot that an agent reads for the task."""
     found = task(**changes)
     return ChainSnapshot(task_to_phase_view(found), samples.TABLE, task_to_phase_definition(found))
@@ -85,7 +85,7 @@ def request(**changes: Any) -> PhaseRequest:
     return replace(made, **changes)
 
 
-def terms(me: Address) -> AttemptContext:
+def attempt_context(me: Address) -> AttemptContext:
     """Return the context of an aggregator's session for the task."""
     found = task()
     return AttemptContext(

@@ -33,7 +33,7 @@ from hourglass.workflow.encoding import abi
 from hourglass.workflow.identifiers import Address, ChainId, Digest, PhaseIndex
 
 WORD = 32
-LEAST, MOST = -(2**255), 2**255 - 1
+MIN_INT256, MAX_INT256 = -(2**255), 2**255 - 1
 ORDER = 0xFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFEBAAEDCE6AF48A03BBFD25E8CD0364141
 """The order of secp256k1's group."""
 SECRETS = {address_of(bytes([n]) * 32): bytes([n]) * 32 for n in range(1, 8)}
@@ -53,15 +53,15 @@ def envelope(kind: int, params: bytes) -> bytes:
 class TriggerCases:
     """Generates cases. The same seed gives the same sequence."""
 
-    def __init__(self, chance: Random) -> None:
-        self.chance = chance
+    def __init__(self, rng: Random) -> None:
+        self.rng = rng
 
     # ── Valid conditions ──────────────────────────────────────────────────────────────────────────────
 
     def condition(self) -> Condition:
         """Return a valid condition of any type, nested or not."""
         while True:
-            condition = self._tree(self.chance.choice((1, 1, 2, 3, 4)))
+            condition = self._tree(self.rng.choice((1, 1, 2, 3, 4)))
             try:
                 encode(condition)
             except TriggerError:  # too large, which another test covers
@@ -70,32 +70,34 @@ class TriggerCases:
 
     def _tree(self, depth: int) -> Condition:
         if depth == 1:
-            return self.leaf(self.chance.randrange(9))
-        width = self.chance.choice((1, 2, 2, 3, 5)) if depth < 4 else 2
-        children = tuple(self._tree(self.chance.randint(1, depth - 1)) for _ in range(width))
-        return self.chance.choice((AllOf(children), AnyOf(children), Not(children[0])))
+            return self.leaf(self.rng.randrange(9))
+        width = self.rng.choice((1, 2, 2, 3, 5)) if depth < 4 else 2
+        children = tuple(self._tree(self.rng.randint(1, depth - 1)) for _ in range(width))
+        return self.rng.choice((AllOf(children), AnyOf(children), Not(children[0])))
 
     def leaf(self, kind: int) -> Condition:
         """Return a leaf condition of the type with this number in the contract."""
-        pick = self.chance.choice
+        pick = self.rng.choice
         match TriggerConditionType(kind):
             case TriggerConditionType.PRICE_THRESHOLD:
-                return PriceThreshold(pick((*NUMBERS, MOST)), pick((True, False)))
+                return PriceThreshold(pick((*NUMBERS, MAX_INT256)), pick((True, False)))
             case TriggerConditionType.TIME_THRESHOLD:
                 return TimeThreshold(pick((*NUMBERS, 2**256 - 1)))
             case TriggerConditionType.DATA_HASH:
                 return DataHash(keccak(pick(PREIMAGES)))
             case TriggerConditionType.MULTI_SIG:
-                signers = tuple(self.chance.sample(SIGNERS[:-1], self.chance.randint(1, len(SIGNERS) - 1)))
-                return MultiSig(signers, self.chance.randint(1, len(signers)))
+                signers = tuple(self.rng.sample(SIGNERS[:-1], self.rng.randint(1, len(SIGNERS) - 1)))
+                return MultiSig(signers, self.rng.randint(1, len(signers)))
             case TriggerConditionType.ORACLE_VALUE:
-                return OracleValue(pick((*NUMBERS, MOST)), pick((*NUMBERS, MOST, 2**255, 2**256 - 1)))
+                return OracleValue(
+                    pick((*NUMBERS, MAX_INT256)), pick((*NUMBERS, MAX_INT256, 2**255, 2**256 - 1))
+                )
             case TriggerConditionType.BLOCK_THRESHOLD:
                 return BlockThreshold(pick((*NUMBERS, 2**256 - 1)))
             case TriggerConditionType.RESULT_COMPARE:
                 return ResultCompare(pick(DEPENDENCIES), pick(tuple(Comparison)), self.value(0))
             case TriggerConditionType.CHAIN_EVENT:
-                later = [pick((*TOPICS, bytes(WORD))) for _ in range(self.chance.randrange(4))]
+                later = [pick((*TOPICS, bytes(WORD))) for _ in range(self.rng.randrange(4))]
                 event = ChainEvent(pick(EMITTERS), (TOPICS[0], *later))
                 return pick((event, event, self.delivery(), DynamicCondition()))
             case _:
@@ -103,21 +105,19 @@ class TriggerCases:
 
     def delivery(self) -> ResultDelivered:
         """Return a delivery condition for the source chain or a destination chain."""
-        chain_id = self.chance.choice((None, 1, 8_453, 2**64 - 1))
-        return ResultDelivered(
-            self.chance.choice(DEPENDENCIES), None if chain_id is None else ChainId(chain_id)
-        )
+        chain_id = self.rng.choice((None, 1, 8_453, 2**64 - 1))
+        return ResultDelivered(self.rng.choice(DEPENDENCIES), None if chain_id is None else ChainId(chain_id))
 
     def facts(self) -> ConditionFacts:
         """Return the chain state against which a condition is evaluated."""
-        results = [self.chance.choice((self.word(0), self.word(0), b"", bytes(33))) for _ in DEPENDENCIES]
+        results = [self.rng.choice((self.word(0), self.word(0), b"", bytes(33))) for _ in DEPENDENCIES]
         return ConditionFacts(
-            timestamp=self.chance.choice(NUMBERS),
-            block_number=self.chance.choice(NUMBERS),
-            approval_digest=Digest(keccak(bytes([self.chance.randrange(2)]))),
+            timestamp=self.rng.choice(NUMBERS),
+            block_number=self.rng.choice(NUMBERS),
+            approval_digest=Digest(keccak(bytes([self.rng.randrange(2)]))),
             dependencies=DEPENDENCIES,
             results=tuple(results),
-            present=tuple(self.chance.random() < 0.8 for _ in DEPENDENCIES),
+            present=tuple(self.rng.random() < 0.8 for _ in DEPENDENCIES),
         )
 
     # ── Trigger data ──────────────────────────────────────────────────────────────────────────────────
@@ -131,9 +131,9 @@ class TriggerCases:
             case Not(child):
                 return self.data(child, facts)
             case DataHash():
-                return self.chance.choice(PREIMAGES)
+                return self.rng.choice(PREIMAGES)
             case PriceThreshold(limit) | OracleValue(limit):
-                data = self.word(self.chance.choice((limit, self._edge_of(condition))))
+                data = self.word(self.rng.choice((limit, self._edge_of(condition))))
             case MultiSig():
                 data = self.approvals(condition, facts)
             case ChainEvent():
@@ -141,18 +141,18 @@ class TriggerCases:
             case ResultDelivered() | DynamicCondition():
                 data = self.log(condition.event)
             case _:
-                return self.chance.choice((b"", b"anything"))
-        return self.chance.choice((b"", self.spoiled(data))) if not self._usually() else data
+                return self.rng.choice((b"", b"anything"))
+        return self.rng.choice((b"", self.corrupted(data))) if not self._usually() else data
 
     def _edge_of(self, condition: PriceThreshold | OracleValue) -> int:
         if isinstance(condition, PriceThreshold):
             return condition.threshold
-        return condition.expected + self.chance.choice((-1, 1)) * condition.tolerance
+        return condition.expected + self.rng.choice((-1, 1)) * condition.tolerance
 
     def value(self, near: int) -> int:
         """Return an int256 that is often close to `near`."""
-        value = self.chance.choice((near, near, near, LEAST, MOST, 0)) + self.chance.choice((-1, 0, 1))
-        return min(max(value, LEAST), MOST)
+        value = self.rng.choice((near, near, near, MIN_INT256, MAX_INT256, 0)) + self.rng.choice((-1, 0, 1))
+        return min(max(value, MIN_INT256), MAX_INT256)
 
     def word(self, near: int) -> bytes:
         """Return the ABI encoding of `value(near)`."""
@@ -160,52 +160,54 @@ class TriggerCases:
 
     def approvals(self, condition: MultiSig, facts: ConditionFacts) -> bytes:
         """Return approvals that are mostly sufficient and sorted, and occasionally contain an invalid signature."""
-        count = min(len(condition.signers), max(0, condition.required + self.chance.choice((-1, 0, 0, 1))))
-        signers = sorted(self.chance.sample(condition.signers, count))
-        if self.chance.random() < 0.1:
+        count = min(len(condition.signers), max(0, condition.required + self.rng.choice((-1, 0, 0, 1))))
+        signers = sorted(self.rng.sample(condition.signers, count))
+        if self.rng.random() < 0.1:
             signers.append(SIGNERS[-1])
-        if self.chance.random() < 0.1:
+        if self.rng.random() < 0.1:
             signers.reverse()
-        if self.chance.random() < 0.05:
+        if self.rng.random() < 0.05:
             signers += signers[-1:]
         signatures = [sign_digest(SECRETS[signer], facts.approval_digest) for signer in signers]
-        if signatures and self.chance.random() < 0.3:
-            at = self.chance.randrange(len(signatures))
-            signatures[at] = self.chance.choice(bad_signatures(signatures[at]))
-        elif signatures and self.chance.random() < 0.3:
+        if signatures and self.rng.random() < 0.3:
+            at = self.rng.randrange(len(signatures))
+            signatures[at] = self.rng.choice(bad_signatures(signatures[at]))
+        elif signatures and self.rng.random() < 0.3:
             # As a hardware wallet writes it, or in the form for contract accounts, which a key cannot use.
             first = signatures[0]
             forms = first[:-1] + bytes([first[-1] - 27]), contract_approval(signers[0], first)
-            signatures[0] = self.chance.choice(forms)
+            signatures[0] = self.rng.choice(forms)
         return abi.encode(["bytes[]"], [signatures])
 
     def log(self, condition: ChainEvent) -> bytes:
         """Return a log that mostly matches, and sometimes has extra topics or lacks one."""
-        topics = [self.chance.choice(TOPICS) if not any(topic) else topic for topic in condition.topics]
-        topics += self.chance.choices(TOPICS, k=self.chance.randrange(5 - len(topics)))
-        if self.chance.random() < 0.1:
+        topics = [self.rng.choice(TOPICS) if not any(topic) else topic for topic in condition.topics]
+        topics += self.rng.choices(TOPICS, k=self.rng.randrange(5 - len(topics)))
+        if self.rng.random() < 0.1:
             topics.pop()
-        if topics and self.chance.random() < 0.2:
-            topics[self.chance.randrange(len(topics))] = self.chance.choice(TOPICS)
-        if self.chance.random() < 0.03:
+        if topics and self.rng.random() < 0.2:
+            topics[self.rng.randrange(len(topics))] = self.rng.choice(TOPICS)
+        if self.rng.random() < 0.03:
             topics = [TOPICS[0]] * 5
-        emitter = condition.emitter if self.chance.random() < 0.8 else self.chance.choice(EMITTERS)
-        return encode_log(emitter, topics, self.chance.randbytes(self.chance.choice((0, 1, 32, 40))))
+        emitter = condition.emitter if self.rng.random() < 0.8 else self.rng.choice(EMITTERS)
+        return encode_log(emitter, topics, self.rng.randbytes(self.rng.choice((0, 1, 32, 40))))
 
     def _usually(self) -> bool:
-        return self.chance.random() < 0.9
+        return self.rng.random() < 0.9
 
     # ── Invalid input ─────────────────────────────────────────────────────────────────────────────────
 
-    def unruly(self) -> bytes:
+    def invalid_condition(self) -> bytes:
         """Return an ABI-encoded condition that usually breaks a rule at some depth."""
-        pick = self.chance.choice
+        pick = self.rng.choice
         address = Address(b"\xad" * 20)
         encoded = pick(
             (
                 lambda: envelope(0, b""),
                 lambda: envelope(pick((12, 13, 255, 256)), b""),
-                lambda: envelope(pick((1, 5)), abi.encode(["uint256"] * 2, [pick((0, MOST, MOST + 1)), 1])),
+                lambda: envelope(
+                    pick((1, 5)), abi.encode(["uint256"] * 2, [pick((0, MAX_INT256, MAX_INT256 + 1)), 1])
+                ),
                 lambda: envelope(1, abi.encode(["uint256"] * 2, [5, pick((0, 1, 2))])),
                 lambda: _multi_sig([SIGNERS[n % 7] for n in range(pick((1, 7, 8)))], pick((0, 1, 7, 8))),
                 lambda: _multi_sig([_address(n) for n in range(1, pick((0, 1, 32, 33)) + 1)], pick((1, 33))),
@@ -231,11 +233,11 @@ class TriggerCases:
             encoded = pick((envelope(11, encoded), envelope(9, abi.encode(["bytes[]"], [[encoded]]))))
         return encoded + bytes(pick((0, 0, 0, 0, 0, 0, 0, 2_048)))
 
-    def spoiled(self, data: bytes) -> bytes:
+    def corrupted(self, data: bytes) -> bytes:
         """Return `data` with one random corruption. The result is occasionally still well-formed."""
         if not data:
-            return self.chance.randbytes(self.chance.choice((1, WORD, 3 * WORD)))
-        at = self.chance.randrange(len(data))
+            return self.rng.randbytes(self.rng.choice((1, WORD, 3 * WORD)))
+        at = self.rng.randrange(len(data))
         word = at - at % WORD
         number = int.from_bytes(data[word : word + WORD], "big")
         edges = (
@@ -250,17 +252,17 @@ class TriggerCases:
             2**255,
             len(data),
         )
-        other = (self.chance.choice(edges) % 2**256).to_bytes(WORD, "big")
-        return self.chance.choice(
+        other = (self.rng.choice(edges) % 2**256).to_bytes(WORD, "big")
+        return self.rng.choice(
             (
-                data[:at] + bytes([data[at] ^ (1 << self.chance.randrange(8))]) + data[at + 1 :],
+                data[:at] + bytes([data[at] ^ (1 << self.rng.randrange(8))]) + data[at + 1 :],
                 data[:word] + other + data[word + WORD :],
                 data[:word] + other + data[word + WORD :],
                 data[:word] + other + data[word:],
                 data[:word] + data[word + WORD :],
                 data[:at],
-                data + bytes(self.chance.choice((1, WORD))),
-                self.chance.randbytes(len(data)),
+                data + bytes(self.rng.choice((1, WORD))),
+                self.rng.randbytes(len(data)),
             )
         )
 

@@ -47,15 +47,15 @@ class AccountModel:
     base_fee_wei: int = GWEI
     failing: int = 0
     """The number of upcoming requests that fail."""
-    losing: bool = False
+    drops_transactions: bool = False
     """Whether submitted transactions are accepted and then dropped."""
     blocks: list[list[tuple[Sent, Receipt]]] = field(default_factory=list)
-    pool: dict[int, Sent] = field(default_factory=dict)
-    offered: list[tuple[Call, int]] = field(default_factory=list)
+    mempool: dict[int, Sent] = field(default_factory=dict)
+    submitted: list[tuple[Call, int]] = field(default_factory=list)
     """Every call that the sender has submitted, with its nonce."""
     decided: set[Call] = field(default_factory=set)
     """The calls that other accounts have already executed."""
-    others_wait: set[Call] = field(default_factory=set)
+    pending_from_others: set[Call] = field(default_factory=set)
     """The calls that other accounts have pending in the mempool."""
     reorged: bool = False
     _included_at: dict[TxHash, float] = field(default_factory=dict)
@@ -69,7 +69,7 @@ class AccountModel:
     async def next_nonce(self, _address: Address) -> int:
         await self._request()
         nonce = self.mined
-        while nonce in self.pool:
+        while nonce in self.mempool:
             nonce += 1
         return nonce
 
@@ -79,20 +79,22 @@ class AccountModel:
 
     async def estimate_gas(self, call: Call, _sender: Address, after_pool: bool = False) -> int:
         await self._request()
-        if self._is_refused(call) or (after_pool and (call in self.others_wait or self._is_pending(call))):
+        if self._reverts(call) or (
+            after_pool and (call in self.pending_from_others or self._is_pending(call))
+        ):
             raise RevertedError(Reason.ALREADY_DECIDED, "PhaseNotActive")
         return GAS
 
     async def send(self, call: Call, plan: TransactionPlan, account: SigningAccount) -> TxHash:
         await self._request()
         own = None if call == CallContract(account.address, b"") else call
-        self._judge(own, plan)
+        self._check_invariants(own, plan)
         tx_hash = TxHash(keccak(repr((call, plan)).encode()))
         if plan.nonce < self.mined:
             if tx_hash in (sent.tx_hash for block in self.blocks for sent, _ in block):
                 return tx_hash
             raise ChainError(Reason.NONCE_USED)
-        waiting = self.pool.get(plan.nonce)
+        waiting = self.mempool.get(plan.nonce)
         if waiting is not None and waiting.tx_hash != tx_hash:
             for old, new in (
                 (waiting.plan.max_fee_per_gas_wei, plan.max_fee_per_gas_wei),
@@ -101,9 +103,9 @@ class AccountModel:
                 if new * 100 < old * 110 or new <= old:
                     raise ChainError(Reason.REPLACEMENT_UNDERPRICED)
         if own is not None:
-            self.offered.append((own, plan.nonce))
-        if not self.losing:
-            self.pool[plan.nonce] = Sent(call, plan, tx_hash)
+            self.submitted.append((own, plan.nonce))
+        if not self.drops_transactions:
+            self.mempool[plan.nonce] = Sent(call, plan, tx_hash)
         return tx_hash
 
     async def receipt(self, tx_hash: TxHash) -> Receipt | None:
@@ -128,27 +130,27 @@ class AccountModel:
     def mine(self) -> None:
         """Mine a block with every pending transaction that covers the base fee."""
         self.blocks.append([])
-        while (sent := self.pool.get(self.mined)) is not None:
+        while (sent := self.mempool.get(self.mined)) is not None:
             if sent.plan.max_fee_per_gas_wei < self.base_fee_wei:
                 return
             self._include(sent)
 
-    def intrude(self) -> None:
+    def mine_foreign_transaction(self) -> None:
         """Mine another process's transaction with the account's next nonce. No reorg removes it."""
-        self.offered = [(call, nonce) for call, nonce in self.offered if nonce != self.mined]
+        self.submitted = [(call, nonce) for call, nonce in self.submitted if nonce != self.mined]
         plan = TransactionPlan(self.mined, GAS, GWEI, GWEI)
         self.blocks.append([])
         self._include(Sent(None, plan, TxHash(keccak(b"intruder%d" % self.mined))))
 
-    def occupy(self) -> None:
+    def add_foreign_transaction(self) -> None:
         """Add another process's underpriced transaction to the mempool."""
-        nonce = max(self.pool, default=self.mined - 1) + 1
-        self.pool[nonce] = Sent(None, TransactionPlan(nonce, GAS, 1, 1), TxHash(keccak(b"%d" % nonce)))
+        nonce = max(self.mempool, default=self.mined - 1) + 1
+        self.mempool[nonce] = Sent(None, TransactionPlan(nonce, GAS, 1, 1), TxHash(keccak(b"%d" % nonce)))
 
     def drop(self, which: int) -> None:
         """Drop one transaction from the mempool."""
-        if self.pool:
-            del self.pool[sorted(self.pool)[which % len(self.pool)]]
+        if self.mempool:
+            del self.mempool[sorted(self.mempool)[which % len(self.mempool)]]
 
     def reorg(self, depth: int, forget: bool) -> None:
         """Remove the latest blocks. Their transactions return to the mempool, unless `forget` is set.
@@ -165,12 +167,12 @@ class AccountModel:
                     continue
             self.reorged |= sent.call is not None
             if not forget or sent.call is None:
-                self.pool.setdefault(sent.plan.nonce, sent)
+                self.mempool.setdefault(sent.plan.nonce, sent)
 
     def _include(self, sent: Sent) -> None:
-        self.pool.pop(sent.plan.nonce, None)
+        self.mempool.pop(sent.plan.nonce, None)
         self._included_at[sent.tx_hash] = asyncio.get_running_loop().time()
-        succeeds = sent.call is None or not self._is_refused(sent.call)
+        succeeds = sent.call is None or not self._reverts(sent.call)
         price = min(sent.plan.max_fee_per_gas_wei, self.base_fee_wei + sent.plan.max_priority_fee_per_gas_wei)
         block = BlockNumber(len(self.blocks))
         self.blocks[-1].append((sent, Receipt(sent.tx_hash, block, succeeds, GAS, price, ())))
@@ -183,23 +185,25 @@ class AccountModel:
             sent.call for block in self.blocks for sent, r in block if sent.call is not None and r.succeeded
         )
 
-    def _is_refused(self, call: Call) -> bool:
+    def _reverts(self, call: Call) -> bool:
         """Return True for the timeout of a phase that has ended. An execution can start any number of times."""
         return isinstance(call, CheckPhaseTimeout) and (call in self.decided or self.succeeded()[call] > 0)
 
     def _is_pending(self, call: Call) -> bool:
         return isinstance(call, CheckPhaseTimeout) and any(
             sent.call == call and sent.plan.max_fee_per_gas_wei >= self.base_fee_wei
-            for sent in self.pool.values()
+            for sent in self.mempool.values()
         )
 
-    def _judge(self, call: Call | None, plan: TransactionPlan) -> None:
+    def _check_invariants(self, call: Call | None, plan: TransactionPlan) -> None:
         assert plan.max_fee_per_gas_wei <= self.cap_wei, "above the cap"
         assert plan.max_priority_fee_per_gas_wei <= plan.max_fee_per_gas_wei
         assert max_cost_wei(plan) <= self.cap_wei * GAS * 2
         if isinstance(call, ExecuteWorkflow | CheckPhaseTimeout):
             alive = {
-                nonce for offered_call, nonce in self.offered if offered_call == call and nonce >= self.mined
+                nonce
+                for offered_call, nonce in self.submitted
+                if offered_call == call and nonce >= self.mined
             }
             assert alive <= {plan.nonce}, "it may still be mined with another nonce"
         if isinstance(call, ExecuteWorkflow) and plan.nonce >= self.mined:

@@ -29,12 +29,12 @@ async def deploy(chain: EvmChain, admin: SigningAccount, contract: str, *argumen
 
 async def deploy_burner(chain: EvmChain, admin: SigningAccount) -> Address:
     """Deploy a consumer that uses up its gas."""
-    return await create(chain, admin, _returning(BURNER))
+    return await create(chain, admin, _creation_code(BURNER))
 
 
 async def deploy_receiver(chain: EvmChain, admin: SigningAccount) -> Address:
     """Deploy a consumer that was written for CRE."""
-    return await create(chain, admin, _returning(RECEIVER))
+    return await create(chain, admin, _creation_code(RECEIVER))
 
 
 async def deploy_first_deliveries(chain: EvmChain, admin: SigningAccount) -> Address:
@@ -49,7 +49,7 @@ async def deploy_first_remote_deliveries(chain: EvmChain, admin: SigningAccount,
     return await create(chain, admin, code)
 
 
-def _returning(code: bytes) -> bytes:
+def _creation_code(code: bytes) -> bytes:
     """Return the creation code for this runtime code: an 11-byte prefix, and the code itself."""
     return bytes([0x60, len(code)]) + bytes.fromhex("80600b6000396000f3") + code
 

@@ -7,7 +7,7 @@ from hourglass.localnet.deployment import DeploymentScript
 from hourglass.workflow.identifiers import Address
 
 
-async def deploy_emitter(play: LocalNetworkDriver, event: str) -> Address:
+async def deploy_emitter(driver: LocalNetworkDriver, event: str) -> Address:
     """Deploy a contract that emits `event` for each of `count` numbers from `first`. `numbers` encodes its call."""
     # For each n in [first, first + count): mstore(0, n), log1(0, 32, event).
     begins, again = (
@@ -16,7 +16,7 @@ async def deploy_emitter(play: LocalNetworkDriver, event: str) -> Address:
     )
     runtime = begins + keccak(event.encode()) + again
     creation = bytes([0x60, len(runtime), 0x80, 0x60, 9, 0x5F, 0x39, 0x5F, 0xF3]) + runtime
-    script = await DeploymentScript.for_account(play.network.anvil, play.admin)
+    script = await DeploymentScript.for_account(driver.network.anvil, driver.admin)
     emitter = script.create("a contract that logs", creation, 1_000_000)
     await script.run()
     return emitter

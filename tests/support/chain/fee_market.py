@@ -117,7 +117,7 @@ class Market:
     async def run(self, *words: str) -> Result:
         return await self.command("fees", *words)
 
-    async def ask(self, *words: str, code: int = 0) -> Any:
+    async def run_json(self, *words: str, code: int = 0) -> Any:
         """Return a command's JSON output. Its errors are raised."""
         ran = await self.command(*words)
         assert ran.exit_code == code, ran.output

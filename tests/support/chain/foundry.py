@@ -54,24 +54,28 @@ class Author:
     def send(self, to: str, function: str, *arguments: object) -> None:
         """Send a transaction, and wait until it is mined."""
         call = {"from": self.account, "to": to, "data": _data(function, arguments)}
-        sent = self._ask("eth_sendTransaction", call)
-        eventually_blocking(lambda: self._ask("eth_getTransactionReceipt", sent), f"{function} to be mined")
+        sent = self._request("eth_sendTransaction", call)
+        eventually_blocking(
+            lambda: self._request("eth_getTransactionReceipt", sent), f"{function} to be mined"
+        )
 
     def read(self, to: str, function: str, *arguments: object) -> Any:
         """Call a view function and return its result as an unsigned integer."""
-        answer = self._ask("eth_call", {"to": to, "data": _data(function, arguments)}, "latest")
-        (number,) = decode(["uint256"], bytes.fromhex(answer[2:]))
+        reply = self._request("eth_call", {"to": to, "data": _data(function, arguments)}, "latest")
+        (number,) = decode(["uint256"], bytes.fromhex(reply[2:]))
         return number
 
     def set_balance(self, account: str, wei: int) -> None:
         """Give an account this balance."""
-        self._ask("anvil_setBalance", account, hex(wei))
+        self._request("anvil_setBalance", account, hex(wei))
 
     def count_reverted_transactions(self) -> int:
         """Return the number of mined transactions that have reverted."""
-        blocks = map(hex, range(int(self._ask("eth_blockNumber"), 16) + 1))
+        blocks = map(hex, range(int(self._request("eth_blockNumber"), 16) + 1))
         return sum(
-            each["status"] != "0x1" for block in blocks for each in self._ask("eth_getBlockReceipts", block)
+            each["status"] != "0x1"
+            for block in blocks
+            for each in self._request("eth_getBlockReceipts", block)
         )
 
     def cast(self, line: str) -> int | None:
@@ -86,15 +90,15 @@ class Author:
         self.send(to, function, *(bytes.fromhex(word.removeprefix("0x")) for word in words[: -len(options)]))
         return None
 
-    def _ask(self, method: str, *parameters: object) -> Any:
-        question = {"jsonrpc": "2.0", "id": 1, "method": method, "params": parameters}
-        asked = urllib.request.Request(
-            self.rpc_url, json.dumps(question).encode(), {"Content-Type": "application/json"}
+    def _request(self, method: str, *parameters: object) -> Any:
+        body = {"jsonrpc": "2.0", "id": 1, "method": method, "params": parameters}
+        request = urllib.request.Request(
+            self.rpc_url, json.dumps(body).encode(), {"Content-Type": "application/json"}
         )
-        with urllib.request.urlopen(asked, timeout=TIMEOUT_S) as got:
-            answer = json.load(got)
-        assert "result" in answer, answer
-        return answer["result"]
+        with urllib.request.urlopen(request, timeout=TIMEOUT_S) as response:
+            reply = json.load(response)
+        assert "result" in reply, reply
+        return reply["result"]
 
 
 def _data(function: str, arguments: tuple[object, ...]) -> str:

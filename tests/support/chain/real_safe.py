@@ -114,8 +114,8 @@ class RealSafe:
             "to": str(self.address),
             "data": "0x" + published("Safe").encode_call(function, *arguments).hex(),
         }
-        answer = await self.chain.request("eth_call", call, "latest")
-        return published("Safe").decode_result(function, bytes.fromhex(answer[2:]))[0]
+        returned = await self.chain.request("eth_call", call, "latest")
+        return published("Safe").decode_result(function, bytes.fromhex(returned[2:]))[0]
 
 
 async def _deploy(chain: DevelopmentChain, path: str) -> Address:

@@ -14,7 +14,9 @@ SECOND = Build("Schedules", "f1ac5e8d")
 """Has `restart` for failed executions, but no `replace`."""
 
 
-async def deployed_beside(chain: DevelopmentChain, state_machine: Address, build: Build = FIRST) -> Address:
+async def deploy_schedules_build(
+    chain: DevelopmentChain, state_machine: Address, build: Build = FIRST
+) -> Address:
     """Deploy a released `Schedules` for this state machine."""
     script = await DeploymentScript.for_account(chain, chain.accounts[0])
     address = script.create(

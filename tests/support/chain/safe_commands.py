@@ -40,7 +40,7 @@ class SafeUser:
             CliRunner().invoke, app, [*words, "-n", str(file)], catch_exceptions=False
         )
 
-    async def ask(self, *words: str, code: int = 0) -> Any:
+    async def run_json(self, *words: str, code: int = 0) -> Any:
         """Return a command's JSON output."""
         ran = await self.run(*words, "-o", "json")
         assert ran.exit_code == code, ran.output
@@ -59,15 +59,15 @@ class SafeUser:
 
     async def propose(self, *words: str, code: int = 0) -> Any:
         """Run a command with --safe, and return its JSON output."""
-        return await self.ask(*words, *self.options, code=code)
+        return await self.run_json(*words, *self.options, code=code)
 
     async def do(self, *words: str) -> Any:
         """Run a command with --safe, execute its batches, and return its JSON output."""
-        answer = await self.propose(*words)
-        assert answer["batches"], answer
-        for batch in answer["batches"]:
+        output = await self.propose(*words)
+        assert output["batches"], output
+        for batch in output["batches"]:
             await self.safe.execute_file(batch["file"])
-        return answer
+        return output
 
 
 def functions(batch: dict[str, Any]) -> list[str]:

@@ -20,7 +20,7 @@ from hourglass.testing.chain_under_test import (
     operator_registrations,
 )
 
-MOST_BLOCKS = 200
+MAX_MINED_BLOCKS = 200
 """The number of mined blocks after which anvil is restarted.
 
 Anvil keeps the state of its latest 500 blocks, including reverted ones. A test may mine 130 and replace 64.
@@ -38,7 +38,7 @@ class SharedChain:
 
     @classmethod
     @contextmanager
-    def kept(cls) -> Iterator["SharedChain"]:
+    def open(cls) -> Iterator["SharedChain"]:
         """Yield a shared chain. Anvil starts on first use, and stops when the context ends."""
         with asyncio.Runner() as runner:
             loop = runner.get_loop()
@@ -61,21 +61,21 @@ class SharedChain:
     @asynccontextmanager
     async def as_deployed(self) -> AsyncIterator[tuple[DevelopmentChain, Deployment]]:
         """Yield the chain and its deployment, and revert the test's changes afterwards."""
-        anvil, deployed = await self._there(self._start())
+        anvil, deployed = await self._run_in_anvil_loop(self._start())
         async with open_rpc(anvil.rpc_url, RPC_TIMEOUT_S) as rpc:
             chain = DevelopmentChain(anvil.rpc_url, anvil.chain_id, anvil.accounts, rpc)
             snapshot = await chain.request("evm_snapshot")
-            first = await _newest(chain)
+            first = await _latest_block(chain)
             # Reverting to a snapshot also sets the clock back.
             await chain.mine_at(max(int(time.time()), first.timestamp + 1))
             try:
                 yield chain, deployed
             finally:
-                self._mined += (await _newest(chain)).number - first.number
-                if self._mined > MOST_BLOCKS or not await _gone_back(chain, snapshot, first):
-                    await self._there(self._end())
+                self._mined += (await _latest_block(chain)).number - first.number
+                if self._mined > MAX_MINED_BLOCKS or not await _revert_to_snapshot(chain, snapshot, first):
+                    await self._run_in_anvil_loop(self._end())
 
-    async def _there(self, work: Coroutine[Any, Any, Any]) -> Any:
+    async def _run_in_anvil_loop(self, work: Coroutine[Any, Any, Any]) -> Any:
         return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(work, self._loop))
 
     async def _start(self) -> tuple[Anvil, Deployment]:
@@ -99,7 +99,7 @@ class Block:
     next_base_fee: str
 
 
-async def _newest(chain: DevelopmentChain) -> Block:
+async def _latest_block(chain: DevelopmentChain) -> Block:
     block = await chain.request("eth_getBlockByNumber", "latest", False)
     fees = await chain.request("eth_feeHistory", "0x1", "latest", [])
     return Block(
@@ -107,13 +107,13 @@ async def _newest(chain: DevelopmentChain) -> Block:
     )
 
 
-async def _gone_back(chain: DevelopmentChain, snapshot: str, first: Block) -> bool:
+async def _revert_to_snapshot(chain: DevelopmentChain, snapshot: str, first: Block) -> bool:
     """Revert to the snapshot. Return False if a reorg has replaced the snapshot's own blocks."""
     await chain.request("anvil_dropAllTransactions")
     await chain.set_automine(True)
     await chain.request("evm_revert", snapshot)
     await chain.request("anvil_setNextBlockBaseFeePerGas", first.next_base_fee)
-    return await _newest(chain) == first
+    return await _latest_block(chain) == first
 
 
 def evm(world: ChainUnderTest) -> EvmChain:

@@ -47,22 +47,22 @@ class FeedChain:
         if to == POLICY:
             self.require_trusted(load_contract("TrustPolicy").decode_call(data)[1][0])
             return b""
-        answers = {
+        results = {
             "latestAnswer": self.latest.price.to_bytes(32, "big", signed=True),
             "latestRound": self.latest.time.to_bytes(32, "big"),
             "payloadHash": keccak(self.payload),
         }
-        answers |= {name: limit.to_bytes(32) for name, limit in self.limits.items()}
+        results |= {name: limit.to_bytes(32) for name, limit in self.limits.items()}
         view, arguments = load_contract("GuardedStreamFeed").decode_call(data)
         if self.allowed is not None:
             numbers = {"rejectedAt": self.rejected_at, "maxChange": 1_000, "allowNonPositive": 0}
             numbers["withinBounds"] = bool(arguments) and arguments[0] in self.allowed
             numbers["policy"] = int.from_bytes(POLICY)
-            answers |= {name: number.to_bytes(32) for name, number in numbers.items()}
-            answers["stored"] = (
-                bytes(64) if self.rejected_at else answers["latestAnswer"] + answers["latestRound"]
+            results |= {name: number.to_bytes(32) for name, number in numbers.items()}
+            results["stored"] = (
+                bytes(64) if self.rejected_at else results["latestAnswer"] + results["latestRound"]
             )
-        return answers.get(view, b"") if self.has_feed else b""
+        return results.get(view, b"") if self.has_feed else b""
 
     async def estimate_gas(self, *_):
         return self.gas

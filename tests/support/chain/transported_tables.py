@@ -13,7 +13,7 @@ from hourglass.localnet.deployment import LOCAL_AVS, DeploymentScript
 from hourglass.workflow.identifiers import Address, OperatorSetId, ReferenceTimestamp
 
 SET = OperatorSetId(LOCAL_AVS, 1)
-WHICH = (str(LOCAL_AVS), 1)
+SET_TUPLE = (str(LOCAL_AVS), 1)
 NO_KEY = ((0, 0), ((0, 0), (0, 0)))
 GAS = 12_000_000
 
@@ -67,16 +67,18 @@ class Transported:
         """Replace the set's members, keys and stake, in this order."""
         script = await DeploymentScript.for_account(self.anvil, self.anvil.accounts[0])
         operators = [str(member.operator) for member in members]
-        script.call("LocalCore", self.core, GAS, "setMembers", WHICH, operators)
+        script.call("LocalCore", self.core, GAS, "setMembers", SET_TUPLE, operators)
         for bus_member in members:
-            script.call("LocalCore", self.core, GAS, "setMember", WHICH, *bus_member.as_call())
+            script.call("LocalCore", self.core, GAS, "setMember", SET_TUPLE, *bus_member.as_call())
         await script.run()
 
     async def transport(self, staleness_s: int = 0) -> None:
         """Transport the current table to the verifier, at least one second after the previous table."""
         await self.anvil.increase_time(1)
         script = await DeploymentScript.for_account(self.anvil, self.anvil.accounts[0])
-        script.call("TransportedTables", self.verifier, GAS, "transport", WHICH, str(self.core), staleness_s)
+        script.call(
+            "TransportedTables", self.verifier, GAS, "transport", SET_TUPLE, str(self.core), staleness_s
+        )
         await script.run()
 
     async def disable(self, timestamp: ReferenceTimestamp) -> None:
@@ -105,10 +107,10 @@ class Transported:
         async with EvmChain.connect(self.settings(**changes)) as chain:
             yield chain
 
-    async def newest(self, chain: EvmChain) -> ReferenceTimestamp:
+    async def latest_timestamp(self, chain: EvmChain) -> ReferenceTimestamp:
         """Return the reference timestamp of the latest table."""
         contract = load_contract("TransportedTables")
-        (timestamp,) = await chain.view(contract, self.verifier, "latestReferenceTimestamp", WHICH)
+        (timestamp,) = await chain.view(contract, self.verifier, "latestReferenceTimestamp", SET_TUPLE)
         return ReferenceTimestamp(timestamp)
 
 

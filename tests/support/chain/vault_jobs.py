@@ -63,7 +63,7 @@ METADATA = encode_continuous_metadata(INTERVAL_S, 0, "stake_weighted_median", ke
 WATCH = build_phase_definition("watch", kind=PhaseType.CONTINUOUS, metadata=METADATA, timeout_s=3 * HOUR_S)
 STREAM = WorkflowDefinition("stream", (WATCH,))
 TASK = WorkflowDefinition("task", (build_phase_definition("act"),))
-EVERYBODY = range(len(OPERATORS))
+ALL_OPERATORS = range(len(OPERATORS))
 QUORUM = (2, 3, 4)
 """The operators in every certificate. Operators 0 and 1 are late or absent."""
 
@@ -82,12 +82,12 @@ class Node:
     dispatched: int = 0
 
     async def start(self) -> None:
-        records, listed = FeeRecords(self.store), tuple(account.address for account in ACCOUNTS)
+        records, allowlist = FeeRecords(self.store), tuple(account.address for account in ACCOUNTS)
         records.load()
         self.sessions.clear()
         self.jobs = VaultJobs.build(
             chain=self.chain,
-            turns=LeaderRotation(self.account.address, self.scene.pace, listed),
+            turns=LeaderRotation(self.account.address, self.scene.timing, allowlist),
             edges=SessionDependencies(cast(Any, None), self.send, self.account, default_backend()),
             send=self.send,
             ticking=TickingStreams(),
@@ -130,7 +130,7 @@ class Scene:
     vault: VaultReader
     group: asyncio.TaskGroup
     wait_for_jobs: Callable[["Scene"], Awaitable[object]]
-    pace: TimingConfig
+    timing: TimingConfig
     nodes: list[Node] = field(default_factory=list)
 
     @property
@@ -204,7 +204,7 @@ class Scene:
             for node in self.running if seen_by is None else seen_by:
                 recorder = node.jobs.recounts.recorder
                 recorder.add_decision(terms, decision)
-                for index in set(EVERYBODY).difference(absent):
+                for index in set(ALL_OPERATORS).difference(absent):
                     recorder.add_attestation(terms, messages[index])
         await self.settle()
 
@@ -239,7 +239,7 @@ class Scene:
         session.receive(
             CertificateVerified(decision.slot, decision.digest, decision.certificate, decision.signers), 1.0
         )
-        for index in set(EVERYBODY).difference(QUORUM, absent):
+        for index in set(ALL_OPERATORS).difference(QUORUM, absent):
             if index in overtaken:
                 refusal = Refusal(
                     terms.slot, terms.operator_set, OPERATORS[index], Reason.PHASE_NOT_OPEN.code, ""
@@ -311,11 +311,11 @@ async def open_scene(
     vault: Address,
     wait_for_jobs: Callable[[Scene], Awaitable[object]],
     endpoint: Chain | None = None,
-    pace: TimingConfig | None = None,
+    timing: TimingConfig | None = None,
 ) -> AsyncIterator[Scene]:
     """Yield a scene whose nodes have not started. They read through `endpoint`."""
     async with asyncio.TaskGroup() as group:
-        scene = Scene(world, VaultReader(world.chain, vault), group, wait_for_jobs, pace or TimingConfig())
+        scene = Scene(world, VaultReader(world.chain, vault), group, wait_for_jobs, timing or TimingConfig())
         scene.nodes = [Node(scene, account, endpoint or world.chain) for account in ACCOUNTS]
         try:
             with patch("aggregator.work.base.log") as log:

@@ -47,21 +47,21 @@ class Verifier:
 
     async def verify(self, encoded: bytes, table: AnyTable, stored: Collection[int] = ()) -> Outcome:
         """Call `verifyCertificate`. `stored` has the non-signers whose proofs the contract has cached."""
-        answer = await self._call("verifyCertificate", encoded, table, stored=stored)
-        if isinstance(answer, str):
-            return answer
-        weights, *_ = self.contract.decode_result("verifyCertificate", answer)
+        returned = await self._call("verifyCertificate", encoded, table, stored=stored)
+        if isinstance(returned, str):
+            return returned
+        weights, *_ = self.contract.decode_result("verifyCertificate", returned)
         return tuple(weights)
 
     async def accepts(self, encoded: bytes, table: AnyTable, thresholds: Sequence[BasisPoints]) -> bool | str:
         """Call `verifyCertificateProportion` with one threshold for each weight type."""
-        answer = await self._call("verifyCertificateProportion", encoded, table, thresholds)
-        if isinstance(answer, str):
-            return answer
-        accepted, *_ = self.contract.decode_result("verifyCertificateProportion", answer)
+        returned = await self._call("verifyCertificateProportion", encoded, table, thresholds)
+        if isinstance(returned, str):
+            return returned
+        accepted, *_ = self.contract.decode_result("verifyCertificateProportion", returned)
         return bool(accepted)
 
-    async def ask(self, table: AnyTable, function: str, *arguments: object) -> tuple[object, ...]:
+    async def view(self, table: AnyTable, function: str, *arguments: object) -> tuple[object, ...]:
         """Call a view function with this table in place."""
         return self.contract.decode_result(
             function, await self._request(self.contract.encode_call(function, *arguments), table)
@@ -96,9 +96,9 @@ class Verifier:
 
     async def _request(self, data: bytes, table: AnyTable, stored: Collection[int] = ()) -> bytes:
         call = {"to": self.address, "data": "0x" + data.hex(), "gas": hex(CALL_GAS)}
-        shown = {self.address: {"stateDiff": published(table, stored)}}
-        answer: str = await self.anvil.rpc.request("eth_call", call, "latest", shown)
-        return bytes.fromhex(answer.removeprefix("0x"))
+        shown = {self.address: {"stateDiff": published_storage(table, stored)}}
+        returned: str = await self.anvil.rpc.request("eth_call", call, "latest", shown)
+        return bytes.fromhex(returned.removeprefix("0x"))
 
 
 @asynccontextmanager
@@ -146,12 +146,12 @@ async def encoded_by_mailbox(anvil: Anvil, mailbox: str, function: str, encoded:
     contract = load_contract("TaskMailbox")
     empty = NO_ECDSA_CERTIFICATE if function == "getECDSACertificateBytes" else NO_CERTIFICATE
     data = contract.encode_call(function, empty)[:4] + encoded
-    answer: str = await anvil.rpc.request("eth_call", {"to": mailbox, "data": "0x" + data.hex()}, "latest")
-    (found,) = contract.decode_result(function, bytes.fromhex(answer.removeprefix("0x")))
+    returned: str = await anvil.rpc.request("eth_call", {"to": mailbox, "data": "0x" + data.hex()}, "latest")
+    (found,) = contract.decode_result(function, bytes.fromhex(returned.removeprefix("0x")))
     return bytes(found)
 
 
-def published(table: AnyTable, stored: Collection[int] = ()) -> dict[str, str]:
+def published_storage(table: AnyTable, stored: Collection[int] = ()) -> dict[str, str]:
     """Return the storage that verification reads once this table is published.
 
     `stored` has the non-signers of a BN254 table whose proofs earlier certificates have cached.
@@ -213,7 +213,7 @@ def _hashed(data: bytes) -> int:
     return int.from_bytes(keccak(data), "big")
 
 
-def judge(encoded: bytes, table: AnyTable, stored: Collection[int] = ()) -> Outcome:
+def verify_in_python(encoded: bytes, table: AnyTable, stored: Collection[int] = ()) -> Outcome:
     """Verify the bytes with the Python implementation, and return the outcome in the contract's terms."""
     try:
         certificate = decode_certificate(table, encoded)

@@ -85,14 +85,14 @@ class Launch:
         """Apply until the chains match the file: with the owner's key, or with one Safe for each chain."""
         by_chain = {safe.chain.chain_id: safe for safe in safes}
         for _ in range(6):
-            if (answer := await self.apply("deployer" if safes else "owner"))["complete"]:
-                return answer
-            for batch in answer["batches"]:
+            if (output := await self.apply("deployer" if safes else "owner"))["complete"]:
+                return output
+            for batch in output["batches"]:
                 await by_chain[batch["chain"]].execute_file(batch["file"])
             await self.pass_time(load_avs(self.file)[0].timelock_delay_s)
             for chain in self.rehearsal.chains:
                 await chain.mine()
-        raise AssertionError(answer)
+        raise AssertionError(output)
 
     async def pass_time(self, seconds: int) -> None:
         for chain in self.rehearsal.chains:
@@ -107,12 +107,12 @@ class Launch:
     async def view(self, contract: str, at: Address | str | None, *call: Any, chain: int = 0) -> Any:
         abi = load_contract(contract)
         request = {"to": str(at), "data": "0x" + abi.encode_call(*call).hex()}
-        answer = await self.rehearsal.chains[chain].request("eth_call", request, "latest")
-        return abi.decode_result(call[0], bytes.fromhex(answer[2:]))[0]
+        output = await self.rehearsal.chains[chain].request("eth_call", request, "latest")
+        return abi.decode_result(call[0], bytes.fromhex(output[2:]))[0]
 
     async def nonces(self, name: str) -> list[int]:
-        asked = "eth_getTransactionCount", self.address(name), "latest"
-        return [int(await chain.request(*asked), 16) for chain in self.rehearsal.chains]
+        request = "eth_getTransactionCount", self.address(name), "latest"
+        return [int(await chain.request(*request), 16) for chain in self.rehearsal.chains]
 
 
 @asynccontextmanager
@@ -132,8 +132,8 @@ def changes(plan: Any) -> list[str]:
     return [row["change"] for chain in plan["chains"] for row in chain["changes"]]
 
 
-def waits(answer: Any) -> list[tuple[int, str]]:
-    return sorted((wait["chain"], wait["for"]) for wait in answer["waiting"] if wait["for"] != "table")
+def waits(output: Any) -> list[tuple[int, str]]:
+    return sorted((wait["chain"], wait["for"]) for wait in output["waiting"] if wait["for"] != "table")
 
 
 async def join(launch: Launch, name: str, avs: Address, number: int = 1, is_ecdsa: bool = False) -> None:
@@ -150,8 +150,8 @@ async def join(launch: Launch, name: str, avs: Address, number: int = 1, is_ecds
         )
     if is_ecdsa:
         data = bytes(operator)
-        asked = "getECDSAKeyRegistrationMessageHash", operator, operator_set, operator
-        proof = account.sign(await launch.view(KEYS, addresses.key_registrar, *asked))
+        request = "getECDSAKeyRegistrationMessageHash", operator, operator_set, operator
+        proof = account.sign(await launch.view(KEYS, addresses.key_registrar, *request))
     else:
         key, keys = SecretKey(int.from_bytes(operator)), Address.parse(str(addresses.key_registrar))
         data = key.public_key(default_backend()).key_data

@@ -32,20 +32,20 @@ async def join(launch: Launch, *more: str) -> Any:
     return await launch.command(*words(launch, "-y", *more))
 
 
-def waits(answer: Any) -> set[str]:
-    return {wait["for"] for wait in answer["waiting"]}
+def waits(output: Any) -> set[str]:
+    return {wait["for"] for wait in output["waiting"]}
 
 
-async def allocation(launch: Launch, answer: Any, number: int = 1) -> int:
+async def allocation(launch: Launch, output: Any, number: int = 1) -> int:
     """Return the magnitude that is allocated once a pending change has taken effect."""
-    asked = "getAllocation", answer["operator"], (answer["avs"], number), STRATEGY
-    current, pending, _ = await launch.view(MANAGER, launch.rehearsal.addresses.allocation_manager, *asked)
+    request = "getAllocation", output["operator"], (output["avs"], number), STRATEGY
+    current, pending, _ = await launch.view(MANAGER, launch.rehearsal.addresses.allocation_manager, *request)
     return int(current + pending)
 
 
-async def is_member(launch: Launch, answer: Any, number: int = 1) -> bool:
-    asked = "isMemberOfOperatorSet", answer["operator"], (answer["avs"], number)
-    return bool(await launch.view(MANAGER, launch.rehearsal.addresses.allocation_manager, *asked))
+async def is_member(launch: Launch, output: Any, number: int = 1) -> bool:
+    request = "isMemberOfOperatorSet", output["operator"], (output["avs"], number)
+    return bool(await launch.view(MANAGER, launch.rehearsal.addresses.allocation_manager, *request))
 
 
 async def launch_another(launch: Launch, name: str, **settings: Any) -> Launch:

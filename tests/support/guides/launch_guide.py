@@ -55,12 +55,12 @@ READY = {
     "nats-server": "Server is ready",
 }
 REPEATED: dict[str, Callable[[str], object]] = {
-    "hourglass avs join ../invitation.yaml --key": lambda said: (
-        re.findall(r"Waiting for ([\w ]+):", said) == ["bus credentials"]
+    "hourglass avs join ../invitation.yaml --key": lambda output: (
+        re.findall(r"Waiting for ([\w ]+):", output) == ["bus credentials"]
     ),
-    "hourglass release publish --yes $SIGN": lambda said: "ticker version 1" in said,
-    "hourglass consumer": lambda said: re.search(r"5,?001\.00|500,?100", said),
-    "hourglass fees ticks": lambda said: said.count("0x") >= 5,
+    "hourglass release publish --yes $SIGN": lambda output: "ticker version 1" in output,
+    "hourglass consumer": lambda output: re.search(r"5,?001\.00|500,?100", output),
+    "hourglass fees ticks": lambda output: output.count("0x") >= 5,
 }
 """The commands that the reader repeats, and the output that ends the wait."""
 EXIT_CODES = {
@@ -125,7 +125,7 @@ class Reader:
     has_safe: bool = False
     start_chains: Callable[["Reader"], Awaitable[None]] | None = None
     """Replaces `avs rehearse`: starts other development chains, and fills `folder` as that command does."""
-    said: list[tuple[str, str, str]] = field(default_factory=list)
+    transcript: list[tuple[str, str, str]] = field(default_factory=list)
     """Every command so far: the party, the line and the output."""
     values: dict[str, dict[str, str]] = field(default_factory=lambda: {"": {}})
     """The published values: those of all chains under "", and those of each chain under its ID."""
@@ -170,8 +170,8 @@ class Reader:
     def output_of(self, start: str, end: str = "", party: str | None = None) -> str:
         """Return the output of the latest command that starts and ends like this."""
         return next(
-            said
-            for name, line, said in reversed(self.said)
+            output
+            for name, line, output in reversed(self.transcript)
             if line.startswith(start) and line.endswith(end) and party in (None, name)
         )
 
@@ -207,11 +207,11 @@ class Reader:
         else:
             if terminal.safes and words[-2:] == ["--key", "owner.key"]:
                 words = words[:-2]
-            said = await self.repeat(
+            output = await self.repeat(
                 line, partial(self.run, terminal, words), _lookup(REPEATED, line, lambda _: True)
             )
             for name in re.findall(r"\$(\w+)", line.partition("# prints")[2]):
-                self._note_printed(name, line, said)
+                self._note_printed(name, line, output)
 
     async def repeat(
         self, line: str, run: Callable[[], Awaitable[str]], is_expected: Callable[[str], object]
@@ -228,10 +228,10 @@ class Reader:
         await eventually(check, f"`{line}`", timeout_s=2 * TIMEOUT_S, details=lambda: output)
         return output
 
-    def _note_printed(self, name: str, line: str, said: str) -> None:
+    def _note_printed(self, name: str, line: str, output: str) -> None:
         for chain in self.chains if "$CHAIN" in PRINTED[name] else ("",):
-            found = re.search(PRINTED[name].replace("$CHAIN", chain), said, re.MULTILINE)
-            assert found, f"{line}\n{said}"
+            found = re.search(PRINTED[name].replace("$CHAIN", chain), output, re.MULTILINE)
+            assert found, f"{line}\n{output}"
             earlier = f"{self.values[''].get(name, '')} --public-key " if name == "BUS_KEYS" else ""
             self.values[chain][name] = earlier + found[1]
 
@@ -239,39 +239,39 @@ class Reader:
         """Run a command to its end, let the party's Safe execute the batches that it wrote, and return its output."""
         line = " ".join(words)
         with TemporaryFile() as log:
-            process, output = await self.spawn(terminal, words, log)
-            said = (await output.read()).decode()
+            process, stdout = await self.spawn(terminal, words, log)
+            output = (await stdout.read()).decode()
             code = terminal.exit_code = await process.wait()
             log.seek(0)
-            said += log.read().decode()
-        self.record(terminal, line, said)
-        assert code in _lookup(EXIT_CODES, line, (0,)), f"{line} exited with {code}:\n{said}"
-        batches = {file: chain_id or other for file, chain_id, other in BATCH_FILE.findall(said)}
+            output += log.read().decode()
+        self.record(terminal, line, output)
+        assert code in _lookup(EXIT_CODES, line, (0,)), f"{line} exited with {code}:\n{output}"
+        batches = {file: chain_id or other for file, chain_id, other in BATCH_FILE.findall(output)}
         for file, chain_id in batches.items():
             await terminal.safes[chain_id].execute_file(terminal.cwd / file)
         if batches and terminal.name in COUNTED and self._is_counting:
             self.counts.rounds.append(line)
             self.counts.safe_transactions += len(batches)
-        return said
+        return output
 
-    def record(self, terminal: Terminal, line: str, said: str) -> None:
-        self.said.append((terminal.name, line, said))
+    def record(self, terminal: Terminal, line: str, output: str) -> None:
+        self.transcript.append((terminal.name, line, output))
         if terminal.name in COUNTED and self._is_counting and self.counts.commands[-1:] != [line]:
             self.counts.commands.append(line)
-        sys.stdout.write(f"{terminal.name}$ {line}\n{said}\n")
+        sys.stdout.write(f"{terminal.name}$ {line}\n{output}\n")
         sys.stdout.flush()
 
     async def start(self, terminal: Terminal, words: list[str], ready: str) -> None:
         """Start a long-running command, and wait until it prints `ready`."""
         name = re.sub(r"\W+", "-", " ".join([terminal.name, *words[:3]]))
         log = self.stack.enter_context((self.folder.parent / f"{name}.log").open("w+b"))
-        terminal.node, output = await self.spawn(terminal, words, log)
-        said = ""
+        terminal.node, stdout = await self.spawn(terminal, words, log)
+        output = ""
         async with asyncio.timeout(TIMEOUT_S):
-            while ready not in said:
-                said += (more := (await output.readline()).decode())
-                assert more, f"{words} ended:\n{said}{await asyncio.to_thread(Path(log.name).read_text)}"
-        self.record(terminal, " ".join(words), said)
+            while ready not in output:
+                output += (more := (await stdout.readline()).decode())
+                assert more, f"{words} ended:\n{output}{await asyncio.to_thread(Path(log.name).read_text)}"
+        self.record(terminal, " ".join(words), output)
 
     async def spawn(self, terminal: Terminal, words: list[str], log: Any) -> tuple[Any, asyncio.StreamReader]:
         environment = {
@@ -318,7 +318,7 @@ class Reader:
                 await self.stack.enter_async_context(connecting),
                 {"CHAIN": name},
             )
-        full_node = re.search(r"full node +(\S+)", self.said[-1][2])
+        full_node = re.search(r"full node +(\S+)", self.transcript[-1][2])
         assert full_node or self.start_chains
         self.values[""] |= {
             "RPC_URL": source["rpc_url"],

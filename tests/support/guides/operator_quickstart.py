@@ -72,16 +72,16 @@ class QuickstartReader(Reader):
     async def _run_at_home(self, line: str) -> str:
         terminal = Terminal(OPERATOR, self._home, self._terminal.variables, self._terminal.safes)
         values = self.values[""] | terminal.variables
-        said = await self.run(terminal, shlex.split(Template(line).substitute(values)))
+        output = await self.run(terminal, shlex.split(Template(line).substitute(values)))
         self._terminal.exit_code = terminal.exit_code
-        return said
+        return output
 
     async def _repeat_until(self, line: str, pattern: str = "") -> None:
         """Run a command until it succeeds with this pattern in its output."""
         await self.repeat(
             line,
             partial(self._run_at_home, line),
-            lambda said: re.search(pattern, said) and not self._terminal.exit_code,
+            lambda output: re.search(pattern, output) and not self._terminal.exit_code,
         )
 
     async def _join(self) -> None:
@@ -91,12 +91,12 @@ class QuickstartReader(Reader):
         # The launch guide's test expects operators with equal stakes.
         join = shown.replace("--allocate 10%", "--allocate 50%")
 
-        def needs_only_credentials(said: str) -> bool:
-            waits = re.findall(r"Waiting for ([\w ]+):", said)
-            return waits == ["bus credentials"] and not BATCH_FILE.search(said)
+        def needs_only_credentials(output: str) -> bool:
+            waits = re.findall(r"Waiting for ([\w ]+):", output)
+            return waits == ["bus credentials"] and not BATCH_FILE.search(output)
 
-        said = await self.repeat(join, partial(self._run_at_home, join), needs_only_credentials)
-        self._note_printed("BUS_KEYS", join, said)
+        output = await self.repeat(join, partial(self._run_at_home, join), needs_only_credentials)
+        self._note_printed("BUS_KEYS", join, output)
 
     async def _configure(self) -> None:
         self._api_port = await free_port()

@@ -19,7 +19,7 @@ def blocks(page: str | Path, language: str, section: str = "", until: str = "") 
     return [found[2] for found in BLOCK.finditer(text) if found[1] == language]
 
 
-def done(shell: Shell, line: str, address: str = "") -> str:
+def run_guide_command(shell: Shell, line: str, address: str = "") -> str:
     """Run a guide's command with `address` in place of 0x…, require success, and return the output."""
     finished = shell.run(*shlex.split(line.replace("0x…", address), comments=True)[1:])
     assert finished.returncode == 0, finished.stdout + finished.stderr

@@ -41,7 +41,7 @@ BLOCK = re.compile(r'^```(\w+)(?: title="(.+?)")?\n(.*?)^```$', re.MULTILINE | r
 CHAIN_ID = 1_337
 """Commands reject mocks on Sepolia's own ID, and skip checks and delays on that of a local network."""
 MACHINES = 4
-STAND_IN_STAKE = Decimal(100)
+MOCK_STAKE = Decimal(100)
 """The ether of stake that the mocks give every operator, without a deposit."""
 FUNDING_ROW = re.compile(r"^\| (?:`\$|Each )(\w+)`? \| ([\d.]+) ether \| ([\d.]+) million \|", re.MULTILINE)
 PATTERNS = PRINTED | {"TARGET": r"^\W*Target\b.*?(0x\w{40})"}
@@ -141,8 +141,8 @@ class SepoliaReader(Reader):
         # A project file has references of its own, such as $Target.
         text = Template(text).safe_substitute(self.values[""])
         if file == "Part of avs.yaml":
-            stand_ins = {"chain_id": CHAIN_ID, "eigenlayer": self.rehearsal.addresses.model_dump()}
-            for part in (yaml.safe_load(text), {"chain": stand_ins}):
+            mocks = {"chain_id": CHAIN_ID, "eigenlayer": self.rehearsal.addresses.model_dump()}
+            for part in (yaml.safe_load(text), {"chain": mocks}):
                 self.edit(self.team.cwd / "avs.yaml", part)
         else:
             (self.team.cwd / file).write_text(text)
@@ -163,24 +163,24 @@ class SepoliaReader(Reader):
             if (keystore := terminal.cwd / words[3]).name != "aggregator.json":
                 keystore.write_text(load_account(KeyConfig(file=keystore)).secret.hex())
         else:
-            said = await (self._join if "--allocate" in words else self.run)(terminal, words)
+            output = await (self._join if "--allocate" in words else self.run)(terminal, words)
             for name in re.findall(r"\$(\w+)", line.partition("# prints")[2]):
-                self._note_value(name, said)
+                self._note_value(name, output)
             if line.startswith("hourglass avs apply"):
                 for other in self.terminals["# Every machine"][1:]:
                     shutil.copy(terminal.cwd / "invitation.yaml", other.cwd)
 
-    def _note_value(self, name: str, said: str) -> None:
-        found = re.search(PATTERNS[name], said, re.MULTILINE)
-        assert found, f"${name} is not in:\n{said}"
+    def _note_value(self, name: str, output: str) -> None:
+        found = re.search(PATTERNS[name], output, re.MULTILINE)
+        assert found, f"${name} is not in:\n{output}"
         earlier = f"{self.values[''].get(name, '')} --public-key " if name == "BUS_KEYS" else ""
         self.values[""][name] = earlier + found[1]
 
-    async def _create_account(self, terminal: Terminal, line: str, said: str) -> None:
+    async def _create_account(self, terminal: Terminal, line: str, output: str) -> None:
         name, *others = re.findall(r"\$(\w+)", line)
         if others:
             name = f"OPERATOR_{terminal.name[-1]}"
-        (address,) = re.findall(ADDRESS, said, re.MULTILINE)
+        (address,) = re.findall(ADDRESS, output, re.MULTILINE)
         self.values[""][name] = self.accounts[name] = address
         wei = read_funding(name).wei - (read_stake_wei() if others else 0)
         await self.chain.fund(Address.parse(address), wei)
@@ -188,10 +188,10 @@ class SepoliaReader(Reader):
     async def _join(self, terminal: Terminal, words: list[str]) -> str:
         """Join with as much stake as the guide deposits."""
         at = words.index("--allocate") + 1
-        words[at] = f"{Decimal(words[at][:-1]) * read_stake_wei() / 10**18 / STAND_IN_STAKE:f}%"
-        said = await self.run(terminal, words)
-        assert set(re.findall(r"Waiting for ([\w ]+):", said)) - {"table"} == {"bus credentials"}, said
-        return said
+        words[at] = f"{Decimal(words[at][:-1]) * read_stake_wei() / 10**18 / MOCK_STAKE:f}%"
+        output = await self.run(terminal, words)
+        assert set(re.findall(r"Waiting for ([\w ]+):", output)) - {"table"} == {"bus credentials"}, output
+        return output
 
     async def _await_table(self) -> None:
         """Wait for the table with all operators, without the cost of running `avs join` again."""

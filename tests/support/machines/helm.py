@@ -68,7 +68,7 @@ class Helm:
         assert len(by_kind) == len(manifests)
         return by_kind
 
-    def refusal(self, example: str, *arguments: str) -> str:
+    def render_error(self, example: str, *arguments: str) -> str:
         """Render values that the chart must reject, and return the error."""
         done = self.template(values_of(example), *arguments)
         assert done.returncode != 0

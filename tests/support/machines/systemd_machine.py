@@ -23,7 +23,7 @@ import sys
 from hourglass.cli.app import main
 sys.exit(main())
 """
-PYTHON_S_PLACE = """\
+PYTHON_DROP_IN = """\
 [Service]
 ProtectHome=tmpfs
 BindReadOnlyPaths={}
@@ -32,7 +32,7 @@ BindReadOnlyPaths={}
 OPTIONS = ("--volatile=overlay", "--register=no", "--keep-unit", "--link-journal=no", "--console=pipe")
 LANDLOCK = "--system-call-filter=landlock_create_ruleset landlock_add_rule landlock_restrict_self"
 """A real host has these calls, but the default filter of older versions of nspawn lacks them."""
-APART = """\
+ISOLATE_SCRIPT = """\
 for hierarchy in /sys/fs/cgroup /sys/fs/cgroup/systemd /sys/fs/cgroup/unified; do
     [ -e "$hierarchy/cgroup.procs" ] && mkdir "$hierarchy/$1" && echo $$ > "$hierarchy/$1/cgroup.procs"
 done
@@ -96,7 +96,18 @@ def booted(system: Path, mounts: Mapping[str, Path]) -> Iterator[Machine]:
         binds = [f"--bind-ro={here}:{there}" for there, here in mounts.items()]
         options = [f"--directory={root}", f"--machine={name}", *OPTIONS, LANDLOCK, *binds]
         nspawn = [*require(NSPAWN), *options, "--boot"]
-        apart = [*require_root(), "unshare", "--mount", "sh", "-c", APART, "sh", name, str(system), str(root)]
+        apart = [
+            *require_root(),
+            "unshare",
+            "--mount",
+            "sh",
+            "-c",
+            ISOLATE_SCRIPT,
+            "sh",
+            name,
+            str(system),
+            str(root),
+        ]
         with (
             errors.open("wb") as log,
             subprocess.Popen(
@@ -139,7 +150,7 @@ def _files(folder: Path) -> dict[str, Path]:
     """Return the units, this project and its packages, by their paths in the machine."""
     units = folder / "units"
     shutil.copytree(UNITS, units, ignore=shutil.ignore_patterns("*.conf"))
-    _write(units / "hourglass-.service.d" / "python.conf", PYTHON_S_PLACE.format(sys.base_prefix))
+    _write(units / "hourglass-.service.d" / "python.conf", PYTHON_DROP_IN.format(sys.base_prefix))
     packages = [path for path in sys.path if path.endswith("site-packages")]
     found = {
         "/opt/project": ROOT,

@@ -38,7 +38,7 @@ class Operator:
     """A network in which every result needs the three services on the machine."""
 
     machine: Machine
-    play: LocalNetworkDriver
+    driver: LocalNetworkDriver
     api_url: str
 
     async def until_checks_fail(self, *names: str) -> None:
@@ -48,7 +48,7 @@ class Operator:
             checks = await asyncio.to_thread(fetch_readiness, self.api_url)
             return bool(checks) and {name for name in checks if not checks[name]["passes"]} == set(names)
 
-        await self.play.until(f"the agent's failing checks to be {names}", holds)
+        await self.driver.until(f"the agent's failing checks to be {names}", holds)
 
     def publish_numpy_release(self, folder: Path) -> None:
         """Give the operator and the author the NumPy wheel, and publish the release that needs it."""
@@ -63,7 +63,7 @@ class Operator:
 
     def run_as_author(self, *arguments: str, **environment: str) -> Any:
         """Run a command in the release's folder, and return its JSON output."""
-        options = "--network", str(self.play.network.network_file), "-o", "json"
+        options = "--network", str(self.driver.network.network_file), "-o", "json"
         done = commands.run(*arguments, *options, cwd=NUMPY_RELEASE, **environment)
         assert done.returncode == 0, done.stdout + done.stderr
         return json.loads(done.stdout)
@@ -80,9 +80,9 @@ async def operator_on(machine: Machine) -> AsyncIterator[Operator]:
         _install_aggregator(machine, network)
         await asyncio.to_thread(machine.run, "systemctl", "start", *UNITS)
         async with EvmChain.connect(config.chain) as chain:
-            play = LocalNetworkDriver(network, chain, config)
-            play.logs = lambda: {"systemd": machine.log()}
-            operator = Operator(machine, play, f"http://127.0.0.1:{port}")
+            driver = LocalNetworkDriver(network, chain, config)
+            driver.logs = lambda: {"systemd": machine.log()}
+            operator = Operator(machine, driver, f"http://127.0.0.1:{port}")
             await operator.until_checks_fail()
             yield operator
 
@@ -99,9 +99,9 @@ async def instance_on(machine: Machine, name: str) -> AsyncIterator[LocalNetwork
         await asyncio.to_thread(machine.run, "systemctl", "start", *units)
         try:
             async with EvmChain.connect(config.chain) as chain:
-                play = LocalNetworkDriver(network, chain, config)
-                play.logs = lambda: {"systemd": machine.log()}
-                yield play
+                driver = LocalNetworkDriver(network, chain, config)
+                driver.logs = lambda: {"systemd": machine.log()}
+                yield driver
         finally:
             machine.run("systemctl", "stop", *units)
 

@@ -13,7 +13,7 @@ FILES = ("git", "ls-files", "-z", "--cached", "--others", "--exclude-standard")
 BUILD = "import sys; from setuptools import build_meta; build_meta.build_wheel(sys.argv[1])"
 
 
-def copied_source(folder: Path) -> Path:
+def copy_source(folder: Path) -> Path:
     """Copy the files that Git does not ignore into the folder, and return the folder."""
     listed = subprocess.run(FILES, cwd=ROOT, capture_output=True, text=True, check=True).stdout
     for name in filter(None, listed.split("\0")):
@@ -23,7 +23,7 @@ def copied_source(folder: Path) -> Path:
     return folder
 
 
-def built_wheel(source: Path, folder: Path) -> Path:
+def build_wheel(source: Path, folder: Path) -> Path:
     """Build the wheel into the folder, and return its path."""
     subprocess.run([sys.executable, "-c", BUILD, str(folder)], cwd=source, capture_output=True, check=True)
     (wheel,) = folder.glob("*.whl")

@@ -10,13 +10,13 @@ from hourglass.bls.signatures import LocalBlsSigner, PublicKey
 class CountingKey:
     """Signs with a local key."""
 
-    kept: LocalBlsSigner
-    asked: int = 0
+    local_signer: LocalBlsSigner
+    sign_count: int = 0
 
     @property
     def public_key(self) -> PublicKey:
-        return self.kept.public_key
+        return self.local_signer.public_key
 
     def sign(self, digest: bytes) -> G1Point:
-        self.asked += 1
-        return self.kept.sign(digest)
+        self.sign_count += 1
+        return self.local_signer.sign(digest)

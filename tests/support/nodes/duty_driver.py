@@ -25,16 +25,16 @@ Step = tuple[Any, ...]
 """A method's name and its arguments."""
 
 
-class Answering:
+class MessageHandling:
     """The handling of one message by a duty."""
 
     def __init__(self, work: Coroutine[Any, Any, None]) -> None:
         self._work = work
         self.step: Step | None = None
         """The suspended step, or None once the message is handled."""
-        self.ends(None)
+        self.resume(None)
 
-    def ends(self, outcome: object) -> None:
+    def resume(self, outcome: object) -> None:
         """Resume the suspended step with this outcome."""
         try:
             self.step = self._work.send(outcome)
@@ -82,7 +82,7 @@ class Operator:
             "attest": self._attestation,
             **outcomes,
         }
-        self.looks_again = False
+        self.polls_condition = False
         self.counted = 0
         """The number of values that the stream has had."""
         self.built = ()
@@ -90,13 +90,13 @@ class Operator:
         self.completed = None
         """The speculation base that `get_speculation_base` returns."""
 
-    def hears(self, message: AggregatorMessage) -> Answering:
+    def receive(self, message: AggregatorMessage) -> MessageHandling:
         """Deliver an aggregator's message to the duty."""
-        return Answering(self.duty.handle(message))
+        return MessageHandling(self.duty.handle(message))
 
-    def looks(self, request: Any) -> Answering:
+    def trigger_poll(self, request: Any) -> MessageHandling:
         """Make the duty poll its condition again."""
-        return Answering(self.duty.poll_condition(request))
+        return MessageHandling(self.duty.poll_condition(request))
 
     def did(self, name: str) -> list[Step]:
         """Return all steps with this name."""
@@ -117,8 +117,8 @@ class Operator:
         """The reason codes of the published refusals."""
         return [message.reason_code for message in self.published if isinstance(message, Refusal)]
 
-    async def publish(self, answer: Response) -> None:
-        self.published.append(answer)
+    async def publish(self, response: Response) -> None:
+        self.published.append(response)
 
     async def check_cause(self, origin):
         self.origins.append(origin)
@@ -146,15 +146,15 @@ class Operator:
     def attach_values(self, attestation: Attestation) -> Attestation:
         return attestation
 
-    def log_rejection(self, slot: ObservationSlot, objection: Rejection) -> None:
+    def log_rejection(self, slot: ObservationSlot, rejection: Rejection) -> None:
         assert slot == self.duty.slot
-        self.reported.append(objection)
+        self.reported.append(rejection)
 
     def poll_interval_s(self, *_: object) -> int | None:
-        return 5 if self.looks_again else None
+        return 5 if self.polls_condition else None
 
     def schedule_condition_poll(self, request, after_s) -> None:
-        assert self.looks_again
+        assert self.polls_condition
 
     def __getattr__(self, name: str) -> Any:
         async def step(*arguments: Any) -> Any:

@@ -24,7 +24,7 @@ from messages.wire import decode
 
 WORKFLOWS = TESTS / "e2e" / "workflows"
 WEIGHTS = (400, 250, 150, 120, 80)
-PACE = {"solicit_s": 0.5, "turn_s": 1.0, "resubmit_s": 0.5}
+TIMING = {"solicit_s": 0.5, "turn_s": 1.0, "resubmit_s": 0.5}
 
 
 class LocalNetworkDriver(NetworkDriver):
@@ -45,7 +45,7 @@ async def start_serving(*specs: str, **plan: Any) -> AsyncIterator[LocalNetworkD
     operators = tuple(
         OperatorPlan(f"operator-{number}", weight, specs) for number, weight in enumerate(WEIGHTS, start=1)
     )
-    async with start_local(NetworkPlan(operators, pace=PACE, **plan)) as network:
+    async with start_local(NetworkPlan(operators, pace=TIMING, **plan)) as network:
         config = load_network(network.network_file)
         async with EvmChain.connect(config.chain) as chain:
             yield LocalNetworkDriver(network, chain, config)
@@ -65,7 +65,7 @@ class Witness:
                 self.attestations.append(message)
                 await delivery.ack()
 
-    async def until_heard(self, *operators: Address) -> None:
+    async def until_received(self, *operators: Address) -> None:
         """Wait for an attestation of each operator. The witness may receive it later than the aggregators."""
         await eventually(
             lambda: {attestation.operator for attestation in self.attestations} >= set(operators),

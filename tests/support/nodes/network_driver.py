@@ -21,7 +21,7 @@ from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 
-LAST_WORDS = 3_000
+LOG_TAIL_CHARACTERS = 3_000
 """The number of characters that a failure shows from the end of each node's log."""
 
 
@@ -34,7 +34,7 @@ class NetworkDriver:
     admin: Account
     logs: Callable[[], Mapping[str, str]]
     """Returns each node's log by name, for failure messages."""
-    patience_s: float = TIMEOUT_S
+    timeout_s: float = TIMEOUT_S
 
     async def execute(self, spec: str, payload: bytes = b"") -> ExecutionId:
         """Register a workflow and start it."""
@@ -46,12 +46,12 @@ class NetworkDriver:
 
     async def until(self, what: str, holds: Callable[[], object]) -> None:
         """Wait for a plain or async condition. After the timeout, fail with every node's log."""
-        await eventually(holds, what, timeout_s=self.patience_s, details=self._format_logs)
+        await eventually(holds, what, timeout_s=self.timeout_s, details=self._format_logs)
         # Real time: anvil has no event for the moment from which every call sees a new block.
         await asyncio.sleep(PUBLISH_S)
 
     def _format_logs(self) -> str:
-        return "\n".join(f"── {name}\n{text[-LAST_WORDS:]}" for name, text in self.logs().items())
+        return "\n".join(f"── {name}\n{text[-LOG_TAIL_CHARACTERS:]}" for name, text in self.logs().items())
 
     async def until_ended(self, execution_id: ExecutionId) -> ExecutionStatus:
         """Wait for the end of an execution, and return its status.
@@ -81,17 +81,17 @@ class NetworkDriver:
         assert found is not None
         return found
 
-    async def known(self, execution_id: ExecutionId, index: int) -> dict[str, Any]:
+    async def phase_report(self, execution_id: ExecutionId, index: int) -> dict[str, Any]:
         """Return an aggregator's report of a phase, or an empty dict if it has none."""
         phases = await asyncio.to_thread(fetch_phase_reports, self.config, execution_id)
         return next((phase for phase in phases if phase["phase"] == index), {})
 
     async def reasons(self, execution_id: ExecutionId, index: int) -> dict[str, str]:
         """Return the reason why each operator's response did not count, by the operator's name."""
-        known = await self.known(execution_id, index)
+        report = await self.phase_report(execution_id, index)
         return {
             self.config.names.get(operator["operator"], operator["operator"]): operator["reason"]
-            for operator in known.get("operators", ())
+            for operator in report.get("operators", ())
             if operator["reason"]
         }
 
@@ -99,8 +99,8 @@ class NetworkDriver:
         """Wait until the aggregator has this many signatures."""
 
         async def signed() -> bool:
-            known = await self.known(execution_id, index)
-            return sum(bool(operator["signed"]) for operator in known.get("operators", ())) >= count
+            report = await self.phase_report(execution_id, index)
+            return sum(bool(operator["signed"]) for operator in report.get("operators", ())) >= count
 
         await self.until(f"{count} signatures in phase {index}", signed)
 

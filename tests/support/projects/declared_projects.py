@@ -94,9 +94,9 @@ class Author:
         return "release", "publish", "--force", "--no-wait", "--mirror", self.mirror
 
     async def publish(self, code: int = 1) -> Any:
-        return await self.user.ask(*self.write(code), "--yes")
+        return await self.user.run_json(*self.write(code), "--yes")
 
-    async def refusal(self) -> str:
+    async def publish_error(self) -> str:
         with pytest.raises(ConfigError) as raised:
             await self.publish()
         assert self.sent == []
@@ -113,12 +113,12 @@ class Author:
         return latest.version, {chain_id: each and str(each.account) for chain_id, each in found.items()}
 
     async def gas(self, sponsor: object, chain_id: int) -> tuple[str, str, list[str]]:
-        shown = await self.user.ask("gas", "show", str(sponsor), "--chain", str(chain_id))
+        shown = await self.user.run_json("gas", "show", str(sponsor), "--chain", str(chain_id))
         return shown["balance"], shown["daily limit"], [text.split(":")[0] for text in shown["covers"]]
 
 
-def feeds_of(answer: Any, name: str = "Price") -> dict[int, str]:
-    return {feed["chain id"]: feed["feed"] for feed in answer["feeds"] if feed["name"] == name}
+def feeds_of(output: Any, name: str = "Price") -> dict[int, str]:
+    return {feed["chain id"]: feed["feed"] for feed in output["feeds"] if feed["name"] == name}
 
 
 @asynccontextmanager
@@ -128,15 +128,17 @@ async def open_author(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncI
     # test_release_build.py covers the trial load.
     monkeypatch.setattr("hourglass.operations.releases.rehearsal.load_bundle", AsyncMock(return_value=None))
     monkeypatch.setattr(StreamMover, "live_payloads", AsyncMock(return_value={b""}))
-    async with Anvil.start() as home:
-        operator = OperatorRegistration(home.accounts[2].address, SecretKey(7), {1: (100,)})
-        deployed = await deploy_local(home, [operator], [home.accounts[1].address])
-        async with start_destination_chain(home, deployed, 1, is_ecdsa=False) as second:
-            first = await RealSafe.deploy(home)
+    async with Anvil.start() as source_chain:
+        operator = OperatorRegistration(source_chain.accounts[2].address, SecretKey(7), {1: (100,)})
+        deployed = await deploy_local(source_chain, [operator], [source_chain.accounts[1].address])
+        async with start_destination_chain(source_chain, deployed, 1, is_ecdsa=False) as second:
+            first = await RealSafe.deploy(source_chain)
             safes = dict(zip(CHAINS, (first, await RealSafe.deploy(second.anvil, first.owners)), strict=True))
-            chain = deployed.settings(home.rpc_url, home.chain_id) | {"reports": str(second.reports)}
+            chain = deployed.settings(source_chain.rpc_url, source_chain.chain_id) | {
+                "reports": str(second.reports)
+            }
             # A handover needs the setting `aggregators`, and the mock above connects to none.
-            settings = {"chain": chain, "chains": [second.settings()], "aggregators": [home.rpc_url]}
+            settings = {"chain": chain, "chains": [second.settings()], "aggregators": [source_chain.rpc_url]}
             user = SafeUser(first, tmp_path, settings)
             user.settings["key"] = {"file": user.key_file(deployed.admin)}
             (tmp_path / "network.yaml").write_text(yaml.safe_dump(user.settings))

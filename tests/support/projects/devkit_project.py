@@ -18,7 +18,7 @@ import yaml
 from forked import hourglass_program
 from support.closed_port import CLOSED_URL
 from support.folders import ROOT
-from support.leftover_processes import is_there
+from support.leftover_processes import is_running
 from support.vectors import load
 from support.waiting import TIMEOUT_S
 
@@ -167,9 +167,9 @@ class Project:
 
     def merge(self, script: str) -> dict[str, Any]:
         """Run a script, and merge its output into the context as DevKit does."""
-        answer: dict[str, Any] = printed(self.with_context(script))
-        self.context |= answer
-        return answer
+        output: dict[str, Any] = printed(self.with_context(script))
+        self.context |= output
+        return output
 
     def call(self, **pairs: str) -> subprocess.CompletedProcess[str]:
         """Run the script of `devkit avs call -- key=value …`."""
@@ -185,7 +185,7 @@ class Nodes:
 
     def alive(self) -> list[int]:
         """Return the process IDs of the nodes that still run."""
-        return [pid for pid in self.pids if is_there(pid)]
+        return [pid for pid in self.pids if is_running(pid)]
 
 
 def ignore_interrupts() -> None:
@@ -215,14 +215,14 @@ def running(project: Project) -> Iterator[Nodes]:
     )
     try:
         assert process.stderr is not None
-        said = ""
+        output = ""
         for line in process.stderr:
-            said += line
+            output += line
             if "All nodes are running" in line:
                 break
         else:
-            pytest.fail(f"it did not come up:\n{said}")
-        yield Nodes(process, [int(pid) for pid in re.findall(r"process (\d+)", said)])
+            pytest.fail(f"it did not come up:\n{output}")
+        yield Nodes(process, [int(pid) for pid in re.findall(r"process (\d+)", output)])
     finally:
         if process.poll() is None:
             process.send_signal(signal.SIGINT)

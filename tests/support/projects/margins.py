@@ -3,7 +3,9 @@
 from hourglass.devtools.bench.monthly_gas import BASE_FEES_GWEI, Month
 from hourglass.devtools.bench.template_service import GWEI, GasMarket, Step
 
-CHEAPEST, DEAREST = (GasMarket(round(gwei * GWEI)) for gwei in (min(BASE_FEES_GWEI), max(BASE_FEES_GWEI)))
+CHEAPEST, MOST_EXPENSIVE = (
+    GasMarket(round(gwei * GWEI)) for gwei in (min(BASE_FEES_GWEI), max(BASE_FEES_GWEI))
+)
 """Gains are linear in the base fee and the tip, so gains at both ends show gains in between."""
 DESTINATION_PRICE_DIVISOR = 10
 """A destination chain's feed is assumed to get the same updates, at a tenth of the gas price."""

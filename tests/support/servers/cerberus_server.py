@@ -48,15 +48,15 @@ class Cerberus:
 
     secret: SecretKey
     port: int = 0
-    answer: Callable[[bytes], bytes] | None = None
-    holds: bool = False
+    respond_with: Callable[[bytes], bytes] | None = None
+    hangs: bool = False
     """Whether requests hang until the server stops."""
     stopping: threading.Event = field(default_factory=threading.Event)
-    asked: list[dict[int, bytes]] = field(default_factory=list)
+    requests: list[dict[int, bytes]] = field(default_factory=list)
 
     def sign_generic(self, message: bytes, context: grpc.ServicerContext) -> bytes:
         request = fields(message)
-        self.asked.append(request)
+        self.requests.append(request)
         given = dict(context.invocation_metadata()).get("authorization")
         if given is None:
             context.abort(grpc.StatusCode.UNAUTHENTICATED, "missing authorization header")
@@ -64,10 +64,10 @@ class Cerberus:
             context.abort(grpc.StatusCode.UNAUTHENTICATED, f"invalid token {given!r}")
         if request[1] != self.key_id.encode() or request.get(3) != PASSWORD.encode():
             context.abort(grpc.StatusCode.INTERNAL, f"cannot open with {request.get(3, b'')!r}\nmore")
-        if self.holds:
+        if self.hangs:
             self.stopping.wait(HELD_S)
-        if self.answer is not None:
-            return self.answer(request[2])
+        if self.respond_with is not None:
+            return self.respond_with(request[2])
         return response(sign(self.secret, request[2], MCL).to_bytes())
 
     @property

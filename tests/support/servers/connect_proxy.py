@@ -22,7 +22,7 @@ class Proxy:
     """The status for clients with the right credentials."""
     targets: list[str] = field(default_factory=list)
     """The target of each request, such as `api.example.test:443`."""
-    broken_answers: list[bytes] = field(default_factory=list)
+    broken_responses: list[bytes] = field(default_factory=list)
     """What the next clients receive instead of a response."""
     _tasks: set[asyncio.Task[None]] = field(default_factory=set)
 
@@ -38,8 +38,8 @@ class Proxy:
         head = (await reader.readuntil(b"\r\n\r\n")).decode()
         method, target, _ = head.split(" ", 2)
         self.targets.append(target)
-        if self.broken_answers:
-            writer.write(self.broken_answers.pop())
+        if self.broken_responses:
+            writer.write(self.broken_responses.pop())
             return
         is_known = f"\r\nProxy-Authorization: Basic {BASIC}\r\n" in head
         status = 405 if method != "CONNECT" else self.status if is_known else 407

@@ -32,9 +32,9 @@ def foreign_performer(
     )
     try:
         assert process.stdout is not None
-        said = process.stdout.readline()
-        assert said.startswith("listening on "), said
-        yield f"127.0.0.1:{said.split()[-1]}", process
+        first_line = process.stdout.readline()
+        assert first_line.startswith("listening on "), first_line
+        yield f"127.0.0.1:{first_line.split()[-1]}", process
     finally:
         process.kill()
         process.wait()

@@ -21,13 +21,22 @@ from support.system_tools import unavailable
 from agent.performers.container import connect
 from hourglass.errors import ConfigError
 
-LEFT_OUT = {"site-packages", "test", "tests", "idlelib", "tkinter", "ensurepip", "__pycache__", "turtledemo"}
+EXCLUDED_FOLDERS = {
+    "site-packages",
+    "test",
+    "tests",
+    "idlelib",
+    "tkinter",
+    "ensurepip",
+    "__pycache__",
+    "turtledemo",
+}
 PORT = 8080
 PACKAGES = Path("/packages")
 
 
 @contextmanager
-def built() -> Iterator[str]:
+def performer_image() -> Iterator[str]:
     """Build the image, yield its name, and remove it afterwards. Skips the test without a Docker engine."""
     name = f"hourglass-test-performer:{os.getpid()}"
     try:
@@ -37,7 +46,7 @@ def built() -> Iterator[str]:
     try:
         yield name
     finally:
-        asyncio.run(_forget(name))
+        asyncio.run(_remove(name))
 
 
 async def _build(name: str) -> None:
@@ -46,7 +55,7 @@ async def _build(name: str) -> None:
         await docker.images.build(fileobj=_context(), encoding="identity", tag=name, rm=True)
 
 
-async def _forget(name: str) -> None:
+async def _remove(name: str) -> None:
     async with aiodocker.Docker() as docker:
         await docker.images.delete(name, force=True)
 
@@ -95,7 +104,7 @@ def _files() -> Iterator[Path]:
     for folder in (standard, packages / "grpc", Path(google.protobuf.__file__).parents[1]):
         for path in folder.rglob("*"):
             inside = path.relative_to(folder).parts
-            if path.is_file() and not LEFT_OUT & set(inside) and "config-" not in str(inside):
+            if path.is_file() and not EXCLUDED_FOLDERS & set(inside) and "config-" not in str(inside):
                 yield path
                 if ".so" in path.suffixes:
                     binaries.append(path)

@@ -50,15 +50,15 @@ def observer() -> BusMember:
     return BusMember("observer-console", observer_access())
 
 
-EVERYBODY = (agent(ALICE), agent(BOB), aggregator(), observer())
+ALL_MEMBERS = (agent(ALICE), agent(BOB), aggregator(), observer())
 
 
-def request(verb: str = "phase") -> str:
+def request_subject(verb: str = "phase") -> str:
     return f"{verb}.{set_token(SET)}.{EXECUTION}.0"
 
 
-def answer(operator: Address, verb: str = "attest") -> str:
-    return f"{request(verb)}.{operator.hex()}"
+def response_subject(operator: Address, verb: str = "attest") -> str:
+    return f"{request_subject(verb)}.{operator.hex()}"
 
 
 @contextmanager
@@ -73,42 +73,42 @@ def publish_timeout(bus: object, timeout_s: float) -> Iterator[None]:
 
 
 @asynccontextmanager
-async def hearing(node: NatsBus, stream: str, consumer: str) -> AsyncIterator[asyncio.Queue[Delivery]]:
-    heard: asyncio.Queue[Delivery] = asyncio.Queue()
+async def subscribed(node: NatsBus, stream: str, consumer: str) -> AsyncIterator[asyncio.Queue[Delivery]]:
+    received: asyncio.Queue[Delivery] = asyncio.Queue()
     subjects = responses_filter() if stream == "RESPONSES" else requests_filter((SET,))
 
     async def read() -> None:
         async with node.subscribe(stream, consumer, subjects) as deliveries:
             async for delivery in deliveries:
                 await delivery.ack()
-                heard.put_nowait(delivery)
+                received.put_nowait(delivery)
 
     task = asyncio.create_task(read())
     try:
-        yield heard
+        yield received
     finally:
-        await end(task)
+        await cancel_task(task)
 
 
-async def end(task: asyncio.Task[None]) -> None:
+async def cancel_task(task: asyncio.Task[None]) -> None:
     """Cancel a task until it ends. Before Python 3.12, a cancellation that coincides with a result is lost."""
     while not task.done():
         task.cancel()
         await asyncio.wait((task,), timeout=0.5)
 
 
-async def next_of(heard: asyncio.Queue[Any]) -> tuple[str, bytes]:
+async def next_of(received: asyncio.Queue[Any]) -> tuple[str, bytes]:
     async with asyncio.timeout(TIMEOUT_S):
-        message = await heard.get()
+        message = await received.get()
     return message.subject, message.data
 
 
-async def until(heard: asyncio.Queue[Any], *wanted: bytes) -> None:
+async def until_received(received: asyncio.Queue[Any], *wanted: bytes) -> None:
     """Wait until all these payloads have arrived. A server that lost acknowledgements may redeliver others."""
     missing = set(wanted)
     async with asyncio.timeout(ELECTION_S):
         while missing:
-            missing.discard((await heard.get()).data)
+            missing.discard((await received.get()).data)
 
 
 @dataclass(slots=True)
@@ -150,12 +150,12 @@ class SecuredBus:
 async def secured_bus(
     folder: Path, *members: BusMember, place: Topology | None = None, more: str = ""
 ) -> AsyncIterator[SecuredBus]:
-    """Start a bus for these members, or for `EVERYBODY`.
+    """Start a bus for these members, or for `ALL_MEMBERS`.
 
     The bus has one server, unless a topology is given. `more` is appended to each server's settings.
     """
     place = place or Topology((Server(HOSTS, await free_port()),))
-    write_bus_config(folder, members or EVERYBODY, place, datetime.now(UTC))
+    write_bus_config(folder, members or ALL_MEMBERS, place, datetime.now(UTC))
     servers = {}
     async with AsyncExitStack() as running, AsyncExitStack() as connections:
         for server in (*place.servers, *(leaf.server for leaf in place.leaves)):

@@ -12,7 +12,7 @@ from support.waiting import eventually
 
 
 @dataclass(frozen=True, slots=True)
-class Told:
+class ReceivedSpan:
     """A received span."""
 
     node: str
@@ -32,7 +32,7 @@ class Collector:
     """The received spans and requests, in order of arrival."""
 
     url: str = ""
-    spans: list[Told] = field(default_factory=list)
+    spans: list[ReceivedSpan] = field(default_factory=list)
     headers: list[Mapping[str, str]] = field(default_factory=list)
     """The headers of each request."""
     bodies: list[bytes] = field(default_factory=list)
@@ -41,7 +41,7 @@ class Collector:
     retry_after: str = ""
     """The Retry-After header of each response, if set."""
 
-    async def take(self, request: web.Request) -> web.Response:
+    async def handle(self, request: web.Request) -> web.Response:
         """Handle an export request."""
         self.headers.append(request.headers)
         if self.status == 200:
@@ -55,11 +55,11 @@ class Collector:
         known = {span.span_id for span in self.spans} | {""}
         return [span.name for span in self.spans if span.parent_id not in known]
 
-    def named(self, name: str) -> list[Told]:
+    def named(self, name: str) -> list[ReceivedSpan]:
         """Return the spans with this name."""
         return [span for span in self.spans if span.name == name]
 
-    async def until(self, name: str, count: int = 1) -> list[Told]:
+    async def until(self, name: str, count: int = 1) -> list[ReceivedSpan]:
         """Wait for `count` spans with this name, and return the spans."""
         await eventually(lambda: len(self.named(name)) >= count, f"{count} spans named {name}")
         return self.named(name)
@@ -69,16 +69,16 @@ class Collector:
 async def collecting() -> AsyncIterator[Collector]:
     """Run a collector on a free loopback port."""
     collector = Collector()
-    async with listening(web.post("/v1/traces", collector.take)) as collector.url:
+    async with listening(web.post("/v1/traces", collector.handle)) as collector.url:
         yield collector
 
 
-def _spans(export: ExportTraceServiceRequest) -> Iterator[Told]:
+def _spans(export: ExportTraceServiceRequest) -> Iterator[ReceivedSpan]:
     for of_node in export.resource_spans:
         node = _values(of_node.resource.attributes)["service.name"]
         for scope in of_node.scope_spans:
             for span in scope.spans:
-                yield Told(
+                yield ReceivedSpan(
                     str(node),
                     span.name,
                     span.trace_id.hex(),

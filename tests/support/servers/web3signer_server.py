@@ -18,7 +18,7 @@ from eth_hash.auto import keccak
 from hourglass.certificate.ecdsa import address_of, sign_digest
 from hourglass.workflow.identifiers import Digest
 
-Answer = Callable[[web.Request], Awaitable[web.StreamResponse]]
+Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
 @dataclass
@@ -34,13 +34,13 @@ class Web3Signer:
     """Whether `applyHash` can turn hashing off, as in releases after 26.4.2."""
     altered: dict[str, Any] = field(default_factory=dict)
     """The transaction fields that the server changes before signing."""
-    answer: Answer | None = None
-    asked: list[str] = field(default_factory=list)
+    respond_with: Handler | None = None
+    requests: list[str] = field(default_factory=list)
 
-    async def take(self, request: web.Request) -> web.StreamResponse:
-        self.asked.append(request.path)
-        if self.answer is not None:
-            return await self.answer(request)
+    async def handle(self, request: web.Request) -> web.StreamResponse:
+        self.requests.append(request.path)
+        if self.respond_with is not None:
+            return await self.respond_with(request)
         if request.path == "/":
             return self.json_rpc(await request.json())
         if request.path == "/api/v1/eth1/publicKeys":
@@ -61,14 +61,14 @@ class Web3Signer:
         return web.Response(text="0x" + signature.hex())
 
     def json_rpc(self, body: dict[str, Any]) -> web.Response:
-        def say(**what: Any) -> web.Response:
+        def respond(**what: Any) -> web.Response:
             return web.json_response({"jsonrpc": "2.0", "id": body["id"], **what})
 
         addresses = {str(address_of(secret)).lower(): secret for secret in self.secrets}
         if body["method"] == "eth_accounts":
-            return say(result=list(addresses))
-        asked = dict(body["params"][0])
-        sender = asked.pop("from").lower()
+            return respond(result=list(addresses))
+        fields = dict(body["params"][0])
+        sender = fields.pop("from").lower()
         if sender not in addresses:
             return web.json_response(
                 {
@@ -78,17 +78,17 @@ class Web3Signer:
                 },
                 status=400,
             )
-        assert set(asked) == {"to", "value", "data", "nonce", "gas", "maxFeePerGas", "maxPriorityFeePerGas"}
-        transaction = {"type": 2, "chainId": self.chain_id, **asked, **self.altered}
+        assert set(fields) == {"to", "value", "data", "nonce", "gas", "maxFeePerGas", "maxPriorityFeePerGas"}
+        transaction = {"type": 2, "chainId": self.chain_id, **fields, **self.altered}
         signed = EthAccount.sign_transaction(transaction, self.signs_with or addresses[sender])
-        return say(result="0x" + signed.raw_transaction.hex())
+        return respond(result="0x" + signed.raw_transaction.hex())
 
 
 @asynccontextmanager
 async def serving(server: Web3Signer, tls: ssl.SSLContext | None = None) -> AsyncIterator[Web3Signer]:
     """Run the server on a free loopback port."""
     app = web.Application()
-    app.router.add_route("*", "/{rest:.*}", server.take)
+    app.router.add_route("*", "/{rest:.*}", server.handle)
     runner = web.AppRunner(app, shutdown_timeout=0.1)
     await runner.setup()
     try:

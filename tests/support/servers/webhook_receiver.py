@@ -21,33 +21,33 @@ class Pager:
     url: str = ""
     status: int = 200
     """The HTTP status for requests with the token."""
-    heard: list[dict[str, Any]] = field(default_factory=list)
+    notifications: list[dict[str, Any]] = field(default_factory=list)
     """Every accepted notification."""
-    refused: int = 0
-    _news: asyncio.Condition = field(default_factory=asyncio.Condition)
+    rejected_count: int = 0
+    _changed: asyncio.Condition = field(default_factory=asyncio.Condition)
 
-    async def take(self, request: web.Request) -> web.Response:
+    async def handle(self, request: web.Request) -> web.Response:
         """Handle one notification."""
         known = request.headers.get("Authorization") == f"Bearer {TOKEN}"
         status = self.status if known else 401
-        async with self._news:
+        async with self._changed:
             if status == 200:
-                self.heard.append(await request.json())
+                self.notifications.append(await request.json())
             else:
-                self.refused += 1
-            self._news.notify_all()
+                self.rejected_count += 1
+            self._changed.notify_all()
         return web.Response(status=status)
 
-    async def until(self, holds: Callable[["Pager"], bool], patience_s: float = TIMEOUT_S) -> None:
+    async def until(self, holds: Callable[["Pager"], bool], timeout_s: float = TIMEOUT_S) -> None:
         """Wait until the condition holds. Raises TimeoutError."""
-        async with asyncio.timeout(patience_s), self._news:
-            await self._news.wait_for(lambda: holds(self))
+        async with asyncio.timeout(timeout_s), self._changed:
+            await self._changed.wait_for(lambda: holds(self))
 
-    def told(self, alert: str) -> list[tuple[str, dict[str, Any]]]:
+    def alerts_named(self, alert: str) -> list[tuple[str, dict[str, Any]]]:
         """Return the status ("firing" or "resolved") and the body of each received alert with this name."""
         return [
             (entry["status"], entry)
-            for notice in self.heard
+            for notice in self.notifications
             for entry in notice["alerts"]
             if entry["labels"]["alertname"] == alert
         ]
@@ -57,6 +57,6 @@ class Pager:
 async def open_pager() -> AsyncIterator[Pager]:
     """Listen while the context lasts."""
     pager = Pager()
-    async with listening(web.post(PATH, pager.take)) as url:
+    async with listening(web.post(PATH, pager.handle)) as url:
         pager.url = url + PATH
         yield pager

@@ -61,7 +61,7 @@ OTHER_PROPOSAL = samples.proposal(turn_of(0), {0: 7, 1: 8, 3: 9})
 def test_an_immediate_phase_is_checked_worked_signed_and_answered_in_that_order() -> None:
     found = evidence()
     operator = Operator(found)
-    operator.hears(REQUEST)
+    operator.receive(REQUEST)
     assert operator.steps == [
         ("read_signed_history", samples.OBSERVATION_SLOT),
         ("read_snapshot", samples.OBSERVATION_SLOT, REQUEST),
@@ -74,11 +74,11 @@ def test_an_immediate_phase_is_checked_worked_signed_and_answered_in_that_order(
 def test_a_coordination_phase_observes_first_and_attests_to_what_a_proposal_reduces_to() -> None:
     found = evidence(PhaseType.COORDINATION)
     operator = Operator(found, run_handler=b"\x07", reduce=b"\x08")
-    operator.hears(REQUEST)
+    operator.receive(REQUEST)
     set_key = samples.TABLE.operators[0].pubkey_g2
     unsigned = UnsignedObservation(samples.OBSERVATION_SLOT, samples.SET, samples.INPUTS, b"\x07", set_key)
     assert operator.steps[-1] == ("observe", unsigned)
-    operator.hears(PROPOSAL)
+    operator.receive(PROPOSAL)
     assert operator.steps[-3:] == [
         ("read_snapshot", samples.OBSERVATION_SLOT, PROPOSAL),
         ("reduce", PROPOSAL, found),
@@ -90,7 +90,7 @@ def test_a_coordination_phase_observes_first_and_attests_to_what_a_proposal_redu
 def test_a_conditional_phase_is_worked_for_what_its_condition_waited_for() -> None:
     found, met = evidence(PhaseType.CONDITIONAL), ConditionMet(held_since=ReadBlock(7, samples.STARTED_AT))
     operator = Operator(found, evaluate_condition=met)
-    operator.hears(REQUEST)
+    operator.receive(REQUEST)
     assert operator.steps[2:4] == [
         ("evaluate_condition", REQUEST, found),
         ("run_handler", REQUEST, found, met),
@@ -100,14 +100,14 @@ def test_a_conditional_phase_is_worked_for_what_its_condition_waited_for() -> No
 def test_a_condition_is_looked_at_when_its_author_says_however_often_somebody_asks() -> None:
     unmet = Rejection(Reason.CONDITION_UNMET, "It waits.")
     operator = Operator(evidence(PhaseType.CONDITIONAL), evaluate_condition=unmet)
-    operator.looks_again = True
-    operator.hears(REQUEST)
-    operator.hears(REQUEST)
+    operator.polls_condition = True
+    operator.receive(REQUEST)
+    operator.receive(REQUEST)
     assert operator.reported == [unmet]
     assert operator.refusals == [Reason.CONDITION_UNMET.code] * 2, "who asks meanwhile is told the same"
     assert operator.names == ["read_signed_history", "read_snapshot", "evaluate_condition"]
     operator.outcomes["read_snapshot"] = evidence(PhaseType.CONDITIONAL, status=PhaseStatus.COMPLETED)
-    operator.looks(REQUEST)
+    operator.trigger_poll(REQUEST)
     assert operator.reason is Reason.PHASE_NOT_OPEN
     assert len(operator.published) == 2, "it was there in time: nobody need hear that the phase is over"
 
@@ -117,9 +117,9 @@ def test_a_condition_is_looked_at_when_its_author_says_however_often_somebody_as
 
 def test_a_repeated_request_is_answered_from_memory_without_working_again() -> None:
     operator = Operator(evidence())
-    operator.hears(REQUEST)
+    operator.receive(REQUEST)
     steps = list(operator.steps)
-    operator.hears(REQUEST)
+    operator.receive(REQUEST)
     assert operator.steps == steps
     assert operator.published[0] == operator.published[1]
 
@@ -129,83 +129,83 @@ def test_after_a_restart_the_journal_answers_attestations_before_the_observation
     second = samples.attestation(0, b"b", samples.OBSERVATION_SLOT.in_round(Round(1)))
     mine = samples.observation_message(0, 7)
     operator = Operator(read_signed_history=SigningHistory(mine, (first, second)))
-    operator.hears(REQUEST)
+    operator.receive(REQUEST)
     assert operator.published == [first, second, mine]
 
 
 def test_an_aggregator_that_asks_again_hears_that_the_handler_still_runs_and_no_other_does() -> None:
     operator = Operator(evidence(), run_handler=WAITS)
     another = replace(REQUEST, aggregator=samples.AGGREGATORS[1].address)
-    operator.hears(REQUEST)
-    operator.hears(another)
+    operator.receive(REQUEST)
+    operator.receive(another)
     assert operator.published == [], "two aggregators ask at the same time"
     for request in (REQUEST, another):
-        operator.hears(request)
+        operator.receive(request)
     assert operator.refusals == [Reason.STILL_WORKING.code] * 2
     assert len(operator.did("run_handler")) == 1
 
 
 def test_a_request_that_was_checked_while_another_began_the_work_starts_it_no_second_time() -> None:
     operator = Operator(WAITS, run_handler=WAITS)
-    slow = operator.hears(replace(REQUEST, payload=b"something else"))
+    slow = operator.receive(replace(REQUEST, payload=b"something else"))
     operator.outcomes["read_snapshot"] = evidence()
-    operator.hears(REQUEST)
-    slow.ends(evidence(inputs_hash=REQUEST.inputs_hash))
-    other = operator.hears(REQUEST)
+    operator.receive(REQUEST)
+    slow.resume(evidence(inputs_hash=REQUEST.inputs_hash))
+    other = operator.receive(REQUEST)
     assert other.step is None
     assert len(operator.did("run_handler")) == 1
 
 
 def test_a_handler_that_failed_is_run_again_when_asked_again() -> None:
     operator = Operator(evidence(), run_handler=Rejection(Reason.HANDLER_FAILED, "down"))
-    operator.hears(REQUEST)
+    operator.receive(REQUEST)
     assert operator.refusals == [Reason.HANDLER_FAILED.code]
-    operator.hears(REQUEST)
+    operator.receive(REQUEST)
     assert len(operator.did("run_handler")) == 2
 
 
 def test_a_request_that_wants_others_only_is_left_to_them() -> None:
     operator = Operator()
-    operator.hears(samples.request(wanted=(samples.OPERATORS[1],)))
+    operator.receive(samples.request(wanted=(samples.OPERATORS[1],)))
     assert operator.steps == operator.published == []
 
 
 def test_a_journal_that_is_slow_is_read_once() -> None:
     operator = Operator(evidence(), read_signed_history=WAITS)
-    first = operator.hears(REQUEST)
-    assert operator.hears(REQUEST).step is None
-    first.ends(SigningHistory(None, ()))
+    first = operator.receive(REQUEST)
+    assert operator.receive(REQUEST).step is None
+    first.resume(SigningHistory(None, ()))
     assert operator.names == ["read_signed_history", "read_snapshot", "run_handler", "attest"]
 
 
 def test_a_journal_that_fails_is_read_again_when_asked_again() -> None:
     operator = Operator(evidence(), read_signed_history=Rejection(Reason.JOURNAL_UNAVAILABLE))
-    operator.hears(REQUEST)
+    operator.receive(REQUEST)
     assert operator.refusals == [Reason.JOURNAL_UNAVAILABLE.code]
-    operator.hears(REQUEST)
+    operator.receive(REQUEST)
     assert operator.names == ["read_signed_history"] * 2, "nothing is worked that may be signed already"
 
 
 def test_while_the_chain_is_read_the_same_question_does_not_have_it_read_again() -> None:
     operator = Operator(WAITS)
-    slow = operator.hears(REQUEST)
+    slow = operator.receive(REQUEST)
     by_another = replace(REQUEST, aggregator=samples.OPERATORS[1], wanted=(ME.operator,))
-    assert operator.hears(by_another).step is None
-    slow.ends(Rejection(Reason.CHAIN_UNREACHABLE))
+    assert operator.receive(by_another).step is None
+    slow.resume(Rejection(Reason.CHAIN_UNREACHABLE))
     assert operator.refusals == [Reason.CHAIN_UNREACHABLE.code]
-    assert operator.hears(by_another).step == ("read_snapshot", samples.OBSERVATION_SLOT, by_another)
+    assert operator.receive(by_another).step == ("read_snapshot", samples.OBSERVATION_SLOT, by_another)
 
 
 def test_whoever_asks_for_something_else_meanwhile_hides_no_honest_question() -> None:
     operator = Operator(WAITS)
-    operator.hears(replace(REQUEST, inputs_hash=InputsHash(b"\x66" * 32)))
-    assert operator.hears(REQUEST).step == ("read_snapshot", samples.OBSERVATION_SLOT, REQUEST)
+    operator.receive(replace(REQUEST, inputs_hash=InputsHash(b"\x66" * 32)))
+    assert operator.receive(REQUEST).step == ("read_snapshot", samples.OBSERVATION_SLOT, REQUEST)
 
 
 def test_a_proposal_that_is_sent_again_is_looked_at_once() -> None:
     operator = Operator(WAITS)
-    assert operator.hears(PROPOSAL).step is not None
-    assert operator.hears(PROPOSAL).step is None
+    assert operator.receive(PROPOSAL).step is not None
+    assert operator.receive(PROPOSAL).step is None
 
 
 # ── What is refused ───────────────────────────────────────────────────────────────────────────────────
@@ -215,21 +215,21 @@ def test_the_chain_chooses_the_set_that_is_signed_for_and_told_and_no_message_th
     None
 ):
     operator = Operator(evidence(), operator_set=OperatorSetId(samples.SET.avs, 2))
-    operator.hears(REQUEST)
+    operator.receive(REQUEST)
     assert operator.steps[-1] == ("attest", TO_SIGN)
     operator = Operator(
         evidence(),
         operator_set=OperatorSetId(samples.SET.avs, 2),
         run_handler=Rejection(Reason.HANDLER_FAILED),
     )
-    operator.hears(REQUEST)
+    operator.receive(REQUEST)
     assert [message.operator_set for message in operator.published] == [samples.SET]
 
 
 def test_the_log_has_an_exception_whole_and_the_bus_without_its_secrets() -> None:
     said = f"401 for https://a.com/price?apikey=hunter2 {'and so on ' * 50}(workflow.py, line 9)"
     operator = Operator(evidence(), run_handler=Rejection(Reason.HANDLER_FAILED, said))
-    operator.hears(REQUEST)
+    operator.receive(REQUEST)
     assert operator.reported[0].detail == said
     (refusal,) = operator.published
     assert isinstance(refusal, Refusal)
@@ -254,22 +254,22 @@ def test_the_log_has_an_exception_whole_and_the_bus_without_its_secrets() -> Non
 )
 def test_what_the_chain_does_not_confirm_is_refused(changed: dict[str, Any], reason: Reason) -> None:
     operator = Operator(evidence(**changed))
-    operator.hears(REQUEST)
+    operator.receive(REQUEST)
     assert operator.reason is reason
     assert operator.names == ["read_signed_history", "read_snapshot"]
 
 
 def test_whoever_hears_of_a_phase_when_it_is_over_says_so_once() -> None:
     operator = Operator(evidence(status=PhaseStatus.COMPLETED))
-    operator.hears(REQUEST)
-    operator.hears(REQUEST)
+    operator.receive(REQUEST)
+    operator.receive(REQUEST)
     assert [rejection.reason for rejection in operator.reported] == [Reason.PHASE_NOT_OPEN] * 2
     assert operator.refusals == [Reason.PHASE_NOT_OPEN.code]
 
 
 def test_an_altered_payload_is_rejected_although_its_hash_was_copied() -> None:
     operator = Operator(evidence())
-    operator.hears(samples.request(payload=b"other"))
+    operator.receive(samples.request(payload=b"other"))
     assert operator.reason is Reason.INPUTS_MISMATCH
 
 
@@ -286,25 +286,25 @@ def test_a_request_of_another_chain_or_contract_is_not_even_looked_up(
     changed: dict[str, Any] = {field: value}
     elsewhere = samples.OBSERVATION_SLOT._replace(**changed)
     operator = Operator(slot=elsewhere)
-    operator.hears(samples.request(slot=elsewhere))
+    operator.receive(samples.request(slot=elsewhere))
     assert operator.reason is reason
     assert operator.steps == operator.published == [], "no aggregator waits for this refusal"
 
 
 def test_an_operator_outside_the_table_does_not_work() -> None:
     operator = Operator(evidence(), replace(ME, operator=Address(b"\x99" * 20)))
-    operator.hears(REQUEST)
+    operator.receive(REQUEST)
     assert operator.reason is Reason.NOT_A_MEMBER
 
 
 def test_an_operator_works_with_its_registered_key_and_says_so_if_it_has_another_one() -> None:
     registered = Signer(MemoryJournal(), samples.operator_keys(0)).public_keys
     operator = Operator(evidence(), replace(ME, public_keys=registered))
-    operator.hears(REQUEST)
+    operator.receive(REQUEST)
     assert operator.did("run_handler")
     keys = {(samples.SET, CurveType.BN254): samples.TABLE.operators[1].pubkey_g1.to_bytes()}
     operator = Operator(evidence(), replace(ME, public_keys=keys))
-    operator.hears(REQUEST)
+    operator.receive(REQUEST)
     assert operator.reason is Reason.KEY_UNREGISTERED
 
 
@@ -315,11 +315,11 @@ def test_nothing_is_worked_or_signed_before_enough_blocks_stand_on_the_phase_s_s
     message: Any, phase_type: PhaseType
 ) -> None:
     operator = Operator(evidence(phase_type, block=BlockNumber(15)), replace(ME, confirmations=6))
-    operator.hears(message)
+    operator.receive(message)
     assert operator.reason is Reason.PHASE_NOT_OPEN
     assert not operator.did("attest")
     operator.outcomes["read_snapshot"] = evidence(phase_type, block=BlockNumber(16))
-    operator.hears(message)
+    operator.receive(message)
     assert operator.did("attest"), "asked again"
 
 
@@ -328,7 +328,7 @@ def test_nothing_is_worked_or_signed_before_enough_blocks_stand_on_the_phase_s_s
 
 def test_a_refused_signature_is_told_and_nothing_is_published_in_its_place() -> None:
     operator = Operator(evidence(), attest=Rejection(Reason.WOULD_EQUIVOCATE))
-    operator.hears(REQUEST)
+    operator.receive(REQUEST)
     assert operator.refusals == [Reason.WOULD_EQUIVOCATE.code]
     assert len(operator.published) == 1
 
@@ -336,17 +336,17 @@ def test_a_refused_signature_is_told_and_nothing_is_published_in_its_place() -> 
 def test_what_could_not_be_signed_is_signed_later_and_not_worked_again() -> None:
     operator = Operator(evidence(), attest=Rejection(Reason.JOURNAL_UNAVAILABLE))
     for _ in range(3):
-        operator.hears(REQUEST)
+        operator.receive(REQUEST)
     assert operator.did("attest") == [("attest", TO_SIGN)] * 3
     assert len(operator.did("run_handler")) == 1
 
 
 def test_what_could_not_be_signed_is_worked_again_if_the_chain_says_something_else_since() -> None:
     operator = Operator(evidence(), attest=Rejection(Reason.BELOW_WATERMARK))
-    operator.hears(REQUEST)
+    operator.receive(REQUEST)
     since = ReferenceTimestamp(samples.TIMESTAMP + 12)
     operator.outcomes["read_snapshot"] = evidence(reference_timestamp=since)
-    operator.hears(samples.request(reference_timestamp=since))
+    operator.receive(samples.request(reference_timestamp=since))
     assert len(operator.did("run_handler")) == 2
 
 
@@ -354,9 +354,9 @@ def test_a_proposal_that_can_t_be_signed_lets_no_second_handler_start() -> None:
     operator = Operator(
         evidence(PhaseType.COORDINATION), run_handler=WAITS, attest=Rejection(Reason.JOURNAL_UNAVAILABLE)
     )
-    operator.hears(REQUEST)
-    operator.hears(PROPOSAL)
-    operator.hears(REQUEST)
+    operator.receive(REQUEST)
+    operator.receive(PROPOSAL)
+    operator.receive(REQUEST)
     assert len(operator.did("run_handler")) == 1
 
 
@@ -365,7 +365,7 @@ def test_a_proposal_that_can_t_be_signed_lets_no_second_handler_start() -> None:
 
 def judged(proposed: Any, **changes: Any) -> Operator:
     operator = Operator(evidence(PhaseType.COORDINATION, **changes))
-    operator.hears(proposed)
+    operator.receive(proposed)
     return operator
 
 
@@ -421,20 +421,20 @@ def test_a_proposal_from_the_future_is_refused_and_taken_when_its_time_has_come(
 
 def test_a_proposal_for_a_phase_that_takes_none_is_refused() -> None:
     operator = Operator(evidence())
-    operator.hears(PROPOSAL)
+    operator.receive(PROPOSAL)
     assert operator.reason is Reason.WRONG_ROUND
 
 
 def test_conflicting_second_proposal_in_a_round_is_rejected() -> None:
     operator = Operator(evidence(PhaseType.COORDINATION), reduce=WAITS)
-    first = operator.hears(PROPOSAL)
-    operator.hears(OTHER_PROPOSAL)
+    first = operator.receive(PROPOSAL)
+    operator.receive(OTHER_PROPOSAL)
     assert operator.refusals == [Reason.SECOND_PROPOSAL.code]
-    assert operator.hears(PROPOSAL).step == ("reduce", PROPOSAL, operator.outcomes["read_snapshot"]), (
+    assert operator.receive(PROPOSAL).step == ("reduce", PROPOSAL, operator.outcomes["read_snapshot"]), (
         "the same again"
     )
-    first.ends(b"\x08")
-    operator.hears(OTHER_PROPOSAL)
+    first.resume(b"\x08")
+    operator.receive(OTHER_PROPOSAL)
     assert operator.refusals == [Reason.SECOND_PROPOSAL.code] * 2
     assert operator.published[-1] == operator.published[1], "what was signed is said all the same"
     assert len(operator.did("attest")) == 1
@@ -442,15 +442,15 @@ def test_conflicting_second_proposal_in_a_round_is_rejected() -> None:
 
 def test_a_later_round_is_taken_although_an_earlier_one_was_signed() -> None:
     operator = judged(PROPOSAL, open_for_s=20.0)
-    operator.hears(samples.proposal(turn_of(1), {0: 7, 1: 8, 2: 9}, round=1))
+    operator.receive(samples.proposal(turn_of(1), {0: 7, 1: 8, 2: 9}, round=1))
     assert [unsigned.slot.round for _, unsigned in operator.did("attest")] == [0, 1]
 
 
 def test_a_reducer_that_fails_is_told_and_the_round_stays_open() -> None:
     operator = Operator(evidence(PhaseType.COORDINATION), reduce=Rejection(Reason.REDUCER_FAILED))
-    operator.hears(PROPOSAL)
+    operator.receive(PROPOSAL)
     assert operator.refusals == [Reason.REDUCER_FAILED.code]
-    operator.hears(OTHER_PROPOSAL)
+    operator.receive(OTHER_PROPOSAL)
     assert len(operator.did("reduce")) == 2
 
 
@@ -466,7 +466,7 @@ def test_a_reducer_that_fails_is_told_and_the_round_stays_open() -> None:
 def test_a_refusal_has_the_frames_and_no_absolute_path(detail: str, published: str | None) -> None:
     frames = "flow.py, line 9, in watch\nprices.py, line 2, in volume"
     operator = Operator(evidence(), run_handler=Rejection(Reason.HANDLER_FAILED, detail, frames=frames))
-    operator.hears(REQUEST)
+    operator.receive(REQUEST)
     (refusal,) = operator.published
     assert isinstance(refusal, Refusal)
     assert (refusal.detail, refusal.frames) == (published or detail, frames)

@@ -60,11 +60,11 @@ def started(phase_type: PhaseType = PhaseType.IMMEDIATE, **changes: Any) -> Chai
 
 def test_it_is_signed_in_a_round_of_its_own_and_after_the_start_again_without_working_again() -> None:
     operator = Operator(foretold())
-    operator.hears(AHEAD)
+    operator.receive(AHEAD)
     assert operator.built == BUILDS_ON
-    operator.hears(AHEAD)
+    operator.receive(AHEAD)
     operator.outcomes["read_snapshot"] = started()
-    operator.hears(LATER)
+    operator.receive(LATER)
     assert operator.did("run_handler") == [("run_handler", AHEAD, foretold(), ConditionMet())]
     assert operator.did("attest") == [("attest", SIGNED_AHEAD), ("attest", SIGNED_LATER)]
     first, again, last = operator.published
@@ -75,7 +75,7 @@ def test_it_is_signed_in_a_round_of_its_own_and_after_the_start_again_without_wo
 def test_after_a_restart_the_journal_tells_what_was_worked_ahead() -> None:
     before = SIGNED_AHEAD.with_signature(ME.operator, b"signature")
     operator = Operator(started(), read_signed_history=SigningHistory(None, (before,)))
-    operator.hears(LATER)
+    operator.receive(LATER)
     assert operator.did("run_handler") == []
     assert operator.did("attest") == [("attest", SIGNED_LATER)]
 
@@ -91,10 +91,10 @@ def test_discarded_speculative_result_is_recomputed_from_chain_state(
     changed: dict[str, Any],
 ) -> None:
     operator = Operator(foretold())
-    operator.hears(AHEAD)
+    operator.receive(AHEAD)
     operator.outcomes["read_snapshot"], operator.outcomes["run_handler"] = started(**changed), b"other"
     payload = b"other" if "inputs_hash" in changed else samples.PAYLOAD
-    operator.hears(replace(LATER, payload=payload, **changed))
+    operator.receive(replace(LATER, payload=payload, **changed))
     assert operator.did("attest")[1:] == [("attest", replace(SIGNED_LATER, result=b"other", **changed))]
 
 
@@ -105,7 +105,7 @@ def test_request_names_the_speculative_round_whatever_was_signed_before(history:
     )
     operator = Operator(foretold(), read_signed_history=SigningHistory(None, journaled))
     if history == "in memory":
-        operator.hears(AHEAD)
+        operator.receive(AHEAD)
     table, second = ReferenceTimestamp(samples.TIMESTAMP + 1), Round(FIRST_SPECULATIVE_ROUND + 1)
     operator.outcomes["read_snapshot"], operator.outcomes["run_handler"] = (
         foretold(reference_timestamp=table),
@@ -113,7 +113,7 @@ def test_request_names_the_speculative_round_whatever_was_signed_before(history:
     )
     operator.published.clear()
     for _ in range(2):
-        operator.hears(replace(AHEAD, reference_timestamp=table, round=second))
+        operator.receive(replace(AHEAD, reference_timestamp=table, round=second))
     slot = samples.OBSERVATION_SLOT.in_round(second)
     expected = replace(SIGNED_AHEAD, slot=slot, reference_timestamp=table, result=b"other")
     assert operator.published == [expected.with_signature(ME.operator, b"signature")] * 2
@@ -127,8 +127,8 @@ def test_speculative_rounds_are_bounded_and_share_one_handler_run() -> None:
         FIRST_SPECULATIVE_ROUND - 1,
         *range(FIRST_SPECULATIVE_ROUND + 40, FIRST_SPECULATIVE_ROUND, -1),
     ):
-        operator.hears(replace(AHEAD, round=Round(round)))
-    operator.hears(AHEAD)
+        operator.receive(replace(AHEAD, round=Round(round)))
+    operator.receive(AHEAD)
     assert [unsigned.slot.round - FIRST_SPECULATIVE_ROUND for _, unsigned in operator.did("attest")] == [
         3,
         2,
@@ -142,23 +142,23 @@ def test_speculative_rounds_are_bounded_and_share_one_handler_run() -> None:
 
 def test_round_of_a_request_is_ignored_once_the_phase_has_started() -> None:
     operator = Operator(started())
-    operator.hears(replace(AHEAD, round=Round(FIRST_SPECULATIVE_ROUND + 1)))
+    operator.receive(replace(AHEAD, round=Round(FIRST_SPECULATIVE_ROUND + 1)))
     assert operator.did("attest") == [("attest", SIGNED_LATER)]
 
 
 def test_what_certificates_do_not_start_is_refused() -> None:
     operator = Operator(foretold(status=PhaseStatus.PENDING))
-    operator.hears(AHEAD)
+    operator.receive(AHEAD)
     assert operator.reason is Reason.UNKNOWN_EXECUTION
     assert operator.did("run_handler") == []
 
 
 def test_code_that_wants_the_chain_is_worked_once_the_phase_has_started() -> None:
     operator = Operator(foretold(), run_handler=Rejection(Reason.NOT_AHEAD, "Its code reads `ctx.chain`."))
-    operator.hears(AHEAD)
+    operator.receive(AHEAD)
     assert operator.refusals == [Reason.NOT_AHEAD.code]
     operator.outcomes["read_snapshot"], operator.outcomes["run_handler"] = started(), b"result"
-    operator.hears(LATER)
+    operator.receive(LATER)
     assert operator.did("attest") == [("attest", SIGNED_LATER)]
 
 
@@ -173,21 +173,21 @@ def test_code_that_wants_the_chain_is_worked_once_the_phase_has_started() -> Non
 )
 def test_only_what_earlier_results_decide_is_worked_ahead(phase: Any, may: bool) -> None:
     operator = Operator(replace(foretold(phase.phase_type), phase=phase))
-    operator.hears(AHEAD)
+    operator.receive(AHEAD)
     assert bool(operator.did("attest")) is may
     assert may or operator.reason is Reason.NOT_AHEAD
 
 
 def test_operators_observe_and_agree_ahead_and_then_anew_if_that_was_in_vain() -> None:
     operator = Operator(foretold(PhaseType.COORDINATION), run_handler=b"\x07", reduce=b"\x08")
-    operator.hears(AHEAD)
+    operator.receive(AHEAD)
     observed = operator.published[0]
     assert isinstance(observed, Observation)
     assert observed.slot == samples.OBSERVATION_SLOT.at_tick(SPECULATIVE_OBSERVATION_TICK)
-    operator.hears(_proposed_ahead(certified=CERTIFIED))
+    operator.receive(_proposed_ahead(certified=CERTIFIED))
     assert operator.did("attest") == [("attest", replace(SIGNED_AHEAD, slot=_own_round(), result=b"\x08"))]
     operator.outcomes["read_snapshot"] = started(PhaseType.COORDINATION)
-    operator.hears(LATER)
+    operator.receive(LATER)
     assert [message.slot for message in operator.published if isinstance(message, Observation)] == [
         observed.slot,
         samples.OBSERVATION_SLOT,
@@ -196,7 +196,7 @@ def test_operators_observe_and_agree_ahead_and_then_anew_if_that_was_in_vain() -
 
 def test_a_round_ahead_is_refused_once_the_chain_has_started_the_phase() -> None:
     operator = Operator(started(PhaseType.COORDINATION))
-    operator.hears(_proposed_ahead())
+    operator.receive(_proposed_ahead())
     assert operator.reason is Reason.WRONG_ROUND
 
 
@@ -243,7 +243,7 @@ def test_agent_that_speculated_on_a_result_signs_no_conflicting_result() -> None
     def signs(result: bytes, **changes: Any) -> bool:
         operator = Operator(started(PhaseType.COORDINATION, **changes), reduce=result)
         operator.completed = samples.view(status=PhaseStatus.COMPLETED, result_hash=keccak(b"first"))
-        operator.hears(samples.proposal(by, {0: 7, 1: 8, 2: 9}))
+        operator.receive(samples.proposal(by, {0: 7, 1: 8, 2: 9}))
         assert operator.did("attest") or operator.reason is Reason.BUILT_ON_ANOTHER
         return bool(operator.did("attest"))
 
@@ -273,10 +273,10 @@ def test_speculative_result_that_the_duty_missed_is_repeated_in_round_0() -> Non
 
     operator = Operator(started(), run_handler=b"another result", attest=attest)
     signer.attest(SIGNED_AHEAD)
-    operator.hears(LATER)
+    operator.receive(LATER)
     assert operator.refusals == [Reason.RESULT_SIGNED.code]
     operator.outcomes["read_signed_history"] = signer.read_signed_history
-    operator.hears(LATER)
+    operator.receive(LATER)
     assert operator.published[-1] == samples.attestation(0, SIGNED_AHEAD.result)
 
 
@@ -294,17 +294,17 @@ def test_committed_operator_dates_round_0_by_the_execution_if_it_may_have_specul
     phase: Any, began: ChainTime
 ) -> None:
     operator = Operator(replace(started(phase.phase_type), phase=phase, speculation_since=BEGAN))
-    operator.hears(LATER)
+    operator.receive(LATER)
     assert operator.did("attest") == [("attest", replace(SIGNED_LATER, began=began))]
 
 
 def test_rejected_release_gets_no_signature_for_a_remembered_result() -> None:
     release = ReleaseId(samples.OPERATORS[1], bytes(32))
     operator = Operator(replace(foretold(), release=release))
-    operator.hears(AHEAD)
+    operator.receive(AHEAD)
     operator.outcomes |= {
         "read_snapshot": replace(started(), release=release),
         "check_release": Rejection(Reason.RELEASE_REJECTED),
     }
-    operator.hears(LATER)
+    operator.receive(LATER)
     assert (len(operator.did("attest")), operator.reason) == (1, Reason.RELEASE_REJECTED)

@@ -14,7 +14,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 from support import samples
-from support.nodes.duty_driver import ME, WAITS, Answering, Operator
+from support.nodes.duty_driver import ME, WAITS, MessageHandling, Operator
 from support.waiting import on_virtual_time
 
 from agent import node as agent_node
@@ -66,7 +66,7 @@ def evidence(time: int = OVER, threshold: int = samples.THRESHOLD, **changes: An
 def test_nothing_is_kept_of_a_request_that_is_answered(outcomes: dict[str, Any]) -> None:
     """Anybody may ask for what does not exist, at a mebibyte each."""
     operator = Operator(**outcomes)
-    operator.hears(samples.request(payload=bytes(100_000)))
+    operator.receive(samples.request(payload=bytes(100_000)))
     assert operator.refusals
     assert len(repr(operator.duty)) < 10_000
 
@@ -207,7 +207,7 @@ class Bench:
     def __init__(self, signer: Signer) -> None:
         self.signer = signer
         self.operators: dict[int, Operator] = {}
-        self.waiting: list[tuple[Operator, Answering]] = []
+        self.waiting: list[tuple[Operator, MessageHandling]] = []
         self.signed: dict[Slot, bytes] = {}
 
     def operator(self, tick: int) -> Operator:
@@ -224,7 +224,7 @@ class Bench:
             self.operators[tick] = Operator(slot=slot, **dict.fromkeys(steps, WAITS))
         return self.operators[tick]
 
-    def goes_on(self, operator: Operator, answering: Answering) -> None:
+    def goes_on(self, operator: Operator, answering: MessageHandling) -> None:
         """What leaves the operator: per slot one result and one signature, for ever."""
         for said in operator.published:
             if isinstance(said, Attestation):
@@ -354,7 +354,7 @@ class AnyOrder(RuleBasedStateMachine):
             self.end(place, after)
 
     def hear(self, operator: Operator, message: Any, after: After) -> None:
-        self.bench.goes_on(operator, operator.hears(message))
+        self.bench.goes_on(operator, operator.receive(message))
         for _ in range(after.steps):
             self.end(-1, after)
 
@@ -364,7 +364,7 @@ class AnyOrder(RuleBasedStateMachine):
             operator, answering = waiting.pop(place if place < 0 else place % len(waiting))
             assert answering.step is not None
             outcome = self.bench.outcome(answering.step, CHAINS[after.chain], after.good, after.value)
-            answering.ends(outcome)
+            answering.resume(outcome)
             self.bench.goes_on(operator, answering)
 
     @rule(tick=st.sampled_from([0, 1, 2, 3]))

@@ -105,7 +105,7 @@ async def test_a_key_that_several_sets_share_is_opened_once(folder: Path, cerber
     both = [{"number": number, "bls_key": remote(folder, cerberus.port)} for number in (1, 2)]
     async with open_keys(config(folder, both), MCL) as keys:
         assert keys.bls[OperatorSetId(AVS, 1)] is keys.bls[OperatorSetId(AVS, 2)]
-    assert len(cerberus.asked) == 1, "one proof"
+    assert len(cerberus.requests) == 1, "one proof"
     async with open_keys(
         config(folder, [{"number": 1}, {"number": 2}], bls_key=keystore(folder)), MCL
     ) as keys:

@@ -39,7 +39,7 @@ REQUEST = report_samples.request()
 NOTHING = SigningHistory(None, ())
 QUESTION = load_contract("Reports").encode_call(
     "reportOf",
-    report_samples.ELSEWHERE,
+    report_samples.DESTINATION_CHAIN,
     samples.EXECUTION,
     report_samples.PHASE,
     report_samples.NUMBER,
@@ -55,7 +55,7 @@ EXPIRY = (samples.STARTED_AT // PERIOD_S + 2) * PERIOD_S
 class Scene:
     """An operator's chain, signer and bus."""
 
-    says: bytes | ChainError = field(default_factory=report_samples.answer)
+    says: bytes | ChainError = field(default_factory=report_samples.encoded_report)
     """What `Reports` answers."""
     says_later: bytes | None = None
     logged: bytes = report_samples.RESULT
@@ -163,7 +163,7 @@ async def test_the_contracts_word_is_signed_as_it_stands() -> None:
 async def test_only_a_permitted_expiry_is_signed(now: int, expiry: int, is_signed: bool) -> None:
     scene = Scene(now=now)
     await scene.hears(replace(REQUEST, slot=report_samples.slot(expiry)))
-    expected = [report_samples.answer() + expiry.to_bytes(32, "big")] if is_signed else []
+    expected = [report_samples.encoded_report() + expiry.to_bytes(32, "big")] if is_signed else []
     assert [unsigned.result for unsigned in scene.signed] == expected
 
 
@@ -185,24 +185,28 @@ async def test_only_the_definition_hash_behind_the_result_is_signed(
     on_chain = {"definition_hash": DEFINITION, "result_hash": keccak(report_samples.RESULT)}
     scene = Scene(now=EXPIRY - 1, viewed=on_chain | viewed)
     await scene.hears(replace(REQUEST, slot=report_samples.slot(EXPIRY, requested)))
-    expected = [report_samples.answer() + DEFINITION + EXPIRY.to_bytes(32, "big")] if is_signed else []
+    expected = (
+        [report_samples.encoded_report() + DEFINITION + EXPIRY.to_bytes(32, "big")] if is_signed else []
+    )
     assert [unsigned.result for unsigned in scene.signed] == expected
 
 
 def test_signatures_for_one_result_are_bounded() -> None:
-    (report,) = load_contract("Reports").decode_result("reportOf", report_samples.answer())
+    (report,) = load_contract("Reports").decode_result("reportOf", report_samples.encoded_report())
     times = range(samples.STARTED_AT, samples.STARTED_AT + 2 * MAX_RESULT_AGE_S, 600)
     assert len({expiry for now in times for expiry in valid_expiries(report, now)}) == 30 * 48
 
 
 def test_operators_that_lag_15_minutes_sign_the_requested_expiry() -> None:
-    (report,) = load_contract("Reports").decode_result("reportOf", report_samples.answer())
+    (report,) = load_contract("Reports").decode_result("reportOf", report_samples.encoded_report())
     for now in range(EXPIRY, EXPIRY + PERIOD_S):
         assert next_expiry(report, now) in valid_expiries(report, now - 900)
 
 
 async def test_a_withdrawn_starter_stops_signatures_at_once() -> None:
-    scene = Scene(report_samples.answer(confirmations=UNTIL_FINALIZED, is_own_start=False), final=COMPLETED)
+    scene = Scene(
+        report_samples.encoded_report(confirmations=UNTIL_FINALIZED, is_own_start=False), final=COMPLETED
+    )
     await scene.hears(replace(REQUEST, slot=report_samples.slot(EXPIRY, confirmations=UNTIL_FINALIZED)))
     assert not scene.signed
     assert "starter changed" in scene.reported[0].detail
@@ -225,7 +229,7 @@ async def test_a_report_waits_until_its_result_is_final(
     by_creator: int, by_operator: int, final: int, is_signed: bool
 ) -> None:
     """The scene's endpoint has no old state, and limits log queries to 10,000 blocks."""
-    scene = Scene(report_samples.answer(confirmations=by_creator), final=final)
+    scene = Scene(report_samples.encoded_report(confirmations=by_creator), final=final)
     await scene.hears(
         replace(REQUEST, slot=report_samples.slot(EXPIRY, confirmations=by_creator)),
         me=replace(report_samples.ME, confirmations=by_operator),
@@ -236,7 +240,9 @@ async def test_a_report_waits_until_its_result_is_final(
     )
 
 
-@pytest.mark.parametrize("fork", [{"logged": b"other"}, {"says_later": report_samples.answer(b"other")}])
+@pytest.mark.parametrize(
+    "fork", [{"logged": b"other"}, {"says_later": report_samples.encoded_report(b"other")}]
+)
 async def test_a_report_from_a_losing_fork_is_not_signed(fork: dict[str, Any]) -> None:
     scene = Scene(**fork)
     await scene.hears(REQUEST, me=replace(report_samples.ME, confirmations=5))

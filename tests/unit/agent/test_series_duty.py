@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 from support import samples
-from support.nodes.duty_driver import ME, WAITS, Answering, Operator
+from support.nodes.duty_driver import ME, WAITS, MessageHandling, Operator
 
 from agent.releases.port import ReleaseId
 from agent.rules.checks import ChainSnapshot, Rejection
@@ -70,19 +70,19 @@ def duty(tick: int = 0, after_s: int = OVER_S, **changes: Any) -> Operator:
 
 def asked(tick: int, after_s: int) -> Operator:
     operator = duty(tick, after_s)
-    operator.hears(samples.request(slot=operator.duty.slot))
+    operator.receive(samples.request(slot=operator.duty.slot))
     return operator
 
 
 def proposed(
     operator: Operator, certified: list[CertifiedTick], ticks: int = 12, round: int = 0
-) -> Answering:
-    return operator.hears(samples.series_proposal(whose(round), certified, ticks, round))
+) -> MessageHandling:
+    return operator.receive(samples.series_proposal(whose(round), certified, ticks, round))
 
 
 def shown(operator: Operator, one: CertifiedTick) -> None:
     """Let it see a tick's certificate."""
-    operator.hears(replace(samples.tick_certificate(one.tick, 0), certified=one))
+    operator.receive(replace(samples.tick_certificate(one.tick, 0), certified=one))
 
 
 def whole(missing: tuple[int, ...] = ()) -> list[CertifiedTick]:
@@ -101,10 +101,10 @@ def signed(operator: Operator) -> Series:
 def test_a_backups_proposal_is_held_once_and_the_leaders_is_signed_meanwhile() -> None:
     operator = duty(1, after_s=0, wait_for_leader=WAITS)
     fallback = tick_proposal(1, {0: 7, 1: 8, 2: 9}, round=1)
-    held = operator.hears(fallback)
-    assert operator.hears(fallback).step is None
-    operator.hears(tick_proposal(1, {0: 7, 1: 8, 3: 9}))
-    held.ends(None)
+    held = operator.receive(fallback)
+    assert operator.receive(fallback).step is None
+    operator.receive(tick_proposal(1, {0: 7, 1: 8, 3: 9}))
+    held.resume(None)
     assert [unsigned.slot.round for _, unsigned in operator.did("attest")] == [0, 1]
     assert len(operator.did("wait_for_leader")) == 1
 
@@ -121,23 +121,23 @@ def test_with_a_tolerance_a_slow_operator_signs_the_leaders_proposal_whichever_a
     operator = Operator(
         snapshot, slot=samples.OBSERVATION_SLOT.at_tick(Tick(1)), run_handler=WAITS, reduce=value
     )
-    working = operator.hears(samples.request(slot=operator.duty.slot))
+    working = operator.receive(samples.request(slot=operator.duty.slot))
     for round in rounds:
-        operator.hears(tick_proposal(1, {1: 8, 2: 8, 3: 8, 4: 8}, round))
-    working.ends(value)
+        operator.receive(tick_proposal(1, {1: 8, 2: 8, 3: 8, 4: 8}, round))
+    working.resume(value)
     assert [unsigned.slot.round for _, unsigned in operator.did("attest")] == [0]
 
 
 def test_only_a_second_proposal_that_its_aggregator_signed_is_kept_as_a_conflict() -> None:
     operator, first = duty(1, after_s=0), tick_proposal(1, {0: 7, 1: 8, 2: 9})
     second = tick_proposal(1, {0: 7, 1: 8, 3: 9})
-    operator.hears(first)
+    operator.receive(first)
     # An operator can sign its observation again with another nonce, and the aggregator's signature still holds.
     resigned = (replace(first.observations[0], signature=b"\1" * 65), *first.observations[1:])
     assert SignedProposal.of(replace(first, observations=resigned)).repeats(SignedProposal.of(first))
-    operator.hears(replace(second, signature=first.signature))
+    operator.receive(replace(second, signature=first.signature))
     assert (operator.conflicts, operator.refusals) == ([], [])
-    operator.hears(second)
+    operator.receive(second)
     (conflict,) = operator.conflicts
     assert (conflict.first.signature, conflict.second.signature) == (first.signature, second.signature)
 
@@ -178,14 +178,14 @@ def test_a_tick_that_is_due_between_two_blocks_waits_for_none(clock_s: float, wo
     operator.outcomes["read_snapshot"] = replace(
         evidence(samples.INTERVAL_S + 1), clock=samples.STARTED_AT + clock_s
     )
-    operator.hears(samples.request(slot=operator.duty.slot))
+    operator.receive(samples.request(slot=operator.duty.slot))
     assert bool(operator.did("run_handler")) is worked
 
 
 def test_a_tick_that_is_requested_early_is_observed_at_its_timestamp() -> None:
     operator, due = duty(3), samples.STARTED_AT + 2 * samples.INTERVAL_S
     operator.outcomes["read_snapshot"] = replace(evidence(samples.INTERVAL_S + 1), clock=due - 0.25)
-    operator.hears(samples.request(slot=operator.duty.slot))
+    operator.receive(samples.request(slot=operator.duty.slot))
     assert (operator.did("run_handler"), operator.published, operator.waits_s) == ([], [], [0.25])
 
 
@@ -197,7 +197,7 @@ def test_the_next_tick_is_observed_unasked_when_it_is_due() -> None:
     asked, after_s = following
     assert (asked.slot.tick, after_s) == (2, samples.INTERVAL_S - 1.5)
     operator = duty(2, samples.INTERVAL_S)
-    Answering(operator.duty.begin_tick(asked))
+    MessageHandling(operator.duty.begin_tick(asked))
     assert [type(message) for message in operator.published] == [Observation]
     last = replace(evidence(), clock=samples.STARTED_AT + 11.0 * samples.INTERVAL_S)
     assert next_tick(request, last) is None
@@ -206,14 +206,14 @@ def test_the_next_tick_is_observed_unasked_when_it_is_due() -> None:
 @pytest.mark.parametrize("after_s", [samples.INTERVAL_S // 2, 3 * samples.INTERVAL_S, samples.TIMEOUT_S + 1])
 def test_nobody_is_told_of_a_tick_that_nobody_asked_for_and_that_is_not_due(after_s: int) -> None:
     operator = duty(2, after_s)
-    Answering(operator.duty.begin_tick(samples.request(slot=operator.duty.slot)))
+    MessageHandling(operator.duty.begin_tick(samples.request(slot=operator.duty.slot)))
     assert operator.published == operator.reported == []
 
 
 def test_after_a_doubtful_restart_a_tick_counts_as_begun_when_a_clock_ahead_may_have_opened_it() -> None:
     for tick, began_s in ((1, 0), (2, 0), (3, 2 * samples.INTERVAL_S - LEAD_S - TOLERANCE_S)):
         operator = duty(tick, (tick - 1) * samples.INTERVAL_S)
-        operator.hears(tick_proposal(tick, {0: 1, 1: 2, 2: 3}))
+        operator.receive(tick_proposal(tick, {0: 1, 1: 2, 2: 3}))
         ((_, unsigned),) = operator.did("attest")
         assert unsigned.began == samples.STARTED_AT + began_s
 
@@ -224,7 +224,7 @@ def test_other_phases_have_no_ticks() -> None:
     operator.outcomes["read_snapshot"] = ChainSnapshot(
         view, samples.TABLE, samples.phase(PhaseType.COORDINATION)
     )
-    operator.hears(samples.request(slot=operator.duty.slot))
+    operator.receive(samples.request(slot=operator.duty.slot))
     assert operator.reason is Reason.WRONG_TICK
 
 
@@ -236,14 +236,14 @@ def test_the_series_needs_no_handler() -> None:
 
 def test_a_proposal_for_the_series_slot_is_no_proposal_of_observations() -> None:
     operator = duty(after_s=1)
-    operator.hears(samples.proposal(whose(0), {0: 1, 1: 2, 2: 3}))
+    operator.receive(samples.proposal(whose(0), {0: 1, 1: 2, 2: 3}))
     assert operator.reason is Reason.WRONG_ROUND
 
 
 def test_what_was_proposed_for_another_slot_is_worthless_for_a_tick() -> None:
     operator = duty(2, samples.INTERVAL_S + 1)
     proposal = samples.proposal(whose(0), {0: 1, 1: 2, 2: 3})
-    operator.hears(replace(proposal, slot=operator.duty.slot.in_round(Round(0))))
+    operator.receive(replace(proposal, slot=operator.duty.slot.in_round(Round(0))))
     assert operator.reason is Reason.WRONG_PROPOSER
 
 
@@ -310,7 +310,7 @@ def test_a_series_waits_for_the_certificate_of_a_tick_in_the_journal(journal: ob
         shown(operator, whole()[OTHERS - 1])
     else:
         proposed(operator, whole(), round=1)
-    held.ends(None)
+    held.resume(None)
     assert [unsigned.slot.round for _, unsigned in operator.did("attest")] == [1] * (carrier == "series")
     assert operator.published[-1].omitted == (whole()[OTHERS - 1],)
 
@@ -333,7 +333,7 @@ def test_a_series_is_not_signed_if_the_phase_ends_during_the_wait() -> None:
     operator = duty(read_signed_history=SIGNED, wait_for_leader=WAITS)
     held = proposed(operator, whole(missing=(OTHERS,)))
     operator.outcomes["read_snapshot"] = Rejection(Reason.PHASE_NOT_OPEN)
-    held.ends(None)
+    held.resume(None)
     assert (operator.did("attest"), operator.reason) == ([], Reason.PHASE_NOT_OPEN)
 
 
@@ -342,7 +342,7 @@ def test_a_proposer_cannot_end_the_wait_with_a_series_that_is_refused() -> None:
     shown(operator, whole()[OWN - 1])
     held = proposed(operator, whole(missing=(OWN, OTHERS)))
     shown(operator, whole()[OTHERS - 1])
-    held.ends(None)
+    held.resume(None)
     proposed(operator, whole(missing=(OTHERS,)))
     assert operator.refusals == [Reason.TICK_LEFT_OUT.code] * 2
 
@@ -433,7 +433,7 @@ def test_a_tick_that_is_seen_certified_while_a_series_is_verified_cannot_be_left
     series = proposed(operator, [samples.certified_tick(1, 1)])
     operator.outcomes["verify_tick_signatures"] = True
     shown(operator, samples.certified_tick(4, 4))
-    series.ends(True)
+    series.resume(True)
     assert operator.reason is Reason.TICK_LEFT_OUT
     assert not operator.did("attest")
 
@@ -497,7 +497,7 @@ def test_a_series_that_was_held_during_a_reorg_does_not_close_the_restarted_atte
         evidence(reference_timestamp=later), table=replace(samples.TABLE, reference_timestamp=later)
     )
     shown(operator, whole()[OTHERS - 1])
-    held.ends(None)
+    held.resume(None)
     shown(operator, whole()[OWN - 1])
     proposed(operator, whole(missing=(OWN,)), round=len(samples.AGGREGATORS))
     assert not operator.did("attest")
@@ -561,7 +561,7 @@ def test_a_tick_too_large_for_the_series_is_not_believed_and_no_series_with_it_i
 def test_a_series_from_another_aggregator_than_the_round_s_is_refused() -> None:
     operator = duty()
     other = next(aggregator for aggregator in samples.AGGREGATORS if aggregator != whose(0))
-    operator.hears(samples.series_proposal(other, whole(), 12))
+    operator.receive(samples.series_proposal(other, whole(), 12))
     assert operator.reason is Reason.WRONG_PROPOSER
 
 

@@ -61,7 +61,7 @@ def test_a_key_is_asked_once_for_a_slot_and_never_for_a_second_digest(tmp_path: 
             with pytest.raises(SignerError) as refused:
                 attest(signer, b"another")
             assert refused.value.reason is Reason.WOULD_EQUIVOCATE
-            assert key.asked == 1
+            assert key.sign_count == 1
 
 
 @dataclass(slots=True)
@@ -72,7 +72,7 @@ class SlowKey(CountingKey):
 
     def sign(self, digest: bytes) -> G1Point:
         signature = CountingKey.sign(self, digest)
-        if self.asked > 1:
+        if self.sign_count > 1:
             self.hurried.set()
         self.hurried.wait(0.2)
         return signature
@@ -92,7 +92,7 @@ def test_of_two_agents_that_ask_at_once_for_different_results_one_reaches_the_ke
     with Journal.open(tmp_path / "journal") as journal, ThreadPoolExecutor(2) as agents:
         signer = Signer(journal, OperatorKeys(account, {samples.SET: key}))
         list(agents.map(ask, (b"result", b"another")))
-    assert key.asked == 1
+    assert key.sign_count == 1
     assert refused == [Reason.WOULD_EQUIVOCATE]
 
 

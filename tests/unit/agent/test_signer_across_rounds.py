@@ -94,7 +94,7 @@ def test_concurrent_requests_for_two_rounds_reach_the_key_once(tmp_path: Path) -
         outcomes = set(
             threads.map(refusal, (signer, signer), (b"one", b"other"), (0, FIRST_SPECULATIVE_ROUND))
         )
-    assert (key.asked, outcomes) == (1, {None, Reason.RESULT_SIGNED})
+    assert (key.sign_count, outcomes) == (1, {None, Reason.RESULT_SIGNED})
 
 
 def test_pruned_speculative_result_blocks_round_0(tmp_path: Path) -> None:

@@ -84,7 +84,7 @@ def attempt(call: Any, argument: object) -> Any:
 def refusal(signer: Signer, snapshot: ChainSnapshot, message: Any, **outcomes: object) -> Reason | None:
     """Pass the message through a new duty and a real signer. Return None if it is signed."""
     operator = Operator(snapshot, attest=lambda unsigned: attempt(signer.attest, unsigned), **outcomes)
-    operator.hears(message)
+    operator.receive(message)
     assert operator.published
     return operator.reason if operator.reported else None
 

@@ -40,7 +40,7 @@ def operator(after_s: int = LENGTH_S) -> Operator:
 
 def sees(one: Operator, *certified: CertifiedTick) -> None:
     for tick in certified:
-        one.hears(replace(samples.tick_certificate(1, 0), certified=tick))
+        one.receive(replace(samples.tick_certificate(1, 0), certified=tick))
 
 
 def proposer_of_the_end() -> Any:
@@ -50,7 +50,7 @@ def proposer_of_the_end() -> Any:
 
 
 def proposed(one: Operator, certified: list[CertifiedTick], ticks: int = TICKS) -> None:
-    one.hears(samples.series_proposal(proposer_of_the_end(), certified, ticks))
+    one.receive(samples.series_proposal(proposer_of_the_end(), certified, ticks))
 
 
 def test_it_remembers_one_certificate_however_many_it_has_seen() -> None:

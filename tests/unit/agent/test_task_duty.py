@@ -29,20 +29,20 @@ TO_SIGN = UnsignedAttestation(
     task_samples.STARTED.inputs_hash,
     samples.TIMESTAMP,
     b"result",
-    task_samples.evidence().view.started_at,
+    task_samples.chain_snapshot().view.started_at,
 )
 
 
 def duty(me: Identity = task_samples.ME, **changes: Any) -> Operator:
-    return Operator(task_samples.evidence(**changes), me, task_samples.OBSERVATION_SLOT)
+    return Operator(task_samples.chain_snapshot(**changes), me, task_samples.OBSERVATION_SLOT)
 
 
 def test_a_task_is_checked_worked_signed_and_answered_in_that_order() -> None:
     operator = duty()
-    operator.hears(REQUEST)
+    operator.receive(REQUEST)
     assert operator.names == ["read_signed_history", "read_snapshot", "run_handler", "attest"]
     assert operator.steps[-1] == ("attest", TO_SIGN)
-    operator.hears(REQUEST)
+    operator.receive(REQUEST)
     assert operator.published == [TO_SIGN.with_signature(task_samples.ME.operator, b"signature")] * 2
     assert len(operator.did("attest")) == 1, "again, and not signed anew"
 
@@ -60,14 +60,14 @@ def test_a_task_is_checked_worked_signed_and_answered_in_that_order() -> None:
 )
 def test_what_the_mailbox_says_otherwise_is_not_worked(changes: dict[str, Any], reason: Reason) -> None:
     operator = duty(**changes)
-    operator.hears(REQUEST)
+    operator.receive(REQUEST)
     assert operator.reason is reason
     assert not operator.did("run_handler")
 
 
 def test_an_altered_payload_is_not_worked() -> None:
     operator = duty()
-    operator.hears(task_samples.request(payload=b"altered"))
+    operator.receive(task_samples.request(payload=b"altered"))
     assert operator.reason is Reason.INPUTS_MISMATCH
 
 
@@ -85,7 +85,7 @@ def test_a_task_of_another_mailbox_or_without_one_is_not_looked_at(
 ) -> None:
     slot = task_samples.OBSERVATION_SLOT._replace(**changes)
     operator = Operator(me=me, slot=slot)
-    operator.hears(task_samples.request(slot=slot))
+    operator.receive(task_samples.request(slot=slot))
     assert operator.reason is Reason.WRONG_CONTRACT
     assert operator.steps == []
 
@@ -93,7 +93,7 @@ def test_a_task_of_another_mailbox_or_without_one_is_not_looked_at(
 def test_nobody_proposes_for_a_task() -> None:
     operator = duty()
     proposal = samples.proposal(samples.AGGREGATORS[0], {0: 1, 1: 1, 2: 1}, slot=task_samples.SLOT)
-    operator.hears(replace(proposal, inputs_hash=task_samples.STARTED.inputs_hash))
+    operator.receive(replace(proposal, inputs_hash=task_samples.STARTED.inputs_hash))
     assert operator.reason is Reason.WRONG_ROUND
 
 

@@ -37,15 +37,15 @@ def assert_signed_or_refused(operator: Operator, signs: bool) -> None:
 @near_or_far
 def test_the_result_is_compared_with_the_observation_in_memory(own: int, signs: bool) -> None:
     operator = Operator(SNAPSHOT, run_handler=INT.encode(own))
-    operator.hears(samples.request())
-    operator.hears(WITHOUT_ME)
+    operator.receive(samples.request())
+    operator.receive(WITHOUT_ME)
     assert_signed_or_refused(operator, signs)
 
 
 @near_or_far
 def test_after_a_restart_the_result_is_compared_with_the_journal(own: int, signs: bool) -> None:
     operator = Operator(SNAPSHOT, read_signed_history=SigningHistory(samples.observation_message(0, own), ()))
-    operator.hears(WITHOUT_ME)
+    operator.receive(WITHOUT_ME)
     assert_signed_or_refused(operator, signs)
 
 
@@ -54,32 +54,32 @@ def test_without_a_journal_entry_the_result_is_compared_with_the_proposed_observ
     own: int, signs: bool
 ) -> None:
     operator = Operator(SNAPSHOT)
-    operator.hears(samples.proposal(LEADER, OTHERS | {0: own}))
+    operator.receive(samples.proposal(LEADER, OTHERS | {0: own}))
     assert_signed_or_refused(operator, signs)
 
 
 @near_or_far
 def test_an_early_proposal_waits_for_the_handler_and_needs_no_resend(own: int, signs: bool) -> None:
     operator = Operator(SNAPSHOT, run_handler=WAITS)
-    working = operator.hears(samples.request())
-    operator.hears(WITHOUT_ME)
+    working = operator.receive(samples.request())
+    operator.receive(WITHOUT_ME)
     assert operator.published == []
-    working.ends(INT.encode(own))
+    working.resume(INT.encode(own))
     assert_signed_or_refused(operator, signs)
 
 
 def test_an_operator_without_an_observation_signs_only_after_it_has_observed() -> None:
     operator = Operator(SNAPSHOT, run_handler=INT.encode(8))
-    operator.hears(WITHOUT_ME)
+    operator.receive(WITHOUT_ME)
     assert operator.published == []
-    operator.hears(samples.request())
-    operator.hears(WITHOUT_ME)
+    operator.receive(samples.request())
+    operator.receive(WITHOUT_ME)
     assert [type(each) for each in operator.published] == [Observation, Attestation]
 
 
 def test_an_observation_of_other_inputs_supports_no_signature() -> None:
     stale = samples.observation_message(0, 8, inputs_hash=InputsHash(b"\1" * 32))
     operator = Operator(SNAPSHOT, read_signed_history=SigningHistory(stale, ()))
-    operator.hears(WITHOUT_ME)
+    operator.receive(WITHOUT_ME)
     assert operator.names[-1] == "read_signed_history"
     assert operator.published == []

@@ -80,7 +80,7 @@ def concluded_at(happens: Callable[[AccountModel], None], until_s: int) -> list[
 
 def test_what_merely_waits_in_the_pool_while_fees_are_high_is_no_event_that_was_left_out() -> None:
     def happens(model: AccountModel) -> None:
-        model.others_wait.add(CLOSE)
+        model.pending_from_others.add(CLOSE)
         model.base_fee_wei = 2 * CAP_GWEI * GWEI
 
     assert concluded_at(happens, 3_600) == []

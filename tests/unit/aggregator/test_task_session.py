@@ -55,7 +55,7 @@ class SilentBus:
 
 
 def session() -> PhaseSession:
-    return PhaseSession(task_samples.terms(FIRST), TimingConfig(grace_s=0.0))
+    return PhaseSession(task_samples.attempt_context(FIRST), TimingConfig(grace_s=0.0))
 
 
 def of(kind: type[Any], effects: tuple[Any, ...]) -> list[Any]:
@@ -100,7 +100,7 @@ def test_a_hook_that_wants_more_signers_than_the_mailbox_gets_all_there_are_also
     """Where tasks need no consensus, the mailbox leaves it to the AVS's hook."""
     table = ecdsa_table_of(4, [(StakeWeight(1),)], b"\x01" * 32)
     opened = replace(
-        task_samples.terms(FIRST),
+        task_samples.attempt_context(FIRST),
         table=table,
         phase=task_to_phase_definition(task_samples.task(threshold=None)),
     )

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from support import samples
-from support.cases.evidence import ECDSA_TABLE, TASK_SLOT, elsewhere, equivocation, stated
+from support.cases.evidence import ECDSA_TABLE, TASK_SLOT, different_slots, equivocation, signed_statement
 
 from hourglass.bls.curve import G1Point
 from hourglass.certificate.certification import AnyTable
@@ -49,7 +49,7 @@ def test_the_same_result_signed_twice_is_no_misbehaviour(table: AnyTable) -> Non
 @pytest.mark.parametrize("table", TABLES.values(), ids=TABLES)
 def test_an_operator_is_not_framed_with_another_s_signature(table: AnyTable) -> None:
     evidence = equivocation(0, table=table)
-    foreign = stated(1, b"other", table=table)
+    foreign = signed_statement(1, b"other", table=table)
     assert is_void(replace(evidence, second=replace(evidence.second, signature=foreign.signature)))
     assert is_void(replace(evidence, key=member_signing_key(table, table.operators[1].address)))
 
@@ -57,8 +57,8 @@ def test_an_operator_is_not_framed_with_another_s_signature(table: AnyTable) -> 
 @pytest.mark.parametrize("table", TABLES.values(), ids=TABLES)
 def test_signatures_for_different_slots_are_not_evidence(table: AnyTable) -> None:
     evidence = equivocation(table=table)
-    for slot in elsewhere(samples.SLOT):
-        assert is_void(replace(evidence, second=stated(0, b"other", slot, table))), slot
+    for slot in different_slots(samples.SLOT):
+        assert is_void(replace(evidence, second=signed_statement(0, b"other", slot, table))), slot
         assert is_void(replace(evidence, slot=slot)), slot
 
 
@@ -89,7 +89,7 @@ def test_halves_of_two_keys_are_no_key() -> None:
 
 # ── Nobody honest is ever framed ──────────────────────────────────────────────────────────────────────
 
-HONEST = stated(0, b"one")
+HONEST = signed_statement(0, b"one")
 
 
 @st.composite

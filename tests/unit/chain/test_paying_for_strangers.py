@@ -53,7 +53,7 @@ def played(
         async def mine() -> None:
             while mines:
                 await asyncio.sleep(1.0)
-                if model.pool:
+                if model.mempool:
                     model.mine()
 
         sender = TransactionSender(
@@ -132,7 +132,7 @@ def test_a_free_transaction_that_gets_too_dear_is_cancelled_for_those_behind_it(
         model.base_fee_wei = 10 * GWEI
         await asyncio.sleep(FEE_BUMP_AFTER_S + 3.0)
         await free
-        assert model.pool[0].call == CallContract(THIRD_PARTY.address, b"")
+        assert model.mempool[0].call == CallContract(THIRD_PARTY.address, b"")
         for _ in range(10):
             await asyncio.sleep(FEE_BUMP_AFTER_S)
             model.mine()
@@ -163,7 +163,10 @@ def test_a_reorg_counts_nothing_twice(sent: list[TransactionCause], depth: int) 
 @pytest.mark.slow
 @given(
     st.lists(
-        st.tuples(st.floats(0.1, 9.0), st.sampled_from(["mine", "drop", "intrude", "reorg", 1, 4, 30])),
+        st.tuples(
+            st.floats(0.1, 9.0),
+            st.sampled_from(["mine", "drop", "mine_foreign_transaction", "reorg", 1, 4, 30]),
+        ),
         max_size=14,
     ),
     st.integers(1, 6),

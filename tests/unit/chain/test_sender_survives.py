@@ -63,7 +63,7 @@ def fails(requests: int) -> Happening:
 
 def loses(loses: bool) -> Happening:
     def happen(model: AccountModel) -> None:
-        model.losing = loses
+        model.drops_transactions = loses
 
     return happen
 
@@ -74,8 +74,8 @@ def decide(model: AccountModel) -> None:
 
 HAPPENINGS: st.SearchStrategy[Happening] = st.one_of(
     st.just(AccountModel.mine),
-    st.just(AccountModel.intrude),
-    st.just(AccountModel.occupy),
+    st.just(AccountModel.mine_foreign_transaction),
+    st.just(AccountModel.add_foreign_transaction),
     st.just(decide),
     st.integers(0, 3).map(lambda which: lambda model: model.drop(which)),
     st.sampled_from([1, 3, 10, 80, 200]).map(charges),
@@ -140,7 +140,7 @@ def through(
         for pause, happen in schedule:
             await asyncio.sleep(pause)
             happen(model)
-        model.base_fee_wei, model.losing = GWEI, False
+        model.base_fee_wei, model.drops_transactions = GWEI, False
         calm.set()
         while True:
             await asyncio.sleep(2.0)
@@ -172,7 +172,7 @@ def test_each_call_succeeds_once_without_nonce_gaps_under_any_fault(
         # What a reorg takes back after its caller was told is the caller's to notice: nodes follow the chain.
         assert all(done[call] == 1 for call in CALLS if call not in model.decided)
         wanted = set(CALLS) - model.decided
-        assert all(sent.call not in wanted for sent in model.pool.values())
+        assert all(sent.call not in wanted for sent in model.mempool.values())
 
 
 # ── One day each ──────────────────────────────────────────────────────────────────────────────────────
@@ -195,17 +195,17 @@ def played(
 
 
 def offers_of(model: AccountModel, call: Call) -> list[int]:
-    return [nonce for offered_call, nonce in model.offered if offered_call == call]
+    return [nonce for offered_call, nonce in model.submitted if offered_call == call]
 
 
 def test_a_stuck_transaction_is_raised_until_it_is_taken_up() -> None:
     async def scenario(model: AccountModel, sender: TransactionSender) -> None:
         sending = asyncio.create_task(sender.send(CALLS[0]))
         await asyncio.sleep(0.5)
-        first = model.pool[0].plan
+        first = model.mempool[0].plan
         model.base_fee_wei = 10 * GWEI
         await asyncio.sleep(FEE_BUMP_AFTER_S + 2 * LOOK_S)
-        second = model.pool[0].plan
+        second = model.mempool[0].plan
         assert second.max_fee_per_gas_wei >= 2 * 10 * GWEI > first.max_fee_per_gas_wei
         assert second.max_priority_fee_per_gas_wei * 1_000 >= first.max_priority_fee_per_gas_wei * 1_125
         model.mine()
@@ -218,10 +218,10 @@ def test_a_transaction_that_the_pool_forgot_is_sent_again_as_it_was() -> None:
     async def scenario(model: AccountModel, sender: TransactionSender) -> None:
         sending = asyncio.create_task(sender.send(CALLS[0]))
         await asyncio.sleep(0.5)
-        before = model.pool[0]
+        before = model.mempool[0]
         model.drop(0)
         await asyncio.sleep(3 * LOOK_S)
-        assert model.pool == {0: before}
+        assert model.mempool == {0: before}
         model.mine()
         assert (await sending).tx_hash == before.tx_hash
 
@@ -238,7 +238,7 @@ def test_an_endpoint_that_does_not_show_its_pool_is_not_handed_the_same_at_every
         await asyncio.sleep(16 * LOOK_S)
         model.mine()
         assert (await sending).succeeded
-        assert len(model.offered) <= 6, "after 1, 2, 4, 8 looks"
+        assert len(model.submitted) <= 6, "after 1, 2, 4, 8 looks"
 
     played(scenario, ShowsNoPool, fee_bump_after_s=100 * LOOK_S)
 
@@ -254,7 +254,7 @@ def test_a_transaction_that_became_pointless_is_cancelled_if_another_waits_behin
         with pytest.raises(RevertedError) as refused:
             await pointless
         assert refused.value.reason is Reason.ALREADY_DECIDED
-        assert model.pool[0].call == CallContract(THIRD_PARTY.address, b"")
+        assert model.mempool[0].call == CallContract(THIRD_PARTY.address, b"")
         model.mine()
         assert (await behind).succeeded
 
@@ -266,13 +266,13 @@ def test_many_that_became_pointless_in_a_lost_pool_are_cancelled_at_once() -> No
     lost = [CheckPhaseTimeout(ExecutionId(b"\x02" * 32), PhaseIndex(number)) for number in range(10)]
 
     async def scenario(model: AccountModel, sender: TransactionSender) -> None:
-        model.losing = True
+        model.drops_transactions = True
         async with asyncio.TaskGroup() as sending:
             for call in lost:
                 sending.create_task(insist(sender, call, 0.0))
             await asyncio.sleep(0.5)
             model.decided |= set(lost)
-            model.losing = False
+            model.drops_transactions = False
             waiting = sending.create_task(sender.send(PAY))
             # Each for itself would take two looks.
             for _ in range(len(lost)):
@@ -286,7 +286,7 @@ def test_many_that_became_pointless_in_a_lost_pool_are_cancelled_at_once() -> No
 def test_one_that_nobody_waits_behind_is_left_alone_and_costs_no_cancellation() -> None:
     async def scenario(model: AccountModel, sender: TransactionSender) -> None:
         await become_pointless(model, sender)
-        assert model.pool[0].call == ONCE
+        assert model.mempool[0].call == ONCE
 
     played(scenario)
 
@@ -312,7 +312,7 @@ def test_sender_never_exceeds_the_fee_cap_and_resumes_when_fees_drop() -> None:
         with pytest.raises(ChainError) as refused:
             await sender.send(ONCE)
         assert refused.value.reason is Reason.FEE_TOO_LOW
-        assert model.offered == []
+        assert model.submitted == []
         model.base_fee_wei = (CAP_GWEI - 1) * GWEI
         sending = asyncio.create_task(sender.send(ONCE))
         await asyncio.sleep(0.5)
@@ -395,11 +395,11 @@ def test_what_an_earlier_run_left_is_waited_for_before_the_same_is_sent() -> Non
 def test_what_an_earlier_run_left_stuck_is_cancelled_by_outbidding_it() -> None:
     async def scenario(model: AccountModel, sender: TransactionSender) -> None:
         for _ in range(3):
-            model.occupy()
-        model.pool[0] = replace(model.pool[0], plan=TransactionPlan(0, GAS, 9 * GWEI, 9 * GWEI))
+            model.add_foreign_transaction()
+        model.mempool[0] = replace(model.mempool[0], plan=TransactionPlan(0, GAS, 9 * GWEI, 9 * GWEI))
         model.base_fee_wei = 10 * GWEI
         sending = asyncio.create_task(sender.send(ONCE))
-        while model.pool:
+        while model.mempool:
             await asyncio.sleep(1.0)
             model.mine()
             assert not offers_of(model, ONCE) or model.mined >= 3, "before the last of them was gone"
@@ -464,7 +464,7 @@ def test_a_nonce_that_somebody_else_used_is_seen_and_the_call_goes_out_with_the_
     async def scenario(model: AccountModel, sender: TransactionSender) -> None:
         sending = asyncio.create_task(sender.send(CALLS[0]))
         await asyncio.sleep(0.5)
-        model.intrude()
+        model.mine_foreign_transaction()
         await asyncio.sleep(SETTLE_S + 3 * LOOK_S)
         model.mine()
         assert (await sending).succeeded
@@ -482,7 +482,7 @@ def test_a_gap_that_a_reorg_left_before_a_waiting_transaction_is_filled_with_wha
         await asyncio.sleep(0.5)
         model.reorg(1, forget=True)
         await asyncio.sleep(3 * LOOK_S)
-        assert model.pool[0].tx_hash == before.tx_hash
+        assert model.mempool[0].tx_hash == before.tx_hash
         model.mine()
         assert (await second).succeeded
 
@@ -492,7 +492,7 @@ def test_a_gap_that_a_reorg_left_before_a_waiting_transaction_is_filled_with_wha
 def test_what_is_mined_between_two_looks_is_not_called_pointless_though_it_refuses_itself() -> None:
     class MinesAtOnce(AccountModel):
         async def estimate_gas(self, call: Call, sender: Address, after_pool: bool = False) -> int:
-            if self.pool:
+            if self.mempool:
                 self.mine()
             return await AccountModel.estimate_gas(self, call, sender, after_pool)
 
@@ -505,13 +505,13 @@ def test_what_is_mined_between_two_looks_is_not_called_pointless_though_it_refus
 def test_at_the_cap_it_goes_on_offering_what_it_may() -> None:
     async def scenario(model: AccountModel, sender: TransactionSender) -> None:
         model.base_fee_wei = (CAP_GWEI - 1) * GWEI
-        model.losing = True
+        model.drops_transactions = True
         sending = asyncio.create_task(sender.send(ONCE))
         await asyncio.sleep(0.5)
-        model.losing = False
-        model.occupy()
+        model.drops_transactions = False
+        model.add_foreign_transaction()
         await asyncio.sleep(FEE_BUMP_AFTER_S + 2 * LOOK_S)
-        assert model.pool[0].call == ONCE, "its own offer, where the pool had another's"
+        assert model.mempool[0].call == ONCE, "its own offer, where the pool had another's"
         model.mine()
         assert (await sending).succeeded
 
@@ -554,7 +554,7 @@ def test_an_endpoint_that_does_not_know_the_latest_nonce_is_asked_with_the_one_a
 
     async def scenario(model: AccountModel, sender: TransactionSender) -> None:
         for _ in range(3):
-            model.intrude()
+            model.mine_foreign_transaction()
         sending = asyncio.create_task(sender.send(CALLS[0]))
         await asyncio.sleep(0.5)
         model.mine()
@@ -582,7 +582,7 @@ def test_where_the_pool_wants_a_higher_priority_fee_than_was_advised_it_gets_it_
             return
         sending = asyncio.create_task(sender.send(CALLS[0]))
         await asyncio.sleep(0.5)
-        assert model.pool[0].plan.max_priority_fee_per_gas_wei == least
+        assert model.mempool[0].plan.max_priority_fee_per_gas_wei == least
         model.mine()
         await sending
 
@@ -612,12 +612,12 @@ def test_no_nonce_that_one_node_calls_mined_is_taken_because_another_is_a_block_
 
 def test_what_another_aggregator_has_in_the_pool_is_not_sent_again_unless_it_is_never_mined() -> None:
     async def scenario(model: AccountModel, sender: TransactionSender) -> None:
-        model.others_wait.add(ONCE)
+        model.pending_from_others.add(ONCE)
         for _ in range(2):
             with pytest.raises(RevertedError) as refused:
                 await sender.send(ONCE)
             assert refused.value.reason is Reason.ALREADY_DECIDED
-            assert model.offered == []
+            assert model.submitted == []
             await asyncio.sleep(FEE_BUMP_AFTER_S / 2)
         sending = asyncio.create_task(sender.send(ONCE))
         await asyncio.sleep(0.5)
@@ -632,7 +632,7 @@ def test_many_that_wait_at_once_look_as_often_as_one() -> None:
         looks = 0
 
         async def mined_nonce(self, address: Address) -> int:
-            if len(self.pool) == len(many):
+            if len(self.mempool) == len(many):
                 Counts.looks += 1
                 await asyncio.sleep(0.2)
             return await AccountModel.mined_nonce(self, address)
@@ -704,7 +704,7 @@ def test_many_that_wait_for_what_an_earlier_run_left_look_as_often_as_one() -> N
     many = [CallContract(Address(b"\x07" * 20), bytes([number])) for number in range(40)]
 
     async def scenario(model: AccountModel, sender: TransactionSender) -> None:
-        model.occupy()
+        model.add_foreign_transaction()
         waiting = [asyncio.create_task(sender.send(call)) for call in many]
         await asyncio.sleep(3.0)
         Counts.looks = 0
@@ -907,7 +907,7 @@ def test_a_node_that_knows_of_no_nonces_yet_has_nothing_done_twice_and_nothing_c
 
     async def scenario(model: AccountModel, sender: TransactionSender) -> None:
         for _ in range(earlier):
-            model.intrude()
+            model.mine_foreign_transaction()
         paying = asyncio.create_task(insist(sender, CALLS[0], 0.0))
         await asyncio.sleep(5.0)
         model.mine()
@@ -941,14 +941,14 @@ def test_a_transaction_that_is_signed_otherwise_when_it_is_sent_again_is_known_b
             return await self.mined_nonce(address)
 
         async def send(self, call: Call, plan: TransactionPlan, account: SigningAccount) -> TxHash:
-            is_waiting = plan.nonce in self.pool
+            is_waiting = plan.nonce in self.mempool
             tx_hash = await AccountModel.send(self, call, plan, account)
             return TxHash(keccak(tx_hash)) if is_waiting else tx_hash
 
     async def scenario(model: AccountModel, sender: TransactionSender) -> None:
         paying = asyncio.create_task(sender.send(PAY))
         await asyncio.sleep(3 * LOOK_S)
-        assert len(model.offered) > 1
+        assert len(model.submitted) > 1
         model.mine()
         assert (await paying).succeeded
 

@@ -140,7 +140,7 @@ def test_pending_calls_of_one_creator_block_no_other_halt() -> None:
         await spike.exhaust(None)
         flood = [spike.start(HOSTILE) for _ in range(10)]
         await asyncio.sleep(1)
-        assert len(spike.model.pool) == 1
+        assert len(spike.model.mempool) == 1
         assert await spike.lands(HONEST)
         await asyncio.gather(*flood, return_exceptions=True)
 
@@ -186,7 +186,7 @@ class LimitedPool(AccountModel):
             raise ChainError(self.reason)
         return await super().send(call, plan, account)
 
-    def _judge(self, call: Call | None, plan: TransactionPlan) -> None:
+    def _check_invariants(self, call: Call | None, plan: TransactionPlan) -> None:
         assert plan.max_fee_per_gas_wei <= self.cap_wei
 
 
@@ -260,7 +260,7 @@ class SharedBalance(LimitedPool):
     """A mempool that requires `limit_wei` to cover all pending transactions together, as geth does."""
 
     async def send(self, call: Call, plan: TransactionPlan, account: SigningAccount) -> TxHash:
-        others = (sent.plan for nonce, sent in self.pool.items() if nonce != plan.nonce)
+        others = (sent.plan for nonce, sent in self.mempool.items() if nonce != plan.nonce)
         if sum(map(max_cost_wei, (plan, *others))) > self.limit_wei:
             raise ChainError(self.reason)
         return await super().send(call, plan, account)

@@ -194,9 +194,9 @@ def test_the_command_s_image_changes_no_node_s_settings() -> None:
 
 
 def test_a_misspelt_setting_is_refused_by_name_before_anything_runs(helm: Helm) -> None:
-    assert "'/config/chain'" in (said := helm.refusal("agent", "--set", "config.chain.rpc_ulr=http://x"))
+    assert "'/config/chain'" in (said := helm.render_error("agent", "--set", "config.chain.rpc_ulr=http://x"))
     assert "'rpc_ulr' not allowed" in said
-    assert "'replicas' not allowed" in helm.refusal("agent", "--set", "replicas=2")
+    assert "'replicas' not allowed" in helm.render_error("agent", "--set", "replicas=2")
 
 
 @pytest.mark.parametrize(
@@ -214,7 +214,7 @@ def test_malformed_release_policy_is_refused_because_no_restart_would_reveal_it(
         return "--set-json", "config.releases=" + json.dumps({"directory": "/releases", "creators": creators})
 
     helm.render("agent", *arguments(valid))
-    assert "does not match pattern" in helm.refusal("agent", *arguments(invalid))
+    assert "does not match pattern" in helm.render_error("agent", *arguments(invalid))
 
 
 def test_without_settings_it_says_what_to_do(helm: Helm) -> None:
@@ -322,7 +322,7 @@ def test_an_agent_with_a_signer_keeps_no_journal(helm: Helm) -> None:
 
 
 def test_an_operator_s_key_is_never_given_to_several_pods(helm: Helm) -> None:
-    assert "never be used by two pods" in helm.refusal("agent", "--set", "accounts.secrets={a,b}")
+    assert "never be used by two pods" in helm.render_error("agent", "--set", "accounts.secrets={a,b}")
 
 
 def test_each_aggregator_finds_an_account_of_its_own_and_no_other(helm: Helm) -> None:
@@ -345,7 +345,7 @@ def test_an_aggregator_can_write_its_cache_of_attendance(helm: Helm) -> None:
 
 
 def test_two_aggregators_with_one_account_are_refused(helm: Helm) -> None:
-    assert "/accounts/secrets" in helm.refusal("aggregator", "--set", "accounts.secrets={same,same}")
+    assert "/accounts/secrets" in helm.render_error("aggregator", "--set", "accounts.secrets={same,same}")
 
 
 # ── What a pod may do, and who finds it ───────────────────────────────────────────────────────────────
@@ -420,7 +420,7 @@ def test_a_node_that_is_down_is_one_that_the_alert_asks_for(helm: Helm, program:
 
 
 def test_a_prometheus_that_would_be_kept_out_is_noticed(helm: Helm) -> None:
-    assert "networkPolicy.from" in helm.refusal("agent", "--set-json", "networkPolicy.from=[]")
+    assert "networkPolicy.from" in helm.render_error("agent", "--set-json", "networkPolicy.from=[]")
 
 
 def test_nobody_is_let_in_unless_named(helm: Helm) -> None:

@@ -49,7 +49,7 @@ except ValueError:
 
 
 @pytest.fixture(autouse=True)
-def _known(_no_known_secrets: None) -> None:
+def _known(_clear_known_secrets: None) -> None:
     KNOWN.register("password", [Secret(SECRET)])
 
 
@@ -82,7 +82,7 @@ def test_the_console_redacts_the_values_in_its_pages() -> None:
 async def test_alerts_are_redacted() -> None:
     async with open_pager() as pager:
         await Webhook(pager.url, {"Authorization": f"Bearer {TOKEN}"}).post({"alerts": [{"cause": ERROR}]})
-    assert pager.heard == [{"alerts": [{"cause": REDACTED}]}]
+    assert pager.notifications == [{"alerts": [{"cause": REDACTED}]}]
 
 
 async def test_traces_are_redacted() -> None:

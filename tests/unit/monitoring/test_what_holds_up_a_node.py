@@ -33,7 +33,7 @@ async def test_health_and_doctor_name_it_and_the_log_warns_a_few_times_for_a_hun
 ) -> None:
     nothing: Any = None
     edges = SessionDependencies(nothing, nothing, nothing, samples.BACKEND)
-    session = PhaseSession(task_samples.terms(samples.AGGREGATORS[0].address))
+    session = PhaseSession(task_samples.attempt_context(samples.AGGREGATORS[0].address))
     with capture_logs() as logged:
         for _ in range(PHASES):
             SessionDriver(session, edges, StepTimes())._log_problem(None, reason, "")

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, cast
 
 import pytest
-from support.cases.participation import answer, attempt, judged
+from support.cases.participation import attempt, classify, signed_attestation
 
 from hourglass.chain.port import Block
 from hourglass.chain.tasks.mailbox import EvmTaskMailbox
@@ -77,9 +77,9 @@ def test_who_answered_before_the_bus_lost_its_store_is_not_silent(
         for number in (1, 0):
             if lost and number == 0:
                 hub.wipe()
-            message = answer(number)
+            message = signed_attestation(number)
             await bus.publish(str(subject_of(message)), encode(message))
         return await read_participation(bus, [ended], ended.deadline)
 
-    parts = judged(ended, run_simulated(hear, 0)).participations
+    parts = classify(ended, run_simulated(hear, 0)).participations
     assert parts[1].standing is (ParticipationOutcome.UNKNOWN if lost else answered)

@@ -5,7 +5,15 @@ import json
 import pytest
 from hypothesis import given
 from support import samples
-from support.cases.participation import REQUEST, answer, attempt, honest, judged, ms, refused
+from support.cases.participation import (
+    REQUEST,
+    attempt,
+    classify,
+    honest,
+    ms,
+    refusal_message,
+    signed_attestation,
+)
 
 from hourglass.errors import DecodeError
 from hourglass.reasons import Reason
@@ -34,12 +42,14 @@ def test_a_file_gives_back_what_was_written_also_several_one_behind_the_other(
 
 
 def test_all_that_is_proven_can_be_kept() -> None:
-    said: dict[Message, int] = {REQUEST: ms(0), answer(0): ms(1), refused(1): ms(1)}
+    said: dict[Message, int] = {REQUEST: ms(0), signed_attestation(0): ms(1), refusal_message(1): ms(1)}
     for ended_attempt in (attempt((0,)), attempt(None)):
         seen = samples.observation_message(2, 7)
-        proven = judged(ended_attempt, {**said, seen: ms(2)}).proven
+        proven = classify(ended_attempt, {**said, seen: ms(2)}).proven
         assert proven == (
-            {**said} if ended_attempt.certified else {answer(0): ms(1), refused(1): ms(1), seen: ms(2)}
+            {**said}
+            if ended_attempt.certified
+            else {signed_attestation(0): ms(1), refusal_message(1): ms(1), seen: ms(2)}
         )
         assert decode_record(encode_record(proven)) == proven
 
@@ -55,7 +65,7 @@ def test_of_requests_and_proposals_it_is_kept_that_they_were_made_whoever_made_t
     assert decode_record(encode_record({proposals[0]: 1})) == {proposals[0]: 1}
 
 
-LINE = encode_record({answer(0): 5}).decode()
+LINE = encode_record({signed_attestation(0): 5}).decode()
 
 
 @pytest.mark.parametrize(

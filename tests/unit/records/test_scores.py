@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from support.cases.participation import attempts, honest, judged
+from support.cases.participation import attempts, classify, honest
 from support.samples import OBSERVATION_SLOT, OPERATORS, SET
 
 from hourglass.records.scores import Score, Tier, compute_scores, percentile, tier_of
@@ -117,7 +117,9 @@ def test_answering_more_or_faster_never_lowers_a_tier(in_time: int, missed: int,
 def test_shares_add_up_and_the_order_of_attempts_does_not_matter(data: st.DataObject) -> None:
     some = data.draw(st.lists(attempts(), min_size=1, max_size=4))
     found = [
-        part for attempt in some for part in judged(attempt, data.draw(honest(attempt.table))).participations
+        part
+        for attempt in some
+        for part in classify(attempt, data.draw(honest(attempt.table))).participations
     ]
     scores = compute_scores(found)
     assert sum(score.assigned_count for score in scores) == len(found)

@@ -12,7 +12,7 @@ import pytest
 from aiohttp import web
 from simulation.virtual_http import on_virtual_time_with_http
 from support import samples
-from support.cases.participation import answer
+from support.cases.participation import signed_attestation
 from support.closed_port import CLOSED_URL
 from support.samples import (
     DEADLINE,
@@ -144,7 +144,7 @@ async def test_an_aggregator_that_is_behind_is_named_also_if_it_wants_a_token() 
     assert verdict.cause is Reason.ENDPOINT_LAGS
 
 
-ANSWERS = (answer(0), answer(1))
+ANSWERS = (signed_attestation(0), signed_attestation(1))
 
 
 def heard_later(
@@ -189,7 +189,7 @@ def test_who_answered_what_the_bus_has_forgotten_is_not_said_to_have_been_silent
 
 
 def test_signatures_that_no_longer_counted_are_the_cause_though_no_aggregator_answers() -> None:
-    everybody = tuple(answer(number) for number in range(len(OPERATORS)))
+    everybody = tuple(signed_attestation(number) for number in range(len(OPERATORS)))
     ended = heard_later(answers=everybody, bn254_end=STARTED_AT)
     assert ended.cause is Reason.BN254_ENDED
     assert VerdictText(ended, {}).detail_rows()[-1]["who"] == "the contract"

@@ -7,7 +7,15 @@ import pytest
 from eth_hash.auto import keccak
 from hypothesis import given
 from hypothesis import strategies as st
-from support.cases.triggers import LEAST, MOST, SECRETS, SIGNERS, TOPICS, TriggerCases, bad_signatures
+from support.cases.triggers import (
+    MAX_INT256,
+    MIN_INT256,
+    SECRETS,
+    SIGNERS,
+    TOPICS,
+    TriggerCases,
+    bad_signatures,
+)
 
 from hourglass.certificate.ecdsa import recover_signer, sign_digest
 from hourglass.workflow.authoring.triggers import (
@@ -56,7 +64,7 @@ FACTS = ConditionFacts(
 )
 NO_LOGS: dict[ChainEvent, bytes | None] = {}
 chances = st.randoms(use_true_random=False)
-int256 = st.integers(LEAST, MOST) | st.sampled_from((LEAST, -1, 0, 1, MOST))
+int256 = st.integers(MIN_INT256, MAX_INT256) | st.sampled_from((MIN_INT256, -1, 0, 1, MAX_INT256))
 
 
 def judged(condition: Condition, data: bytes = b"", facts: ConditionFacts = FACTS) -> bool:
@@ -82,7 +90,7 @@ def signed(*signers: Address) -> list[bytes]:
 def test_any_data_gives_a_boolean_or_is_refused_as_malformed(chance: Random) -> None:
     cases = TriggerCases(chance)
     condition, facts = cases.condition(), cases.facts()
-    for data in (b"", cases.spoiled(cases.data(condition, facts)), chance.randbytes(96)):
+    for data in (b"", cases.corrupted(cases.data(condition, facts)), chance.randbytes(96)):
         try:
             assert judged(condition, data, facts) in (True, False)
         except TriggerDataError as error:
@@ -136,7 +144,7 @@ def test_a_result_compares_only_if_it_is_there_and_one_word(comparison: Comparis
 
 
 def test_a_result_that_nobody_speaks_of_compares_to_nothing() -> None:
-    assert not judged(result_above(7, LEAST))
+    assert not judged(result_above(7, MIN_INT256))
 
 
 def test_facts_have_one_result_per_dependency() -> None:
@@ -149,7 +157,7 @@ def test_facts_have_one_result_per_dependency() -> None:
 # ── Values ────────────────────────────────────────────────────────────────────────────────────────────
 
 
-@given(st.integers(0, MOST), int256)
+@given(st.integers(0, MAX_INT256), int256)
 def test_prices_are_strictly_above_or_below(threshold: int, price: int) -> None:
     assert judged(price_above(threshold), word(price)) == (price > threshold)
     assert judged(price_below(threshold), word(price)) == (price < threshold)
@@ -157,7 +165,7 @@ def test_prices_are_strictly_above_or_below(threshold: int, price: int) -> None:
     assert not judged(price_below(threshold), word(threshold))
 
 
-@given(st.integers(0, MOST), int256)
+@given(st.integers(0, MAX_INT256), int256)
 def test_a_value_holds_up_to_its_tolerance(expected: int, value: int) -> None:
     distance = abs(value - expected)
     assert judged(oracle_within(expected, distance), word(value))

@@ -10,7 +10,15 @@ from eth_abi.abi import encode as reference
 from eth_hash.auto import keccak
 from hypothesis import given
 from hypothesis import strategies as st
-from support.cases.triggers import DEPENDENCIES, LEAST, MOST, SIGNERS, TOPICS, TriggerCases, envelope
+from support.cases.triggers import (
+    DEPENDENCIES,
+    MAX_INT256,
+    MIN_INT256,
+    SIGNERS,
+    TOPICS,
+    TriggerCases,
+    envelope,
+)
 from support.vectors import load, raw
 
 from hourglass.chain.encoding.codec import load_contract
@@ -99,15 +107,15 @@ def test_the_vectors_price_trigger_comes_out_bit_for_bit() -> None:
     [
         (always(), 0, [], []),
         (price_above(5), 1, ["uint256", "bool"], [5, True]),
-        (price_below(MOST), 1, ["uint256", "bool"], [MOST, False]),
+        (price_below(MAX_INT256), 1, ["uint256", "bool"], [MAX_INT256, False]),
         (at_time(2**256 - 1), 2, ["uint256"], [2**256 - 1]),
         (data_hash(TOPICS[0]), 3, ["bytes32"], [TOPICS[0]]),
         (approved_by(BOB, ALICE, required=1), 4, ["address[]", "uint256"], [[BOB, ALICE], 1]),
         (oracle_within(7, 2**256 - 1), 5, ["uint256", "uint256"], [7, 2**256 - 1]),
         (at_block(9), 6, ["uint256"], [9]),
-        (result_equals(3, LEAST), 7, ["uint32", "uint8", "int256"], [3, 0, LEAST]),
+        (result_equals(3, MIN_INT256), 7, ["uint32", "uint8", "int256"], [3, 0, MIN_INT256]),
         (ResultCompare(PhaseIndex(3), Comparison.EQUAL, 0), 7, ["uint32", "uint8", "int256"], [3, 0, 0]),
-        (result_differs(3, MOST), 7, ["uint32", "uint8", "int256"], [3, 1, MOST]),
+        (result_differs(3, MAX_INT256), 7, ["uint32", "uint8", "int256"], [3, 1, MAX_INT256]),
         (result_below(3, -1), 7, ["uint32", "uint8", "int256"], [3, 2, -1]),
         (result_at_most(3, -1), 7, ["uint32", "uint8", "int256"], [3, 3, -1]),
         (result_above(3, -1), 7, ["uint32", "uint8", "int256"], [3, 4, -1]),
@@ -155,7 +163,7 @@ def test_every_condition_comes_back_from_its_bytes(chance: Random) -> None:
 @given(chances, st.binary())
 def test_any_bytes_are_one_condition_s_own_or_refused_by_a_rule(chance: Random, noise: bytes) -> None:
     cases = TriggerCases(chance)
-    data = chance.choice((noise, cases.unruly(), cases.spoiled(encode(cases.condition()))))
+    data = chance.choice((noise, cases.invalid_condition(), cases.corrupted(encode(cases.condition()))))
     try:
         condition = decode(data, DEPENDENCIES)
     except TriggerError as error:
@@ -206,8 +214,8 @@ def test_every_limit_itself_is_allowed(encoded: bytes) -> None:
         ("TriggerUnknownType", envelope(255, b"whatever")),
         ("TriggerChildrenOutOfRange", children(9)),
         ("TriggerChildrenOutOfRange", children(10, *[b"never opened"] * 9)),
-        ("TriggerValueOutOfRange", envelope(1, reference(["uint256", "bool"], [MOST + 1, True]))),
-        ("TriggerValueOutOfRange", envelope(5, reference(["uint256", "uint256"], [MOST + 1, 0]))),
+        ("TriggerValueOutOfRange", envelope(1, reference(["uint256", "bool"], [MAX_INT256 + 1, True]))),
+        ("TriggerValueOutOfRange", envelope(5, reference(["uint256", "uint256"], [MAX_INT256 + 1, 0]))),
         ("TriggerSignersOutOfRange", multi_sig([], 0)),
         ("TriggerSignersOutOfRange", multi_sig([address(n + 1) for n in range(33)], 1)),
         ("TriggerZeroSigner", multi_sig([ALICE, address(0), ALICE], 1)),
@@ -260,7 +268,7 @@ def test_a_refusal_is_the_author_s_and_says_what_to_do() -> None:
         ("", lambda: data_hash(b"short")),
         ("", lambda: data_hash("0xno")),
         ("", lambda: result_above(1, 2**255)),
-        ("", lambda: result_below(1, LEAST - 1)),
+        ("", lambda: result_below(1, MIN_INT256 - 1)),
         ("", lambda: result_above(1, 1.5)),  # type: ignore[arg-type]
         ("", lambda: result_above(-1, 1)),
         ("", lambda: result_above(2**32, 1)),
@@ -319,7 +327,7 @@ def test_an_event_is_found_by_its_signature_and_arguments() -> None:
         ALICE, (keccak(TRANSFER.encode()), bytes(12) + BOB, b"\xff" * 32, b"\xab" * 32)
     )
     assert chain_event(ALICE, "Closed()") == ChainEvent(ALICE, (keccak(b"Closed()"),))
-    assert chain_event(ALICE, "Moved(int256)", LEAST) == ChainEvent(
+    assert chain_event(ALICE, "Moved(int256)", MIN_INT256) == ChainEvent(
         ALICE, (keccak(b"Moved(int256)"), b"\x80" + bytes(31))
     )
     nested_types = "Sold((address,uint8)[],bytes32[2])"

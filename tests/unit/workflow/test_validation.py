@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-from support.cases.invalid_definitions import IMPOSSIBLE, POSSIBLE, of
+from support.cases.invalid_definitions import BOUNDARY_DEFINITIONS, INVALID_DEFINITIONS, definition_of
 
 from hourglass.errors import DefinitionError
 from hourglass.testing.chain_under_test import build_phase_definition
@@ -13,7 +13,8 @@ from hourglass.workflow.validation import MAX_OPERATOR_SET_ID, MAX_STAKE, valida
 
 
 @pytest.mark.parametrize(
-    ("rule", "definition"), [(rule, violation) for rule, broken in IMPOSSIBLE.items() for violation in broken]
+    ("rule", "definition"),
+    [(rule, violation) for rule, broken in INVALID_DEFINITIONS.items() for violation in broken],
 )
 def test_a_definition_that_breaks_a_rule_is_refused_by_the_rule_s_name(
     rule: str, definition: WorkflowDefinition
@@ -23,9 +24,9 @@ def test_a_definition_that_breaks_a_rule_is_refused_by_the_rule_s_name(
     assert refused.value.rule == rule
 
 
-@pytest.mark.parametrize("limit", POSSIBLE)
+@pytest.mark.parametrize("limit", BOUNDARY_DEFINITIONS)
 def test_a_definition_at_the_limit_is_possible(limit: str) -> None:
-    validate(POSSIBLE[limit])
+    validate(BOUNDARY_DEFINITIONS[limit])
 
 
 @pytest.mark.parametrize(
@@ -58,14 +59,14 @@ def test_of_two_broken_rules_the_one_that_the_contract_sees_first_is_told() -> N
             # The worse one comes first in the definition, and still counts less.
             late = replace(third, dependencies=(PhaseIndex(1),) if third.dependencies else ())
             with pytest.raises(DefinitionError) as refused:
-                validate(of(build_phase_definition("a"), late, second))
+                validate(definition_of(build_phase_definition("a"), late, second))
             assert refused.value.rule == rule
 
 
 def test_a_refusal_names_the_phase_and_what_is_wrong_with_it() -> None:
     with pytest.raises(DefinitionError, match=r"phase 'b' \(number 1\): its threshold is 10001 basis points"):
         validate(
-            of(
+            definition_of(
                 build_phase_definition("a"),
                 replace(build_phase_definition("b"), consensus_threshold=BasisPoints(10_001)),
             )

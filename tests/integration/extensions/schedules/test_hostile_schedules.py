@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-from support.chain.released_schedules import deployed_beside
+from support.chain.released_schedules import deploy_schedules_build
 from support.chain.shared_chain import SharedChain
 
 from hourglass.chain.calls import CallContract
@@ -30,7 +30,9 @@ async def test_terms_that_cannot_be_read_or_shown_hide_no_other_schedule(
         open_anvil_chain(anvil, deployed) as world,
     ):
         assert isinstance(world.chain, EvmChain)
-        where = await deployed_beside(anvil, deployed.state_machine) if is_released else deployed.schedules
+        where = (
+            await deploy_schedules_build(anvil, deployed.state_machine) if is_released else deployed.schedules
+        )
         schedules, me = EvmSchedules(world.chain, where), world.admin.address
         await world.register_workflow(ONE_PHASE)
         stranger, now = TransactionSender(world.chain, THIRD_PARTY), (await world.chain.head()).timestamp

@@ -8,7 +8,7 @@ import pytest
 from support.chain.event_schedules import event_schedules
 from support.chain.released_schedules import FIRST as FIRST_VERSION
 from support.chain.released_schedules import SECOND as SECOND_VERSION
-from support.chain.released_schedules import deployed_beside
+from support.chain.released_schedules import deploy_schedules_build
 from support.chain.shared_chain import SharedChain
 
 from agent.rules.starting_event_checks import StartingEventChecks
@@ -56,7 +56,7 @@ async def released(
 ) -> AsyncIterator[tuple[DevelopmentChain, ChainUnderTest, EvmSchedules]]:
     async with shared.as_deployed() as (anvil, deployed), open_anvil_chain(anvil, deployed) as world:
         assert isinstance(world.chain, EvmChain)
-        address = await deployed_beside(anvil, deployed.state_machine, version)
+        address = await deploy_schedules_build(anvil, deployed.state_machine, version)
         await world.register_workflow(ONE_PHASE)
         yield anvil, world, EvmSchedules(world.chain, address)
 

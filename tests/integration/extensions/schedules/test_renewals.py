@@ -14,7 +14,7 @@ import pytest
 import yaml
 from simulation.keeper_network import keeper
 from support.chain.consumer_contracts import deploy
-from support.chain.transported_tables import GAS, WHICH, Member, Transported, keys, operator
+from support.chain.transported_tables import GAS, SET_TUPLE, Member, Transported, keys, operator
 from support.closed_port import CLOSED_URL
 from support.pacing import record_calls, skip_time, until_more
 from support.waiting import TIMEOUT_S, eventually
@@ -127,7 +127,9 @@ class World:
 
     async def transport(self, *chains: Transported) -> int:
         at = max((await self.home.head()).timestamp, (await self.far.head()).timestamp) + 10
-        data = load_contract("TransportedTables").encode_call("transport", WHICH, str(self.source.core), 0)
+        data = load_contract("TransportedTables").encode_call(
+            "transport", SET_TUPLE, str(self.source.core), 0
+        )
         for chain in chains:
             await chain.anvil.request("evm_setNextBlockTimestamp", at)
             client = self.home if chain is self.source else self.far
@@ -150,7 +152,7 @@ async def two_chains(folder: Path) -> AsyncIterator[World]:
             await deploy_if_missing(home, TransactionSender(home, admin), code)
             schedules = compute_create2_address(code)
             reports = await deploy(home, admin, "Reports", str(source.machine), str(deliveries))
-            terms = here.chain_id, str(reports), str(source.verifier), False, WHICH, 6_667
+            terms = here.chain_id, str(reports), str(source.verifier), False, SET_TUPLE, 6_667
             remote = await deploy(far, admin, "RemoteDeliveries", *terms)
             entry = {"chain_id": DESTINATION, "rpc_url": there.rpc_url, "deliveries": str(remote)}
             config = source.settings(
@@ -256,7 +258,7 @@ async def test_aggregators_replace_each_rejected_stream_once(tmp_path: Path, sca
                 return [stream["rejected_on"] for stream in other.report.streams() if stream["rejected_on"]]
 
             await eventually(lambda: len(node.report.streams()) == len(other.report.streams()) == 2)
-            await source.disable(await source.newest(world.home))
+            await source.disable(await source.latest_timestamp(world.home))
             await eventually(lambda: rejections() == [[world.home.chain_id]] * 2)
             assert Reason.STREAM_TABLE_REJECTED in {warning.reason for warning in other.report.warnings()}
             assert payloads_of(alice) == [], "no better table exists"
@@ -268,7 +270,7 @@ async def test_aggregators_replace_each_rejected_stream_once(tmp_path: Path, sca
             await eventually(lambda: payloads_of(bob) == [b"BTC"] and not rejections())
 
         # One aggregator is left. The destination chain loses its only table, and then gets a new one.
-        await destination.disable(await destination.newest(world.far))
+        await destination.disable(await destination.latest_timestamp(world.far))
         await eventually(lambda: rejections() == [[DESTINATION]] * 4)
         lacking = await world.transport(source)
         await eventually(lambda: source_verdict(other, lacking))
@@ -680,7 +682,7 @@ async def test_a_watchers_schedule_restarts_it_once_after_its_table_is_disabled(
         await world.run(ALICE, f"schedule run-now {row['schedule']}")
         node, _ = [await start_aggregator(world, who, stack) for who in AGGREGATORS]
         await eventually(node.report.streams)
-        await world.source.disable(await world.source.newest(world.home))
+        await world.source.disable(await world.source.latest_timestamp(world.home))
         table = await world.transport(world.source, world.destination)
         await eventually(lambda: len(node.source.history.executions) == 2)
         old, new = node.source.history.executions.values()

@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock, patch
 
 import pytest
 from support.chain.at_cost_vault import ETHER, GWEI, AtCost
-from support.chain.released_schedules import deployed_beside
+from support.chain.released_schedules import deploy_schedules_build
 from support.chain.shared_chain import SharedChain, evm
 
 from hourglass.chain.calls import CallContract
@@ -152,7 +152,9 @@ async def test_no_start_is_sent_that_the_next_blocks_base_fee_could_revert(scene
 async def test_the_forecast_follows_what_executions_really_cost(scene: Scene, is_released: bool) -> None:
     chain = scene.schedules.chain
     if is_released:
-        factory = await deployed_beside(scene.anvil, chain.state_machine, Build("Schedules", "2766dd98"))
+        factory = await deploy_schedules_build(
+            scene.anvil, chain.state_machine, Build("Schedules", "2766dd98")
+        )
         scene.schedules = EvmSchedules(chain, factory)
     await scene.fees.fund(10 * ETHER)
     schedule = await scene.create(10 * ETHER if is_released else 0)

@@ -15,7 +15,7 @@ import pytest
 import typer
 from support.closed_port import CLOSED_URL
 from support.commands import run
-from support.shell_completion import completed
+from support.shell_completion import complete
 
 from hourglass.cli.app import app
 from hourglass.cli.commands import COMMANDS
@@ -61,7 +61,7 @@ def near(tmp_path: Path) -> Path:
 def test_the_shell_completes_what_is_known_near_by_and_is_silent_about_the_rest(
     words: list[str], offered: list[str], near: Path
 ) -> None:
-    assert completed(*words, cwd=near) == offered
+    assert complete(*words, cwd=near) == offered
 
 
 @pytest.mark.processes
@@ -85,8 +85,8 @@ def test_completions_contain_no_shell_metacharacters(near: Path) -> None:
     for name in ("$(id).py", "a b.py", "a;b.py"):
         (near / "flows" / name).write_text("x = Workflow('x')\n")
     (near / "flows" / "endless.py").symlink_to("/dev/zero")
-    assert completed("status", "--operator", "", cwd=near) == ["anna", "anna", "smith"]
-    assert completed("workflow", "register", "fl", cwd=near) == [
+    assert complete("status", "--operator", "", cwd=near) == ["anna", "anna", "smith"]
+    assert complete("workflow", "register", "fl", cwd=near) == [
         "flows/a",
         "b.py:x",
         "flows/deep/oracle.py:prices",
@@ -100,12 +100,12 @@ def test_completion_queries_only_explicit_or_trusted_networks(near: Path) -> Non
         network = near / ".hourglass" / "network.yaml"
         network.write_text(NETWORK.replace(CLOSED_URL, url))
         mine = {"XDG_CONFIG_HOME": str(near / "settings")}
-        assert completed("status", "0x", cwd=near, **mine) == []
+        assert complete("status", "0x", cwd=near, **mine) == []
         assert asked == []
-        assert completed("status", "-n", ".hourglass/network.yaml", "0x", cwd=near, **mine) == [execution]
-        assert completed("status", "0x", cwd=near, HOURGLASS_NETWORK=str(network), **mine) == [execution]
+        assert complete("status", "-n", ".hourglass/network.yaml", "0x", cwd=near, **mine) == [execution]
+        assert complete("status", "0x", cwd=near, HOURGLASS_NETWORK=str(network), **mine) == [execution]
         run("trust", ".hourglass/network.yaml", cwd=near, **mine)
-        assert completed("status", "0x", cwd=near, **mine) == [execution]
+        assert complete("status", "0x", cwd=near, **mine) == [execution]
 
 
 @contextmanager

@@ -5,9 +5,17 @@ from pathlib import Path
 from unittest.mock import AsyncMock
 
 import pytest
-from support.cases.participation import IN_TIME, REQUEST, answer, attempt, judged, ms, refused
+from support.cases.participation import (
+    IN_TIME,
+    REQUEST,
+    attempt,
+    classify,
+    ms,
+    refusal_message,
+    signed_attestation,
+)
 from support.closed_port import CLOSED_URL
-from support.commands import refusal, run
+from support.commands import error_message, run
 from support.samples import MACHINE, OPERATORS
 from typer.testing import CliRunner
 
@@ -50,8 +58,8 @@ def test_an_operator_is_named_as_the_network_s_file_has_it_or_by_address() -> No
 
 
 def test_people_see_columns_for_what_there_is_and_programs_everything() -> None:
-    said = {REQUEST: ms(0), answer(0): IN_TIME, refused(3): IN_TIME}
-    parts = judged(attempt((0, 1)), said).participations
+    said = {REQUEST: ms(0), signed_attestation(0): IN_TIME, refusal_message(3): IN_TIME}
+    parts = classify(attempt((0, 1)), said).participations
     scores = {score.operator: score for score in compute_scores(parts)}
     first, second, fourth = (
         format_score_table([scores[OPERATORS[number]]], NAMES)[0] for number in (0, 1, 3)
@@ -83,8 +91,8 @@ def test_people_see_columns_for_what_there_is_and_programs_everything() -> None:
 def test_one_by_one_only_what_lowers_a_score_is_listed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    said = {REQUEST: ms(0), answer(0): IN_TIME, refused(3): IN_TIME}
-    ended = [judged(attempt(signers), said) for signers in ((0, 1, 2), None)]
+    said = {REQUEST: ms(0), signed_attestation(0): IN_TIME, refusal_message(3): IN_TIME}
+    ended = [classify(attempt(signers), said) for signers in ((0, 1, 2), None)]
     unjudged = {
         participation.standing
         for participation in ended[1].participations
@@ -110,6 +118,6 @@ def test_of_several_records_the_one_that_is_none_is_named(tmp_path: Path) -> Non
     (tmp_path / "mine.jsonl").write_text("")
     (tmp_path / "theirs.jsonl").write_text("not a record\n")
     records = ("--from", "mine.jsonl", "--from", "theirs.jsonl")
-    said = refusal(run("operator", "score", *records, "--network", "network.yaml", cwd=tmp_path))
+    said = error_message(run("operator", "score", *records, "--network", "network.yaml", cwd=tmp_path))
     assert "theirs.jsonl is not a record" in said
     assert "Line 1" in said

@@ -24,7 +24,7 @@ from messages.wire import decode
 REQUEST = report_samples.request()
 SLOT = REQUEST.slot.in_round(Round(0))
 NO_INPUTS = InputsHash(bytes(32))
-REPORT = report_samples.answer()
+REPORT = report_samples.encoded_report()
 Answers = Callable[[ReportRequest], list[Attestation | Refusal]]
 
 

@@ -11,7 +11,7 @@ from unittest.mock import AsyncMock, Mock, patch
 import pytest
 from support.chain.vault_jobs import (
     ACCOUNTS,
-    EVERYBODY,
+    ALL_OPERATORS,
     INTERVAL_S,
     STREAM,
     TASK,
@@ -214,7 +214,7 @@ async def test_small_raises_do_not_postpone_the_turn_of_an_honest_recount(liar: 
             await scene.tick(stream, {tick: tick})
             proofs += records.streams[stream_of(stream)].proofs
         await scene.world.send(CancelExecution(stream.slot.execution_id))
-        scene.wait_for_jobs = lambda _: asyncio.sleep(scene.pace.turn_s)
+        scene.wait_for_jobs = lambda _: asyncio.sleep(scene.timing.turn_s)
         for proof in proofs[:-1]:
             if not scene.sent:
                 call = Recounts(scene.vault).build_recount_call(stream_of(stream), [proof.signed])
@@ -341,7 +341,7 @@ async def test_aggregator_cannot_mark_an_operator_absent_by_omitting_it_from_cer
         liar, honest = scene.nodes
         await liar.stop()
         await scene.run_task(liar)
-        with patch("support.chain.vault_jobs.QUORUM", tuple(EVERYBODY)):
+        with patch("support.chain.vault_jobs.QUORUM", tuple(ALL_OPERATORS)):
             await scene.run_task(honest)
         await honest.stop()
         await scene.advance(WEEK_S)
@@ -369,7 +369,7 @@ async def test_small_corrections_do_not_postpone_an_honest_correction(liar: int)
         members = await scene.world.chain.operator_table(MAIN_SET_ID, table.reference_timestamp)
         await scene.world.send(pools.build_payout_call(table, members, 0, {0: 10_000}), ACCOUNTS[liar])
         (reported,) = await scene.events("AbsencesReported")
-        scene.wait_for_jobs = lambda _: asyncio.sleep(scene.pace.turn_s)
+        scene.wait_for_jobs = lambda _: asyncio.sleep(scene.timing.turn_s)
         await scene.nodes[1 - liar].start()
         for missed in range(9_999, 9_970, -1):
             if not scene.sent:
