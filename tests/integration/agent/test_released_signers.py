@@ -43,11 +43,12 @@ try:
 except ValidationError as error:
     print([problem["loc"][0] for problem in error.errors() if problem["type"] == "extra_forbidden"])
 """
+# This program runs in the released tree, so it must keep the names of that release and of its test helpers.
 SPECULATING_AGENT = """
 import sys
 sys.path[:0] = ["tests", "tests/unit/agent"]
-from support import samples
-from support.nodes.duty_driver import Operator
+import samples
+from duty_driver import Operator
 from test_duty_ahead import AHEAD, BEGAN, LATER, foretold, started
 from agent.journal.memory import MemoryJournal
 from agent.signer.signer import Signer
@@ -58,7 +59,7 @@ def signer(vouched_at):
     return made
 
 def agent(signer, view, result):
-    return Operator(view, work=result, attest=signer.attest, read_signed_history=signer.recall)
+    return Operator(view, work=result, attest=signer.attest, recall=signer.recall)
 
 def show(*agents):
     print([(signed.slot.round, signed.result) for agent in agents for signed in agent.published])
@@ -72,7 +73,7 @@ show(first, second)
 # A second duty for the slot (after an eviction, or in a standby agent) read the journal before the first one signed.
 shared = signer(BEGAN - 1)
 first, second = agent(shared, foretold(), b"a"), agent(shared, started(), b"b")
-second.outcomes["read_signed_history"] = shared.recall(samples.OBSERVATION_SLOT)
+second.outcomes["recall"] = shared.recall(samples.OBSERVATION_SLOT)
 first.hears(AHEAD)
 second.hears(LATER)
 show(first, second)
