@@ -20,6 +20,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 from support import samples
+from support.folders import TESTS
 from support.nodes.counting_key import CountingKey
 from support.waiting import eventually_blocking
 
@@ -366,7 +367,7 @@ def test_after_kill_9_every_signature_that_left_the_process_is_in_the_journal(tm
             [sys.executable, "-c", SIGNING_CHILD, str(path), str(number)],
             stdout=subprocess.PIPE,
             text=True,
-            env={**os.environ, "PYTHONPATH": str(Path(samples.__file__).parent)},
+            env={**os.environ, "PYTHONPATH": str(TESTS)},
         )
         assert child.stdout is not None
         first = child.stdout.readline()
