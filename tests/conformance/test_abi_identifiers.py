@@ -43,20 +43,20 @@ OPENZEPPELINS = {
 
 @pytest.mark.parametrize("kind", LENGTHS)
 @pytest.mark.parametrize("name", CONTRACTS)
-def test_an_identifier_is_the_hash_of_what_it_stands_for(name: str, kind: str) -> None:
+def test_identifier_is_the_hash_of_its_signature(name: str, kind: str) -> None:
     for signature, identifier in CONTRACTS[name][kind].items():
         assert "0x" + keccak(signature.encode())[: LENGTHS[kind]].hex() == identifier
 
 
 @pytest.mark.parametrize("kind", LENGTHS)
 @pytest.mark.parametrize("ours", STANDS_FOR)
-def test_what_stands_for_a_contract_of_theirs_has_all_that_it_has(ours: str, kind: str) -> None:
+def test_replacement_contract_declares_the_whole_abi_of_the_original(ours: str, kind: str) -> None:
     theirs = set(CONTRACTS[STANDS_FOR[ours]][kind])
     assert theirs - _declared(ours, kind) <= OPENZEPPELINS
 
 
 @pytest.mark.parametrize("ours", sorted(path.name.removesuffix(".json") for path in ABIS.iterdir()))
-def test_what_has_a_name_of_theirs_has_its_signature_too(ours: str) -> None:
+def test_declaration_with_an_upstream_name_has_the_upstream_signature(ours: str) -> None:
     """Whatever we deploy or call: a misspelt type would be another selector, and a call that nobody answers."""
     for kind in LENGTHS:
         theirs = {signature for listed in CONTRACTS.values() for signature in listed[kind]}

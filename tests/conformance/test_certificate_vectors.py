@@ -68,7 +68,7 @@ def signatures(set_id: int, signers: list[int], digest: bytes, backend: Backend)
 
 @each_backend
 @pytest.mark.parametrize("set_id", SETS)
-def test_a_table_has_the_verifier_s_leaves_root_key_and_totals(set_id: int, backend: Backend) -> None:
+def test_a_table_has_the_verifiers_leaves_root_key_and_totals(set_id: int, backend: Backend) -> None:
     expected, made = SETS[set_id], table(set_id, backend)
     for index, (row, vector) in enumerate(zip(made.operators, expected["operators"], strict=True)):
         assert vector["index"] == index
@@ -80,7 +80,7 @@ def test_a_table_has_the_verifier_s_leaves_root_key_and_totals(set_id: int, back
 
 
 @pytest.mark.parametrize("case", VECTORS["cases"], ids=lambda case: case["name"][:40])
-def test_a_certificate_s_bytes_are_read_and_written_alike(case: dict[str, Any]) -> None:
+def test_a_certificates_bytes_are_read_and_written_alike(case: dict[str, Any]) -> None:
     encoded = raw(case["abi_encoded_certificate"])
     certificate = Certificate.decode(encoded)
     assert certificate.encode() == encoded
@@ -129,7 +129,7 @@ def test_certificates_are_judged_and_built_as_the_verifier_does(
 
 
 @each_backend
-def test_a_task_s_certificate_is_the_mailbox_s(backend: Backend) -> None:
+def test_a_tasks_certificate_is_the_mailboxs(backend: Backend) -> None:
     known = table(FLOW["task_params"]["operatorSetId"], backend)
     message_hash = task_message_hash(raw(FLOW["task_hash"]), raw(FLOW["result"]))
     assert message_hash == raw(FLOW["message_hash"])
@@ -137,7 +137,7 @@ def test_a_task_s_certificate_is_the_mailbox_s(backend: Backend) -> None:
     assert certify(known, message_hash, made, backend).encode() == raw(FLOW["executor_cert"])
 
 
-def test_a_task_s_hash_threshold_and_quorum_are_the_mailbox_s() -> None:
+def test_a_tasks_hash_threshold_and_quorum_are_the_mailboxs() -> None:
     params = FLOW["task_params"]
     of_set = (params["avs"], params["operatorSetId"])
     words = encode(
@@ -166,7 +166,7 @@ def test_a_task_s_hash_threshold_and_quorum_are_the_mailbox_s() -> None:
     VECTORS["gas_by_set_size"],
     ids=lambda case: f"{case['non_signers']} of {case['operators']} absent",
 )
-def test_certificates_of_larger_sets_are_as_long_as_the_verifier_s(case: dict[str, Any]) -> None:
+def test_certificates_of_larger_sets_are_as_long_as_the_verifiers(case: dict[str, Any]) -> None:
     for backend in MCL_BUILDS:
         keys = [SecretKey(1_000 + number).public_key(backend) for number in range(case["operators"])]
         operators = tuple(

@@ -182,7 +182,7 @@ _EMPTY_ARGUMENTS: dict[str, tuple[Any, ...]] = {
 
 
 @pytest.mark.parametrize("case", CASES, ids=CASE_NAMES)
-async def test_each_certificate_is_accepted_or_refused_as_by_eigenlayers_verifier(
+async def test_each_certificate_is_accepted_or_rejected_as_by_eigenlayers_verifier(
     network: Network, case: dict[str, Any]
 ) -> None:
     expected = case["expected"]

@@ -33,7 +33,7 @@ def test_typehashes_are_the_hashes_of_their_types_and_ours_are_among_them() -> N
 
 
 @pytest.mark.parametrize("case", VECTORS["cases"], ids=lambda case: case["task_hash"][:6])
-def test_a_task_s_message_hash_binds_the_task(case: dict[str, Any]) -> None:
+def test_a_tasks_message_hash_binds_the_task(case: dict[str, Any]) -> None:
     """As it is since v1.8.1; the older form is replayable between the tasks of a set, and is never made here."""
     message_hash = digests.task_message_hash(raw(case["task_hash"]), raw(case["result"]))
     assert message_hash == raw(case["message_hash"])
@@ -42,7 +42,7 @@ def test_a_task_s_message_hash_binds_the_task(case: dict[str, Any]) -> None:
 
 
 @pytest.mark.parametrize("case", VECTORS["cases"], ids=lambda case: case["task_hash"][:6])
-def test_what_operators_of_either_curve_sign(case: dict[str, Any]) -> None:
+def test_certificate_digests_of_both_curves_match_the_vectors(case: dict[str, Any]) -> None:
     timestamp = ReferenceTimestamp(case["reference_timestamp"])
     message_hash = MessageHash(raw(case["message_hash"]))
     assert digests.certificate_digest(timestamp, message_hash) == raw(case["bn254_digest"])
@@ -54,7 +54,7 @@ def test_what_operators_of_either_curve_sign(case: dict[str, Any]) -> None:
 
 
 @pytest.mark.parametrize("backend", BACKENDS, ids=lambda backend: backend.name)
-def test_a_key_s_registration_and_its_proof_of_possession(backend: Backend) -> None:
+def test_a_keys_registration_and_its_proof_of_possession(backend: Backend) -> None:
     case = VECTORS["bn254_key_registration"]
     secret = SecretKey(int(case["sk"]))
     assert secret.public_key(backend).key_data == raw(case["key_data"])
@@ -71,5 +71,5 @@ def test_a_key_s_registration_and_its_proof_of_possession(backend: Backend) -> N
 
 
 @pytest.mark.parametrize("case", VECTORS["operator_set_key"], ids=lambda case: str(case["id"]))
-def test_an_operator_set_s_key(case: dict[str, Any]) -> None:
+def test_an_operator_sets_key(case: dict[str, Any]) -> None:
     assert OperatorSetId(Address.parse(case["avs"]), case["id"]).key == raw(case["key"])

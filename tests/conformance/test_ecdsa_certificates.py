@@ -50,7 +50,7 @@ def test_the_digest_and_its_signers() -> None:
 
 
 @pytest.mark.parametrize("case", VECTORS["cases"], ids=lambda case: case["name"])
-def test_a_certificate_s_bytes_are_read_and_written_alike(case: dict[str, Any]) -> None:
+def test_a_certificates_bytes_are_read_and_written_alike(case: dict[str, Any]) -> None:
     encoded = raw(case["abi_encoded_certificate"])
     certificate = EcdsaCertificate.decode(encoded)
     assert certificate.encode() == encoded

@@ -110,7 +110,7 @@ def _addresses(texts: list[str]) -> tuple[Address, ...]:
 
 
 @pytest.mark.parametrize("case", CASES, ids=[case["name"] for case in CASES])
-async def test_each_certificate_is_accepted_or_refused_as_by_eigenlayers_verifier(
+async def test_each_certificate_is_accepted_or_rejected_as_by_eigenlayers_verifier(
     verifier: Verifier, case: dict[str, Any]
 ) -> None:
     expected = case["expected"]

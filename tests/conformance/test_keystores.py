@@ -42,7 +42,7 @@ def test_a_key_of_cerberus_own_tests_opens_too() -> None:
 
 
 @pytest.mark.slow
-def test_a_wrong_password_and_another_public_key_are_refused() -> None:
+def test_a_wrong_password_and_another_public_key_are_rejected() -> None:
     case = KEYSTORES[2]
     with pytest.raises(ConfigError, match="password is wrong") as caught:
         read_keystore(raw(case), "wrong", default_backend())

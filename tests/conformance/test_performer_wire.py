@@ -35,7 +35,7 @@ def fields_of(case: dict[str, Any]) -> dict[str, bytes]:
 CASES = [case for case in WIRE["cases"] if kind_of(case) not in OF_EXECUTORS]
 
 
-def test_every_message_of_the_vectors_is_ours_or_none_of_a_performer_s() -> None:
+def test_every_message_of_the_vectors_is_ours_or_none_of_a_performers() -> None:
     assert {kind_of(case) for case in WIRE["cases"]} == set(KINDS) | OF_EXECUTORS
     assert len(CASES) == 5
 
@@ -53,7 +53,7 @@ def test_the_calls_are_where_existing_performers_serve_them() -> None:
     assert (paths["execute_task"], paths["start_sync"], paths["health"]) == (EXECUTE_TASK, START_SYNC, HEALTH)
 
 
-def test_a_task_s_id_is_text_of_sixty_six_bytes() -> None:
+def test_a_tasks_id_is_text_of_sixty_six_bytes() -> None:
     text = CASES[0]["fields"]["task_id"]
     assert format_task_id(raw(text)) == text.encode()
     assert len(format_task_id(raw(text))) == 66

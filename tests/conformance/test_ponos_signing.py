@@ -116,14 +116,14 @@ def test_no_version_but_1_is_read() -> None:
 @pytest.mark.parametrize(
     "text", ["", "0x", "12" * 33, "0x" + "12" * 31, "0x" + "12" * 33, "0x" + "g" * 64, "0x" + "1 " * 32]
 )
-def test_what_is_no_task_id_is_refused(text: str) -> None:
+def test_invalid_task_id_is_rejected(text: str) -> None:
     with pytest.raises(DecodeError) as caught:
         read_task_id(text)
     assert caught.value.reason is Reason.MALFORMED
 
 
 @pytest.mark.parametrize("text", ["", "12" * 21, "0x" + "12" * 19, "0x" + "12" * 21, "0x" + "g" * 40])
-def test_what_is_no_address_is_refused(text: str) -> None:
+def test_invalid_address_is_rejected(text: str) -> None:
     with pytest.raises(DecodeError) as caught:
         read_address(text)
     assert caught.value.reason is Reason.MALFORMED

@@ -195,7 +195,7 @@ def test_fields_of_a_later_release_are_passed_over() -> None:
         "a later field that is cut off",
     ],
 )
-def test_what_can_be_no_message_is_malformed(more: bytes) -> None:
+def test_undecodable_message_is_malformed(more: bytes) -> None:
     with pytest.raises(DecodeError) as caught:
         SignedSubmission.decode(raw(SUBMISSION["encoded"]) + more)
     assert caught.value.reason is Reason.MALFORMED

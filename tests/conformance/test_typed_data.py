@@ -235,7 +235,7 @@ def test_key_registrations_of_accounts(
 
 
 @pytest.mark.parametrize("number", range(len(samples.SECRETS)))
-def test_a_wallet_s_signature_is_recovered_here_and_ours_there(number: int) -> None:
+def test_a_wallets_signature_is_recovered_here_and_ours_there(number: int) -> None:
     message = observation_of(samples.OBSERVATION_SLOT, samples.SET, samples.INPUTS, b"seen")
     digest = observation_digest(samples.OBSERVATION_SLOT, samples.SET, samples.INPUTS, b"seen")
     secret, operator = samples.SECRETS[number], samples.OPERATORS[number]
@@ -246,7 +246,7 @@ def test_a_wallet_s_signature_is_recovered_here_and_ours_there(number: int) -> N
     assert ours == bytes(theirs), "both are deterministic, RFC 6979"
 
 
-def test_the_other_signature_of_the_same_pair_is_refused() -> None:
+def test_the_other_signature_of_the_same_pair_is_rejected() -> None:
     order = 0xFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFEBAAEDCE6AF48A03BBFD25E8CD0364141
     digest = Digest(bytes(range(32)))
     signature = sign_digest(samples.SECRETS[0], digest)

@@ -42,7 +42,7 @@ async def guarded(shown: Scene, tmp_path: Path) -> AsyncIterator[str]:
         yield url
 
 
-async def test_without_a_token_only_this_machine_s_own_names_are_answered(
+async def test_without_a_token_only_this_machines_own_names_are_answered(
     shown: Scene, visitor: ClientSession
 ) -> None:
     port = shown.url.split("/")[2].split(":")[1]
@@ -59,7 +59,7 @@ async def test_without_a_token_only_this_machine_s_own_names_are_answered(
             assert ("price-oracle" not in await answer.text()) or status == 200
 
 
-async def test_no_website_reads_a_node_s_data_through_a_browser_on_its_machine(
+async def test_no_website_reads_a_nodes_data_through_a_browser_on_its_machine(
     shown: Scene, visitor: ClientSession
 ) -> None:
     address = shown.url.removesuffix("/console/")
@@ -71,7 +71,7 @@ async def test_no_website_reads_a_node_s_data_through_a_browser_on_its_machine(
                 assert status == 200 or "localhost" in (await answer.json())["error"]
 
 
-async def test_with_a_token_nothing_is_told_without_it(guarded: str, visitor: ClientSession) -> None:
+async def test_configured_token_is_required_for_every_response(guarded: str, visitor: ClientSession) -> None:
     for path in (*DATA, *PAGES):
         for headers in ({}, {"Authorization": "Bearer wrong"}, {"Cookie": f"{COOKIE}=9999999999.00"}):
             async with visitor.get(guarded + path, headers=headers) as answer:
@@ -90,7 +90,7 @@ async def test_programs_show_the_token_in_a_header(guarded: str, visitor: Client
             assert answer.status == 200
 
 
-async def test_commands_show_the_token_of_the_network_s_file(guarded: str) -> None:
+async def test_commands_show_the_token_of_the_networks_file(guarded: str) -> None:
     execution = ExecutionId(b"\x00" * 32)
     assert await asyncio.to_thread(fetch_phases, guarded, execution, TOKEN) == []
     assert await asyncio.to_thread(fetch_phases, guarded, execution, "") is None
@@ -142,7 +142,7 @@ async def test_write_methods_return_405(shown: Scene, visitor: ClientSession) ->
                 assert answer.status == 405
 
 
-async def test_what_is_no_form_is_refused(guarded: str, visitor: ClientSession) -> None:
+async def test_malformed_form_is_rejected(guarded: str, visitor: ClientSession) -> None:
     for kind in ("multipart/form-data", "application/x-www-form-urlencoded; charset=none"):
         wrong = visitor.post(guarded + "/console/login", data=b"token=x", headers={"Content-Type": kind})
         async with wrong as answer:
@@ -164,7 +164,7 @@ async def test_an_execution_of_long_ago_is_not_said_never_to_have_been(
         assert "keeps all running executions and the most recent finished ones" in await answer.text()
 
 
-async def test_who_is_let_in_by_one_aggregator_stays_so_at_another_of_the_same_host(
+async def test_login_at_one_aggregator_is_valid_at_another_on_the_same_host(
     shown: Scene, tmp_path: Path, visitor: ClientSession
 ) -> None:
     """Browsers send a cookie to every port of a host: that of each tunnel, where there are several."""

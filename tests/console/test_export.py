@@ -32,7 +32,9 @@ async def test_an_execution_is_saved_as_a_file_that_needs_nothing_else(shown: Sc
     assert "http-equiv" in page
 
 
-async def test_what_no_aggregator_knows_is_refused_with_what_each_says(shown: Scene, tmp_path: Path) -> None:
+async def test_export_of_an_unknown_execution_fails_with_each_aggregators_response(
+    shown: Scene, tmp_path: Path
+) -> None:
     url = shown.url.removesuffix("/console/")
     said = error_message(await _export(tmp_path, [CLOSED_URL, url], "0x" + "00" * 32))
     assert f"{CLOSED_URL} is unreachable" in said

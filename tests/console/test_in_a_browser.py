@@ -60,7 +60,7 @@ async def test_as_long_as_the_chain_is_being_read_pages_say_so(shown: Scene, vis
     await expect(page.locator("#head")).not_to_contain_text("Syncing with the chain")
 
 
-async def test_who_has_chosen_an_execution_opens_it_also_if_another_one_has_come_above(
+async def test_selected_execution_opens_after_a_newer_one_is_listed_above_it(
     shown: Scene, visit: Open
 ) -> None:
     execution = await shown.completed(b"ETH/USD")
@@ -125,9 +125,7 @@ async def test_a_page_follows_over_a_slow_line_while_there_is_always_something_n
     await page.unroute_all(behavior="wait")
 
 
-async def test_a_page_that_takes_the_aggregator_long_is_asked_for_more_seldom(
-    shown: Scene, visit: Open
-) -> None:
+async def test_slow_page_is_reloaded_less_often(shown: Scene, visit: Open) -> None:
     page = await visit(shown.url + "operators")
     asked = 0
 
@@ -200,7 +198,7 @@ async def test_a_command_that_a_page_names_can_be_copied(shown: Scene, visit: Op
     assert await page.evaluate("document.documentElement.scrollWidth") <= PHONE["width"]
 
 
-async def test_a_phase_that_could_not_start_says_why_and_sends_nobody_to_look_for_answers(
+async def test_phase_that_could_not_start_shows_its_cause_and_no_link_to_responses(
     shown: Scene, visit: Open, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     network = shown.network
@@ -231,7 +229,7 @@ async def test_results_that_compete_stand_side_by_side(shown: Scene, visit: Open
     await expect(results.last).to_contain_text("operator-5")
 
 
-async def test_operators_are_told_by_what_they_did(shown: Scene, visit: Open) -> None:
+async def test_operators_page_shows_participation_and_evidence(shown: Scene, visit: Open) -> None:
     for _ in range(2):
         await shown.completed(b"ETH/USD")
     shown.network.aggregator_nodes[0].accusations.add(equivocation())

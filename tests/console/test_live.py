@@ -38,7 +38,7 @@ async def test_more_pages_than_a_node_can_serve_are_told_so(
             assert (first.status, second.status) == (200, 503)
 
 
-async def test_who_asks_for_a_stream_s_headers_alone_is_no_open_page(shown: Scene) -> None:
+async def test_head_request_for_an_event_stream_opens_no_watcher(shown: Scene) -> None:
     async with (
         asyncio.timeout(TIMEOUT_S),
         ClientSession() as session,
@@ -53,7 +53,7 @@ async def test_a_proxy_is_told_to_pass_each_event_on_at_once(shown: Scene) -> No
         assert stream.headers["X-Accel-Buffering"] == "no"
 
 
-async def test_however_many_want_a_page_the_node_s_own_work_has_its_turn_after_each(
+async def test_however_many_want_a_page_the_nodes_own_work_has_its_turn_after_each(
     shown: Scene, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     turn, made_in = 0, []
@@ -85,7 +85,7 @@ async def test_a_phase_is_seen_to_complete_without_another_look(shown: Scene, vi
     assert await page.evaluate("window.isTheSamePage")
 
 
-async def test_a_workflow_s_results_are_a_line_that_leads_to_its_executions(shown: Scene) -> None:
+async def test_a_workflows_results_are_a_line_that_leads_to_its_executions(shown: Scene) -> None:
     executions = [await shown.completed(pair) for pair in (b"ETH/USD", b"BTC/USD", b"ETH/USD")]
     workflow = shown.network.ledger.latest_block.state.executions[executions[0]].workflow_id
     async with ClientSession() as session:

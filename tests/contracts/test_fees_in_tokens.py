@@ -74,7 +74,7 @@ async def test_a_fee_in_a_token_is_approved_to_the_last_digit_and_taken(
     assert allowed == (0,), "nothing is left to take"
 
 
-async def test_a_fee_above_the_limit_is_refused_before_anything_is_approved(
+async def test_a_fee_above_the_limit_is_rejected_before_anything_is_approved(
     world: ChainUnderTest, vault: FeeVault
 ) -> None:
     sender = ReportingSender(vault.chain, world.admin)

@@ -98,7 +98,9 @@ def _grow_element(layout: ModuleType, new: dict[str, Any]) -> None:
         (_grow_element, "PhaseConfig has 224 bytes, not 192, and something stands behind it"),
     ],
 )
-def test_what_would_be_misread_is_named(change: Change, named: str, storage_layout: ModuleType) -> None:
+def test_incompatible_storage_change_is_reported(
+    change: Change, named: str, storage_layout: ModuleType
+) -> None:
     new = _first_release(storage_layout)
     change(storage_layout, new)
     assert named in list(storage_layout.differences(_first_release(storage_layout), new))
@@ -125,7 +127,7 @@ def _rename_as_documented(layout: ModuleType, new: dict[str, Any]) -> None:
 
 
 @pytest.mark.parametrize("change", [_append, _fill_free_bits, _rename_as_documented])
-def test_what_an_upgrade_may_do_is_not(change: Change, storage_layout: ModuleType) -> None:
+def test_compatible_storage_change_is_not_reported(change: Change, storage_layout: ModuleType) -> None:
     new = _first_release(storage_layout)
     change(storage_layout, new)
     assert list(storage_layout.differences(_first_release(storage_layout), new)) == []

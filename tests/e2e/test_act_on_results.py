@@ -223,7 +223,7 @@ def test_a_phase_of_the_guide_waits_for_a_delivery(reader: Reader) -> None:
     assert reader.shell.run_json("workflow", "execute", "update-then-validate")["status"] == "COMPLETED"
 
 
-async def test_the_guide_s_reader_pays_for_deliveries_where_there_is_a_fee_vault(reader: Reader) -> None:
+async def test_the_guides_reader_pays_for_deliveries_where_there_is_a_fee_vault(reader: Reader) -> None:
     config = load_network(reader.shell.network_file)
     async with EvmChain.connect(config.chain) as chain:
         (table,) = await chain.view(chain.machine, chain.state_machine, "verifier")

@@ -132,7 +132,7 @@ def test_a_guard_pauses_a_contract_on_a_yes_and_not_on_a_no(scene: Scene) -> Non
     assert scene.author.read(vault, "paused()")
 
 
-def test_a_contract_written_for_chainlink_s_cre_takes_results_as_it_is(scene: Scene) -> None:
+def test_a_contract_written_for_chainlinks_cre_takes_results_as_it_is(scene: Scene) -> None:
     workflow = scene.run_json("workflow", "register", scene.file("reserves"))["workflow id"]
     name = hashlib.sha256(b"reserves").hexdigest()[:10]
     consumer = scene.author.create(
@@ -146,7 +146,7 @@ def test_a_contract_written_for_chainlink_s_cre_takes_results_as_it_is(scene: Sc
     assert scene.author.read(consumer, "amount()") == 7_000, "the later one is older"
 
 
-def test_what_a_result_starts_has_consumers_of_its_own(scene: Scene) -> None:
+def test_workflow_started_by_a_result_has_its_own_consumers(scene: Scene) -> None:
     feed = scene.act("prices", "price-feed", "--decimals", "3")["consumer"]
     scene.act("first", "workflow-starter", "--starts", "prices")
     scene.delivered("first", "500220")
@@ -184,7 +184,7 @@ def test_a_result_starts_a_workflow_of_another_avs_which_completes(scene: Scene,
 
 
 @pytest.mark.timeout(400)
-def test_a_devkit_project_s_results_are_delivered(neighbour: Shell) -> None:
+def test_a_devkit_projects_results_are_delivered(neighbour: Shell) -> None:
     made = neighbour.run_json("deploy", "price-feed", "workflow.py", "--decimals", "0")
     assert "the phase agree in workflow.py" in made["to do"][0]
     text = (neighbour.folder / "workflow.py").read_text("utf-8")

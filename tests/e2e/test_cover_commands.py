@@ -61,7 +61,7 @@ async def sell_as_the_first_version(network: Path) -> str:
         return "0x" + execution.hex()
 
 
-def test_whoever_starts_an_execution_that_fails_is_paid(shell: Shell) -> None:
+def test_starter_of_a_failed_execution_is_paid(shell: Shell) -> None:
     assert "hourglass deploy execution-cover" in shell.run_failing("cover", "list")
     deployed = shell.run_json("deploy", "execution-cover")
     assert shell.run_json("deploy", "execution-cover") == deployed | {"gas used": 0}
@@ -140,7 +140,7 @@ def test_a_deposit_in_the_second_version_is_found_and_withdrawn(shell: Shell) ->
     assert shell.run_json("cover", "withdraw")["paid out"] == "2 ETH"
 
 
-def test_a_vault_charges_by_the_load_once_it_is_told_to(shell: Shell) -> None:
+def test_vault_charges_by_load_once_configured(shell: Shell) -> None:
     bounds = "--floor", "0.001", "--ceiling", "0.01"
     assert "no fee vault" in shell.run_failing("deploy", "load-pricer", *bounds)
     asyncio.run(open_vault_of_network(shell.network_file))

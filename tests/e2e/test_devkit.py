@@ -95,7 +95,7 @@ async def test_a_project_is_deployed_run_and_called_by_its_scripts(anvil: Anvil,
     assert {path.stat().st_mode & 0o777 for path in secrets} == {0o600}
 
 
-async def test_what_became_of_an_execution_is_asked_by_the_same_script(anvil: Anvil, tmp_path: Path) -> None:
+async def test_call_script_reports_an_executions_status(anvil: Anvil, tmp_path: Path) -> None:
     project = Project.create(
         tmp_path / "avs", context(anvil.rpc_url), verifier="local", api_port=await free_port()
     )
@@ -205,9 +205,7 @@ async def test_operators_with_ecdsa_keys_work_workflows_and_tasks(anvil: Anvil, 
         assert answer["result"] == "0x" + hashlib.sha256(encode(["string"], ["hello"])).hexdigest()
 
 
-async def test_whoever_waited_in_vain_for_a_task_is_told_which_command_says_why(
-    anvil: Anvil, tmp_path: Path
-) -> None:
+async def test_task_wait_timeout_names_the_diagnostic_command(anvil: Anvil, tmp_path: Path) -> None:
     project = Project.create(tmp_path / "avs", context(anvil.rpc_url), verifier="local")
     project.change(mailbox={"taskSla": 1})
     await asyncio.to_thread(project.merge, "deployL2Contracts")
@@ -222,7 +220,7 @@ async def test_whoever_waited_in_vain_for_a_task_is_told_which_command_says_why(
     assert f"hourglass debug {answer['taskHash']}" in finished.stderr
 
 
-async def test_what_is_missing_is_said_before_anything_is_sent(anvil: Anvil, tmp_path: Path) -> None:
+async def test_missing_input_is_reported_before_anything_is_sent(anvil: Anvil, tmp_path: Path) -> None:
     layers = {
         "l1": {"allocation_manager": AVS},
         "l2": {"bn254_certificate_verifier": AVS, "task_mailbox": AVS},

@@ -82,14 +82,12 @@ def test_scripts_print_json_alone_and_talk_on_standard_error(project: Project) -
 
 
 @pytest.mark.parametrize("script", sorted(TAKES_CONTEXT))
-def test_what_is_no_context_is_refused_with_advice_and_nothing_on_standard_output(
-    project: Project, script: str
-) -> None:
+def test_invalid_context_is_rejected_with_advice_and_empty_stdout(project: Project, script: str) -> None:
     parameters = ('{"workflow": "logs"}',) if script == "call" else ()
     assert "through `devkit avs`" in error_message(project.run(script, "nonsense", *parameters))
 
 
-def test_a_project_without_our_command_is_told_how_to_get_it(project: Project) -> None:
+def test_project_without_hourglass_gets_install_instructions(project: Project) -> None:
     finished = project.run("getOperatorSets", "{}", HOURGLASS="", PATH="/usr/bin:/bin")
     assert "Run .devkit/scripts/init" in error_message(finished)
 
@@ -117,7 +115,7 @@ def test_init_that_cannot_install_says_so(project: Project) -> None:
     assert "Install Python 3.11" in finished.stderr
 
 
-def test_devkit_s_first_commit_has_nothing_that_was_installed(project: Project) -> None:
+def test_devkits_first_commit_has_nothing_that_was_installed(project: Project) -> None:
     """DevKit replaces the template's .gitignore by its own after `init`, and commits the rest."""
     (project.folder / "bin").mkdir()
     python = project.folder / "bin" / "python3"
@@ -231,9 +229,7 @@ def test_release_makes_a_builder_for_other_platforms_where_docker_has_none(
     assert calls.read_text("utf-8").count("buildx build --builder multiarch ") == 2
 
 
-def test_release_refuses_hourglass_s_own_image_which_a_project_that_moves_over_still_names(
-    project: Project, docker: str
-) -> None:
+def test_release_rejects_the_upstream_hourglass_image(project: Project, docker: str) -> None:
     theirs = {"digest": DIGEST, "registry": "public.ecr.aws/z6g0f8n7/eigenlayer-hourglass"}
     project.change(aggregator=theirs, executor=theirs)
     finished = project.run("release", "--version", "4", "--registry", "ghcr.io/me/avs", PATH=docker)
@@ -247,14 +243,14 @@ def _entrypoint(project: Project) -> list[str]:
     return json.loads(found[-1]) if found else []
 
 
-def test_what_is_kept_out_of_git_is_in_no_image() -> None:
+def test_git_ignored_files_are_in_no_image() -> None:
     """`.env` has the keys of DevKit's endpoints, and `release` pushes the image to where others pull it."""
     kept, ignored = ((TEMPLATE / name).read_text("utf-8").split() for name in (".gitignore", ".dockerignore"))
     # Git means such a name in every folder, Docker in the first.
     assert {f"**/{name.rstrip('/')}" for name in kept} <= set(ignored)
 
 
-def test_a_wheel_in_the_project_s_folder_can_be_what_the_image_installs() -> None:
+def test_a_wheel_in_the_projects_folder_can_be_what_the_image_installs() -> None:
     """`devkit avs build` has to work also where no index has the package."""
     before, _ = (TEMPLATE / "Dockerfile").read_text("utf-8").split("RUN pip install")
     assert "COPY requirements.txt *.whl ./" in before
@@ -300,7 +296,7 @@ def test_upgrade_replaces_scripts_adds_what_is_new_and_leaves_what_is_yours(
     assert "differs from the template: ./workflow.py" in finished.stderr
 
 
-def test_upgrade_of_no_project_is_refused(tmp_path: Path) -> None:
+def test_upgrade_of_no_project_is_rejected(tmp_path: Path) -> None:
     finished = subprocess.run(
         [str(TEMPLATE / ".devkit" / "scripts" / "upgrade"), str(tmp_path)],
         capture_output=True,

@@ -21,7 +21,7 @@ async def greet(ctx: Context) -> str:
 """
 
 
-def test_what_is_saved_runs_at_once_and_a_changed_definition_becomes_the_next_version(tmp_path: Path) -> None:
+def test_saved_edit_runs_at_once_and_a_changed_definition_becomes_the_next_version(tmp_path: Path) -> None:
     file = tmp_path / "greeting.py"
     file.write_text(SOURCE, "utf-8")
     with local_network(tmp_path, f"{file}:greeting", operators=2) as shell:

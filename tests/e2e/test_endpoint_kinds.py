@@ -20,7 +20,7 @@ ANNOUNCED = "new blocks are announced"
 
 
 @pytest.mark.parametrize("kind", ["ws", "ipc"])
-async def test_a_network_goes_on_when_its_chain_s_node_is_restarted(
+async def test_a_network_goes_on_when_its_chains_node_is_restarted(
     kind: Literal["ws", "ipc"], tmp_path: Path
 ) -> None:
     plan = NetworkPlan((OperatorPlan("operator-1", 100, (SPEC,)),), endpoint=kind)

@@ -82,7 +82,7 @@ def test_the_price_is_known_before_and_paid_by_register_and_execute(shell: Shell
     assert shown["credit in ether"] == _ether(_wei(earned) + PRICES.workflow_fee + MILLI_ETHER)
 
 
-def test_who_signed_claims_its_share_by_stake_and_takes_it_out(shell: Shell) -> None:
+def test_signer_claims_its_share_by_stake_and_withdraws_it(shell: Shell) -> None:
     execution = executed(shell)
     mine = ("--key", operator_key(shell, 1))
     (claimed,) = shell.run_json("fees", "claim", execution, "shout", *mine)
@@ -111,7 +111,7 @@ def test_dev_with_fees_charges_the_initiator_and_pays_the_operator(tmp_path: Pat
         assert _wei(earned) == TERMS.phase_fee * 3 // 4
 
 
-def test_anybody_claims_for_an_operator_and_nobody_for_somebody_else(shell: Shell) -> None:
+def test_anyone_can_claim_for_an_operator_but_not_for_another_account(shell: Shell) -> None:
     execution = executed(shell)
     (for_another,) = shell.run_json("fees", "claim", execution, "--operator", operator(shell, 1))
     assert for_another["claimed"], "there is no quorum without the first operator"
@@ -120,7 +120,7 @@ def test_anybody_claims_for_an_operator_and_nobody_for_somebody_else(shell: Shel
     assert "has no phase 'x'" in shell.run_failing("fees", "claim", execution, "x")
 
 
-def test_what_a_cancelled_execution_paid_is_its_payer_s_again(shell: Shell) -> None:
+def test_cancelled_execution_refunds_its_payer(shell: Shell) -> None:
     shell.run_json("workflow", "register", f"{GATES}:gates")
     before = _wei(shell.run_json("fees", "show")["credit in ether"])
     execution = shell.run_json("workflow", "execute", "gates", "--no-wait")["execution"]
@@ -176,14 +176,14 @@ def test_a_creator_provides_for_deliveries_and_the_aggregator_is_paid(shell: She
     assert "is not an amount" in shell.run_failing("fees", "allow", "much")
 
 
-def test_whoever_has_less_than_the_fees_is_told_before(shell: Shell) -> None:
+def test_payer_with_less_than_the_fees_gets_an_error_before_sending(shell: Shell) -> None:
     poor = "0x" + "4b" * 20
     report = shell.run_json("workflow", "validate", f"{SINGLE}:single", "--creator", poor, code=1)
     (text,) = [finding["text"] for finding in report["findings"] if finding["rule"] == "fees"]
     assert text.endswith("has 0 ETH, but the fees are 0.013 ETH.")
 
 
-def test_another_vault_than_the_machine_s_own_can_be_named_and_must_be_one(shell: Shell) -> None:
+def test_another_vault_than_the_machines_own_can_be_named_and_must_be_one(shell: Shell) -> None:
     own = shell.run_json("fees", "show")["vault"]
     assert shell.run_json("fees", "show", "--vault", own)["vault"] == own
     assert "returned an invalid response to" in shell.run("fees", "show", "--vault", RECEIVER).stderr

@@ -185,7 +185,7 @@ async def test_a_server_that_stores_nothing_is_named_everywhere_until_it_is_rest
 
 
 @pytest.mark.parametrize("place", [1, -1], ids=["agent", "aggregator"])
-async def test_a_node_with_another_node_s_bus_key_is_not_fit(watched: Watched, place: int) -> None:
+async def test_a_node_with_another_nodes_bus_key_is_not_fit(watched: Watched, place: int) -> None:
     node, own = watched.nodes[place], settings_of(watched.nodes[place])
     await node.process.stop(at_once=True)
     change(node, own | {"bus": settings_of(watched.nodes[0])["bus"]})

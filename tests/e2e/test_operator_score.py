@@ -104,7 +104,7 @@ async def until_late(play: LocalNetworkDriver, execution: ExecutionId, gate: Pat
     await play.until("the late answer", has_answered)
 
 
-async def test_the_silent_the_late_and_the_wrong_are_told_apart_by_the_bus_and_by_a_record_of_it(
+async def test_silent_late_and_wrong_operators_are_distinguished_on_the_bus_and_in_a_record(
     start: Start, workflows: Path, gate: Path
 ) -> None:
     play = await network_with_three_culprits(start, workflows, gate)

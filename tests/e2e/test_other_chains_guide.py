@@ -21,7 +21,7 @@ def deploy(shell: Shell, line: str, label: str) -> str:
     return found[1]
 
 
-def test_the_guide_does_what_it_says(tmp_path: Path) -> None:
+def test_guide_commands_have_the_documented_results(tmp_path: Path) -> None:
     serve, *lines = [line for block in blocks(GUIDE, "sh") for line in block.splitlines()]
     assert serve == "hourglass dev --chains 2 --workflow prices.py"
     register, policy_here, policy_there, feed_here, feed_there, again, execute, look_here, look_there = lines

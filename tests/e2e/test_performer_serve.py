@@ -115,7 +115,7 @@ def test_stock_clients_get_their_answer_byte_for_byte(served: tuple[int, subproc
     assert process.wait(TIMEOUT_S) == 0
 
 
-def test_what_is_under_way_ends_before_it_stops(
+def test_calls_in_flight_finish_before_the_server_stops(
     served: tuple[int, subprocess.Popen[str]], tmp_path: Path
 ) -> None:
     port, process = served
@@ -139,7 +139,9 @@ def test_what_is_under_way_ends_before_it_stops(
         (["two.py:one", "--listen", "nowhere"], "nowhere"),
     ],
 )
-def test_what_cannot_be_served_is_said_in_a_sentence(tmp_path: Path, arguments: list[str], said: str) -> None:
+def test_unservable_workflow_gets_a_one_sentence_error(
+    tmp_path: Path, arguments: list[str], said: str
+) -> None:
     source = "from hourglass import Workflow\none, two = Workflow('one'), Workflow('two')\n"
     task = "@one.task\nasync def answer(task) -> bytes:\n    return b''\n"
     (tmp_path / "two.py").write_text(source + task)

@@ -62,7 +62,7 @@ def tell_aggregator(node: LocalNode, web3signer: Web3Signer) -> None:
     path.write_text(yaml.safe_dump(found))
 
 
-async def test_keys_stay_with_their_signers_and_what_a_signer_says_falsely_goes_nowhere(
+async def test_remote_keys_stay_remote_and_a_false_signature_is_not_published(
     start: Start, witness: Witnessing, workflows: Path
 ) -> None:
     spec = f"{workflows / 'single.py'}:single"

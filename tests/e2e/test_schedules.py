@@ -232,7 +232,7 @@ async def test_each_event_starts_one_execution_and_a_forged_event_is_rejected() 
             assert await chain.balance(made.address) == left, "the stranger has paid for it"
 
 
-async def test_each_result_of_another_workflow_starts_one_execution_and_a_stranger_s_none() -> None:
+async def test_each_result_of_another_workflow_starts_one_execution_and_a_third_party_none() -> None:
     served = (f"{WORKFLOWS / 'after.py'}:oracle", f"{WORKFLOWS / 'after.py'}:desk")
     oracle, desk = map(load_workflow, served)
     plan = NetworkPlan((OperatorPlan("operator-1", 100, served),), pace={"turn_s": 1.0})

@@ -52,7 +52,7 @@ def pull_a_price(shell: Shell, lines: list[str], feed: str) -> None:
     assert "no answer" not in shown
 
 
-def test_the_guide_does_what_it_says(tmp_path: Path) -> None:
+def test_guide_commands_have_the_documented_results(tmp_path: Path) -> None:
     (serve,), start, (watch,), (deploy_policy, deploy), pull, push, (by_hand,) = (
         block.splitlines() for block in blocks(GUIDE, "sh")
     )

@@ -64,7 +64,7 @@ def test_a_new_project_does_on_the_chain_what_it_is_for(
 
 @pytest.mark.timeout(3 * TIMEOUT_S)
 @pytest.mark.parametrize("template", EFFECTS)
-def test_its_demo_tells_the_same_and_ends_by_itself(template: str, tmp_path: Path) -> None:
+def test_template_demo_prints_its_story_and_exits(template: str, tmp_path: Path) -> None:
     shown = run("demo", template, cwd=tmp_path)
     assert shown.returncode == 0, shown.stderr
     fault = FAULTS.get(template, "signed another value")

@@ -17,7 +17,7 @@ OPERATORS = {f"operator-{number}" for number in range(1, 6)}
 AGGREGATORS = {"aggregator-1", "aggregator-2"}
 
 
-async def test_one_trace_leads_from_the_contract_s_event_through_every_operator_to_the_receipt(
+async def test_one_trace_leads_from_the_contracts_event_through_every_operator_to_the_receipt(
     start: Start, workflows: Path
 ) -> None:
     async with collecting() as collector:

@@ -179,7 +179,7 @@ async def check_refusals(play: LocalNetworkDriver) -> None:
     assert await ask(play, "debug", "--timeout-analysis") == await ask(play, "debug") == []
 
 
-async def test_a_followed_workflow_tells_what_happens_as_it_happens(start: Start, workflows: Path) -> None:
+async def test_followed_workflow_prints_events_live(start: Start, workflows: Path) -> None:
     spec = f"{workflows / 'single.py'}:single"
     play = await start(spec)
     first = await play.execute(spec, b"x")

@@ -109,20 +109,20 @@ def test_a_workflow_that_no_operator_serves_is_a_warning_before_and_after_it_is_
     assert "No operator of set" not in shell.run("workflow", "register", f"{GATES}:gates").stderr
 
 
-def test_what_the_contract_would_refuse_is_found_before_anything_is_sent(shell: Shell) -> None:
+def test_definition_that_would_revert_is_reported_before_sending(shell: Shell) -> None:
     report = shell.run_json("workflow", "validate", f"{GATES}:demanding", code=1)
     assert rules(report, "error") == [("rich", "RequiredStakeNotMet"), ("nowhere", "TableMissing")]
     assert report["costs"]["register gas"] is None
     assert "RequiredStakeNotMet" in shell.run_failing("workflow", "register", f"{GATES}:demanding")
 
 
-def test_who_may_not_register_is_told_what_to_ask_for(shell: Shell) -> None:
+def test_unauthorized_registration_names_the_role_to_request(shell: Shell) -> None:
     report = shell.run_json("workflow", "validate", f"{GATES}:gates", "--creator", STRANGER, code=1)
     assert rules(report, "error") == [(None, "AccessControlUnauthorizedAccount")]
     assert "authorizeWorkflowCreator" in report["findings"][0]["text"]
 
 
-def test_what_registering_will_cost_is_known_before_and_true_after(shell: Shell) -> None:
+def test_registration_cost_estimate_matches_the_actual_cost(shell: Shell) -> None:
     before = shell.run_json("workflow", "validate", f"{GATES}:gates", "--trigger-source", ADMIN)
     after = shell.run_json("workflow", "register", f"{GATES}:gates", "--trigger-source", ADMIN, "--again")
     assert after["gas used"] == pytest.approx(before["costs"]["register gas"], rel=0.02)
@@ -175,7 +175,7 @@ def test_a_picture_is_written_to_a_file(shell: Shell) -> None:
     assert "gates.svg/x" in shell.run_failing("workflow", "graph", f"{GATES}:gates", "--out", "gates.svg/x")
 
 
-def test_a_workflow_that_nobody_registered_can_t_be_drawn(shell: Shell) -> None:
+def test_a_workflow_that_nobody_registered_cannot_be_drawn(shell: Shell) -> None:
     assert "has registered no workflow 'nothing'" in shell.run_failing("workflow", "graph", "nothing")
     assert "No workflow has the id 0x0101" in shell.run_failing("workflow", "graph", "0x" + "01" * 32)
     assert "No workflow has the id 0xzzzz" in shell.run_failing("workflow", "graph", "0x" + "zz" * 32)
@@ -206,9 +206,7 @@ def test_a_source_opens_a_gate_with_a_price_and_the_next_with_approvals(shell: S
     wait_until(shell, execution, 1, "COMPLETED")
 
 
-def test_what_the_network_did_is_exported_and_replays_in_a_folder_that_knows_no_network(
-    shell: Shell, tmp_path: Path
-) -> None:
+def test_exported_execution_replays_without_a_network(shell: Shell, tmp_path: Path) -> None:
     execution = started(shell)
     shell.run_json("workflow", "trigger", execution, "price", "--price", "5001")
     wait_until(shell, execution, 0, "COMPLETED")
@@ -244,7 +242,7 @@ def test_only_a_source_triggers_and_only_a_listed_signer_approves(shell: Shell) 
     assert f"{address_of(MALLORY)} is not an approver of phase" in refused
 
 
-def test_a_trigger_that_can_t_be_is_refused_with_the_reason(shell: Shell) -> None:
+def test_a_trigger_that_cannot_be_is_rejected_with_the_reason(shell: Shell) -> None:
     execution = started(shell)
     trigger = ("workflow", "trigger", execution)
     assert "has no phase 'prize'; it has 'price', 'release'" in shell.run_failing(

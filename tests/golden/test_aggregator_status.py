@@ -75,7 +75,7 @@ class Session:
         return json.dumps(build_attempt_status(self.session), indent=1).encode()
 
 
-def test_an_attempt_that_is_signed_outvoted_refused_and_late(same: Same) -> None:
+def test_an_attempt_that_is_signed_outvoted_rejected_and_late(same: Same) -> None:
     made = Session(samples.phase())
     made.refuse(4, "handler_failed")
     made.attest(b"another", [3])

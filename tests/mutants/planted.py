@@ -172,7 +172,7 @@ MUTANTS = (
         "hourglass/certificate/stake_tally.py",
         "        weights = self.table.operator(operator).weights\n",
         "        weights = tuple(\n            total // len(self.table.operators) for total in self.table.total_weights\n        )\n",
-        test="tests/unit/certificate/test_certificate.py::test_an_operator_s_latest_rounds_are_kept_so_that_a_lost_round_never_blocks_a_later_one",
+        test="tests/unit/certificate/test_certificate.py::test_an_operators_latest_rounds_are_kept_so_that_a_lost_round_never_blocks_a_later_one",
     ),
     Mutant(
         "the threshold is halved",
@@ -188,7 +188,7 @@ MUTANTS = (
         "hourglass/certificate/stake_tally.py",
         "            if quorum_reached(self.stake_of(digest), self.table.total_weights, self.threshold)",
         "            if self.stake_of(digest)[0] == self.table.total_weights[0]",
-        test="tests/unit/certificate/test_certificate.py::test_an_operator_s_latest_rounds_are_kept_so_that_a_lost_round_never_blocks_a_later_one",
+        test="tests/unit/certificate/test_certificate.py::test_an_operators_latest_rounds_are_kept_so_that_a_lost_round_never_blocks_a_later_one",
     ),
     Mutant(
         "bad signers are not named",
@@ -196,7 +196,7 @@ MUTANTS = (
         "hourglass/certificate/certification.py",
         "            return BadSignatures(tuple(operators[index] for index in bad))",
         "            return BadSignatures(tuple(operators[index] for index in bad if index < 0))",
-        test="tests/unit/certificate/test_curves.py::test_those_who_signed_something_else_are_named",
+        test="tests/unit/certificate/test_curves.py::test_signers_of_another_message_are_identified",
     ),
     Mutant(
         "everybody is blamed",
@@ -204,7 +204,7 @@ MUTANTS = (
         "hourglass/certificate/certification.py",
         "            return BadSignatures(tuple(operators[index] for index in bad))",
         "            return BadSignatures(operators)",
-        test="tests/unit/certificate/test_curves.py::test_those_who_signed_something_else_are_named",
+        test="tests/unit/certificate/test_curves.py::test_signers_of_another_message_are_identified",
     ),
     Mutant(
         "points are not checked",
@@ -212,7 +212,7 @@ MUTANTS = (
         "hourglass/certificate/certification.py",
         "            return G1Point.from_bytes(data)",
         "            return G1Point(int.from_bytes(data[:32], 'big'), int.from_bytes(data[32:], 'big'))",
-        test="tests/unit/certificate/test_curves.py::test_a_signature_of_the_other_curve_s_length_is_none",
+        test="tests/unit/certificate/test_curves.py::test_a_signature_of_the_other_curves_length_is_none",
     ),
     Mutant(
         "an agent does not check its inputs",
@@ -244,7 +244,7 @@ MUTANTS = (
         CHECKS,
         "    if set_key is None:\n        return Rejection(Reason.NOT_A_MEMBER, operator)",
         "    if set_key is None:\n        return None",
-        test="tests/unit/agent/test_duty.py::test_an_observation_by_somebody_outside_the_operator_table_is_refused",
+        test="tests/unit/agent/test_duty.py::test_an_observation_by_somebody_outside_the_operator_table_is_rejected",
     ),
     Mutant(
         "a second proposal in one round is accepted",
@@ -260,7 +260,7 @@ MUTANTS = (
         SERIES,
         "def check_no_ticks_omitted(",
         "def check_no_ticks_omitted(*_: object) -> None:\n    return None\n\n\ndef _check_no_ticks_omitted(",
-        test="tests/unit/agent/test_series_duty.py::test_series_proposal_that_omits_a_certified_tick_is_refused",
+        test="tests/unit/agent/test_series_duty.py::test_series_proposal_that_omits_a_certified_tick_is_rejected",
     ),
     Mutant(
         "tick certificates are not verified",
@@ -284,7 +284,7 @@ MUTANTS = (
         "aggregator/attempt/pacing.py",
         "        is_time = now >= self.next_request_at",
         "        is_time = now >= self.next_request_at and self._result_backoff == 1",
-        test="tests/unit/aggregator/test_session.py::test_those_who_are_missing_are_asked_again_and_nobody_else",
+        test="tests/unit/aggregator/test_session.py::test_only_missing_operators_are_requested_again",
     ),
     Mutant(
         "a failed submission is not retried",
@@ -324,7 +324,7 @@ MUTANTS = (
         CHECKS,
         "        == expected\n        == proposal.aggregator,",
         "        == proposal.aggregator,",
-        test="tests/unit/agent/test_duty.py::test_a_proposal_by_an_aggregator_whose_turn_it_is_not_is_refused",
+        test="tests/unit/agent/test_duty.py::test_proposal_from_a_non_leader_is_rejected",
     ),
     Mutant(
         "an aggregator accepts signatures for other slots",
@@ -332,7 +332,7 @@ MUTANTS = (
         RESPONSES,
         "        if slot != self.slot:\n            return Reason.WRONG_ATTEMPT\n",
         "",
-        test="tests/unit/aggregator/test_session.py::test_a_bad_attestation_is_refused_with_its_own_reason_and_stops_nothing",
+        test="tests/unit/aggregator/test_session.py::test_a_bad_attestation_is_rejected_with_its_own_reason_and_stops_nothing",
     ),
     Mutant(
         "another result is submitted",
@@ -356,7 +356,7 @@ MUTANTS = (
         KIND_OF_WORK,
         "            progress.is_in_flight = False\n",
         "",
-        test="tests/unit/aggregator/test_kinds_of_work.py::test_what_fails_is_tried_ever_later_and_stops_nothing_else",
+        test="tests/unit/aggregator/test_kinds_of_work.py::test_failing_item_is_retried_with_backoff_and_blocks_no_other",
     ),
     # Transactions
     Mutant(
@@ -390,7 +390,7 @@ MUTANTS = (
         SUBJECTS,
         "    if str(subject_of(message)) != subject:",
         "    if subject_of(message).verb != Subject.parse(subject).verb:",
-        test="tests/unit/messages/test_wire.py::test_a_message_on_another_s_subject_is_refused",
+        test="tests/unit/messages/test_wire.py::test_a_message_on_anothers_subject_is_rejected",
     ),
     Mutant(
         "every node may listen to all inboxes",
@@ -423,7 +423,7 @@ MUTANTS = (
         EXECUTION_LIST,
         "    start = (page - 1) * PAGE_SIZE",
         "    start = page * PAGE_SIZE",
-        test="tests/unit/aggregator/test_execution_list.py::test_the_newest_come_first_a_page_at_a_time",
+        test="tests/unit/aggregator/test_execution_list.py::test_the_latest_come_first_a_page_at_a_time",
     ),
     # Commands
     Mutant(
@@ -440,7 +440,7 @@ MUTANTS = (
         EXIT_CODES,
         "    if isinstance(error, RevertedError):\n        return Exit.USAGE\n",
         "",
-        test="tests/unit/cli/common/test_exit_codes.py::test_what_the_user_can_correct_is_told_apart_from_what_can_t_be_reached",
+        test="tests/unit/cli/common/test_exit_codes.py::test_user_errors_and_unreachable_services_have_distinct_exit_codes",
     ),
     Mutant(
         "a result is reported before it is final",
@@ -464,7 +464,7 @@ MUTANTS = (
         "aggregator/extensions/delivery/jobs/report_signatures.py",
         "        collection.invalid_signers.update(certified.operators)\n",
         "",
-        test="tests/unit/aggregator/extensions/delivery/test_report_signatures.py::test_whoever_sends_bad_signatures_without_end_holds_up_nothing",
+        test="tests/unit/aggregator/extensions/delivery/test_report_signatures.py::test_flood_of_bad_signatures_blocks_nothing",
     ),
     Mutant(
         "a destination chain's failure is blamed on the consumer",
@@ -472,7 +472,7 @@ MUTANTS = (
         "hourglass/extensions/delivery/contracts/remote_deliveries.py",
         "            if isinstance(found, DeliveryRefusal) and found.reason not in VERDICTS_ON_RESULT:",
         "            if isinstance(found, DeliveryRefusal) and found.reason is None:",
-        test="tests/integration/extensions/delivery/test_reports.py::test_what_the_contract_refuses_is_told_by_name",
+        test="tests/integration/extensions/delivery/test_reports.py::test_revert_is_reported_by_its_error_name",
     ),
     # Releases
     Mutant(

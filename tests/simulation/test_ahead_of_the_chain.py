@@ -74,7 +74,7 @@ def played(story: Story = _nothing) -> tuple[SeedResult, list[int]]:
     return result, blocks
 
 
-def test_one_block_takes_all_phases_and_the_consumer_acts_in_it() -> None:
+def test_all_phases_and_the_delivery_fit_in_one_block() -> None:
     result, blocks = played()
     assert blocks == [1, 1, 1]
     assert (result.counts.speculative, result.counts.speculation_discarded, result.counts.duplicates) == (
@@ -116,7 +116,7 @@ def test_an_aggregator_that_withholds_what_it_has_certified_is_replaced_as_ever(
     assert result.counts.completed == 2
 
 
-def test_where_nobody_can_foretell_a_phase_it_takes_a_block_of_its_own(
+def test_phase_without_speculation_takes_its_own_block(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async def unknown(*_: object) -> None:

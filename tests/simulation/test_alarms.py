@@ -202,7 +202,7 @@ def test_a_stream_whose_action_would_be_rejected_is_disarmed_until_it_restarts(c
     simulate(keeper(list, is_scheduled=True), 0, disarm_and_restart)
 
 
-def test_a_stream_is_disarmed_while_its_consumer_s_policy_does_not_trust_its_version() -> None:
+def test_a_stream_is_disarmed_while_its_consumers_policy_does_not_trust_its_version() -> None:
     async def retire_and_admit(run: Run) -> None:
         ledger, trusted = run.network.ledger, set[bytes]()
         ledger.contracts = build_mock_contracts(

@@ -140,7 +140,7 @@ async def test_a_watch_a_delivery_and_a_result_serve_such_conditions_as_any_othe
     ],
 )
 @on_virtual_time
-async def test_what_is_no_condition_is_refused_with_its_reason(when: Any, reason: str, said: str) -> None:
+async def test_invalid_condition_is_rejected_with_its_reason(when: Any, reason: str, said: str) -> None:
     wrong = Workflow("wrong")
 
     @wrong.conditional(operator_set=1, threshold="66.67%", timeout=600, when=when)

@@ -159,7 +159,7 @@ async def test_nodes_tell_prometheus_every_metric_that_is_documented(network: Me
             assert family.samples or metric.name in MAY_BE_EMPTY, metric.name
 
 
-async def test_what_a_phase_was_is_counted(network: MemoryNetwork) -> None:
+async def test_completed_phase_is_counted_in_the_metrics(network: MemoryNetwork) -> None:
     GATE.may_end.set()
     await network.result(await network.execute(), answer)
     agent, aggregator = ports(network)
@@ -182,7 +182,7 @@ async def test_what_a_phase_was_is_counted(network: MemoryNetwork) -> None:
     assert await value(agent, "hourglass_agent_refusals_total", reason="would_equivocate") == 0
 
 
-async def test_who_signs_is_told_once_there_are_enough_phases_to_judge_by(network: MemoryNetwork) -> None:
+async def test_participation_is_exported_once_there_are_enough_phases(network: MemoryNetwork) -> None:
     GATE.may_end.set()
     _, aggregator = ports(network)
     for _ in range(MIN_PHASE_SAMPLES):
@@ -214,7 +214,7 @@ async def test_who_is_silent_is_seen_also_where_nothing_is_decided_without_it(ne
     assert shares == [1, 1, 1, 1, 0]
 
 
-async def test_a_phase_is_at_risk_as_soon_as_somebody_it_needs_takes_longer_than_ever(
+async def test_phase_is_at_risk_once_a_required_operator_is_unusually_slow(
     network: MemoryNetwork,
 ) -> None:
     GATE.may_end.set()
@@ -262,7 +262,7 @@ async def test_who_is_not_there_is_not_well() -> None:
     assert "is not responding" in said
 
 
-async def test_an_agent_told_to_stop_takes_nothing_new_and_signs_and_publishes_what_it_has_begun(
+async def test_stopping_agent_accepts_nothing_new_and_finishes_work_in_flight(
     network: MemoryNetwork,
 ) -> None:
     execution = await network.execute()
@@ -304,7 +304,7 @@ async def test_an_aggregator_told_to_stop_sees_its_transaction_through(network: 
     assert await network.result(execution, answer) == 42
 
 
-async def test_an_aggregator_told_to_stop_leaves_what_it_has_not_sent_to_another(
+async def test_stopping_aggregator_leaves_unsent_results_to_another(
     network: MemoryNetwork,
 ) -> None:
     execution = await network.execute()

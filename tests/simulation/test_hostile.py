@@ -52,7 +52,7 @@ async def pass_ticks(network: MemoryNetwork, execution: ExecutionId, ticks: int)
 
 
 @on_virtual_time
-async def test_a_series_ends_in_time_where_the_execution_s_deadline_comes_before_its_last_ticks() -> None:
+async def test_a_series_ends_in_time_where_the_executions_deadline_comes_before_its_last_ticks() -> None:
     workflow = monitor(updates=12, execution_timeout_s=250)
     async with memory_network(workflow) as network:
         execution = await network.execute()

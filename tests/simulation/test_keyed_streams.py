@@ -65,7 +65,7 @@ async def test_bad_values_and_a_byzantine_operator_affect_no_other_key() -> None
 
 
 @on_virtual_time
-async def test_more_keys_than_declared_are_refused() -> None:
+async def test_more_keys_than_declared_are_rejected() -> None:
     async with memory_network(perps({"a": 1, "b": 2}, max_keys=2)) as network:
         await network.execute()
         responses = network.hub.streams["RESPONSES"]

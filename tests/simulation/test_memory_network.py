@@ -138,7 +138,7 @@ async def test_executions_complete_despite_dropped_duplicated_and_delayed_messag
 
 
 @on_virtual_time
-async def test_the_largest_minority_of_liars_changes_nothing() -> None:
+async def test_the_largest_minority_of_byzantine_nodes_changes_nothing() -> None:
     async with memory_network(HONEST, others={1: LYING, 4: LYING}) as network:
         execution = await network.execute(b"seven")
         assert 1_000 <= await network.result(execution, agree) < 1_010
@@ -293,7 +293,7 @@ async def test_a_phase_that_a_reorg_starts_at_another_time_is_worked_by_that_tim
 
 
 @on_virtual_time
-async def test_an_aggregator_that_is_listed_in_another_s_place_takes_up_what_is_open(
+async def test_an_aggregator_that_is_listed_in_anothers_place_takes_up_what_is_open(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(turns, "ALLOWLIST_POLL_INTERVAL_S", 0.1)
@@ -328,7 +328,7 @@ async def test_an_aggregator_that_is_listed_in_another_s_place_takes_up_what_is_
 
 
 @on_virtual_time
-async def test_a_test_that_waits_in_vain_is_told_where_the_execution_stands_and_why() -> None:
+async def test_wait_timeout_reports_the_executions_state_and_cause() -> None:
     failing, common = Workflow("failing"), cast("Any", SET)
 
     @failing.immediate(**common)

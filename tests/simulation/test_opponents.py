@@ -51,7 +51,7 @@ def test_an_event_that_was_started_too_early_and_never_again_is_noticed(
 
 
 @pytest.mark.slow
-def test_a_stranger_s_result_that_a_contract_acts_on_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_third_party_result_that_a_contract_acts_on_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(delivery_rules, "_check_cre_receiver_rules", lambda *_: None)
     violations = simulate(plan(FaultKind.STRANGERS_RESULTS), 1).violations
     assert "A CRE receiver accepted the result of a third party's execution." in violations

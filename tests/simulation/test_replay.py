@@ -100,7 +100,7 @@ async def test_a_timed_out_attempt_replays_as_one_without_a_quorum_and_the_next_
 
 
 @on_virtual_time
-async def test_where_the_bus_was_wiped_the_chain_s_part_replays_and_the_gap_is_named() -> None:
+async def test_where_the_bus_was_wiped_the_chains_part_replays_and_the_gap_is_named() -> None:
     workflow = Workflow("wiped")
 
     @workflow.coordination(operator_set=1, threshold="66.67%", timeout=60, reduce=stake_weighted_median)
@@ -127,9 +127,7 @@ async def test_where_the_bus_was_wiped_the_chain_s_part_replays_and_the_gap_is_n
 
 
 @on_virtual_time
-async def test_an_author_s_own_reducer_replays_with_its_code_and_a_trigger_s_data_is_among_the_inputs() -> (
-    None
-):
+async def test_an_authors_own_reducer_replays_with_its_code_and_a_triggers_data_is_among_the_inputs() -> None:
     workflow = Workflow("own-code")
 
     @reducer("furthest")
@@ -183,7 +181,7 @@ async def test_an_execution_can_be_recorded_while_it_runs() -> None:
 
 
 @on_virtual_time
-async def test_new_code_whose_long_result_differs_at_its_end_is_told_where() -> None:
+async def test_replay_locates_a_difference_at_the_end_of_a_long_result() -> None:
     def written(end: str) -> Workflow:
         workflow = Workflow("long")
 
@@ -204,7 +202,7 @@ async def test_new_code_whose_long_result_differs_at_its_end_is_told_where() -> 
 
 
 @on_virtual_time
-async def test_what_a_handler_read_from_the_chain_is_read_again_as_of_the_same_block() -> None:
+async def test_replay_repeats_chain_reads_at_the_same_block() -> None:
     token, paid = Address(b"\x70" * 20), "Paid(uint256)"
     workflow = Workflow("reader")
 

@@ -20,7 +20,7 @@ async def answer(ctx: Context) -> int:
     return 1
 
 
-async def test_only_what_can_be_asked_for_is_looked_up() -> None:
+async def test_malformed_report_request_gets_400() -> None:
     async with memory_network(plain) as network, aiohttp.ClientSession() as session:
         await eventually(lambda: network.aggregator_nodes)
         url = f"http://127.0.0.1:{network.aggregator_nodes[0].port}"

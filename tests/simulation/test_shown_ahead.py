@@ -69,7 +69,7 @@ async def rows_of(network: MemoryNetwork, execution: ExecutionId) -> list[dict[s
 
 
 @on_virtual_time_with_http
-async def test_what_is_certified_or_worked_ahead_of_its_start_is_shown_as_such(
+async def test_speculative_phases_are_shown_as_speculative(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     gate = asyncio.Event()

@@ -49,7 +49,7 @@ def test_schedules_delay_no_phase(seed: int) -> None:
 
 
 @pytest.mark.slow
-def test_an_event_that_nobody_looks_for_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unwatched_event_is_reported_as_a_violation(monkeypatch: pytest.MonkeyPatch) -> None:
     happened = LogBasedSchedules.scan_events
 
     async def all_but_the_first(self: LogBasedSchedules, *asked: Any) -> EventScan:

@@ -242,7 +242,7 @@ def test_shrinking_finds_exactly_the_faults_that_matter(numbers: set[int], data:
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-def test_a_broken_promise_is_shortened_and_told_with_the_command_that_repeats_it(
+def test_violation_is_minimized_and_reported_with_its_reproduction_command(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     look = InvariantChecker.check_new_blocks
@@ -326,6 +326,6 @@ def test_the_report_names_what_happened() -> None:
     assert "| seeds with invariant violations | 0 |" in page
 
 
-def test_a_fault_says_what_it_is() -> None:
+def test_fault_describes_itself() -> None:
     fault = InjectedFault(3, 1.5, FaultKind.REORG, 2.0, 7, 0.5)
     assert "a reorg replaces recent blocks" in str(fault)

@@ -108,7 +108,7 @@ def test_aggregator_handles_a_new_phase_first_and_then_older_open_phases(most_bl
     run_simulated(main, 0)
 
 
-def test_what_is_known_in_the_end_is_what_a_whole_read_gives() -> None:
+def test_backfilled_history_equals_a_full_read() -> None:
     async def main() -> None:
         async with old_chain() as old:
             endpoint = CountingChain(old.ledger)

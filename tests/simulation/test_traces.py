@@ -100,7 +100,7 @@ async def test_traces_contain_neither_payload_nor_result() -> None:
 
 
 @on_virtual_time_with_http
-async def test_waiting_for_a_condition_is_told_once_however_often_it_is_looked_at() -> None:
+async def test_condition_wait_is_traced_once_despite_repeated_polls() -> None:
     workflow = Workflow("watched")
 
     async def see(ctx: Context) -> int:
@@ -138,7 +138,7 @@ async def test_collector_outage_blocks_no_execution_and_each_node_warns_once() -
 
 
 @pytest.mark.processes
-def test_nodes_that_tell_nobody_do_not_load_opentelemetry() -> None:
+def test_nodes_without_tracing_do_not_import_opentelemetry() -> None:
     code = "import sys, agent.node, aggregator.node; print(*(one for one in sys.modules if 'opentelemetry' in one))"
     run = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert run.stdout.strip() == ""

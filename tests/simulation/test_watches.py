@@ -65,7 +65,7 @@ def test_a_call_of_2000_bytes_survives_a_restart_of_every_node() -> None:
     }
 
 
-def test_a_call_that_is_too_long_is_refused_and_the_service_is_not_healthy() -> None:
+def test_a_call_that_is_too_long_is_rejected_and_the_service_is_not_healthy() -> None:
     async def script(run: Run) -> None:
         await until(90)
         assert await read_verdict(run) == ("unhealthy", "stream_stalled")

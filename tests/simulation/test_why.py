@@ -34,7 +34,7 @@ def reasons(answer: Explanation) -> dict[Address, str]:
     return {miss.operator: miss.problem.code for miss in answer.verdict.misses}
 
 
-async def test_each_operator_s_own_reason_is_named_while_the_phase_is_open_and_after_its_end() -> None:
+async def test_each_operators_own_reason_is_named_while_the_phase_is_open_and_after_its_end() -> None:
     async with hurt_network() as (stage, execution):
         who = stage.network.operators
         expected = {who[index]: reason.code for index, reason in FAULTS.values()}

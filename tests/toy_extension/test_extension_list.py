@@ -54,7 +54,7 @@ async def test_added_extension_runs_its_job_metric_and_route(monkeypatch: pytest
         assert "\nhourglass_aggregator_payload_bytes 5.0\n" in await get(api, "/metrics")
 
 
-async def test_extension_route_has_the_api_s_access_control(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_extension_route_has_the_apis_access_control(monkeypatch: pytest.MonkeyPatch) -> None:
     async with network_with([PayloadSizes], monkeypatch) as (_, api):
         for path in ("/status", "/payloads"):
             async with api.get(path, headers={"Host": "website.example"}) as response:

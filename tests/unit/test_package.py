@@ -52,7 +52,7 @@ assert not {"agent", "aggregator", "typer", "hourglass.cli"} & sys.modules.keys(
     subprocess.run([sys.executable, "-c", program], check=True)
 
 
-def test_the_command_and_the_chart_have_the_package_s_version() -> None:
+def test_the_command_and_the_chart_have_the_packages_version() -> None:
     assert CliRunner().invoke(app, ["--version"]).stdout == f"{hourglass.__version__}\n"
     chart = yaml.safe_load((ROOT / "deploy" / "helm" / "hourglass" / "Chart.yaml").read_text("utf-8"))
     assert (chart["version"], chart["appVersion"]) == (hourglass.__version__,) * 2

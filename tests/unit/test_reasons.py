@@ -51,7 +51,7 @@ def test_a_code_of_a_later_release_is_no_error() -> None:
     assert reason_by_code("moon_phase") is None
 
 
-def test_an_error_says_what_happened_and_what_to_do_next() -> None:
+def test_error_states_its_cause_and_remedy() -> None:
     error = HourglassError(Reason.LATE, "By 3 s.")
     assert str(error) == f"{Reason.LATE.summary} By 3 s. → {Reason.LATE.advice}"
     assert isinstance(DefinitionError("x"), ValueError)

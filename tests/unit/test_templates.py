@@ -217,7 +217,7 @@ def test_a_real_network_needs_a_choice_of_minimum_stake(tmp_path: Path) -> None:
     assert len({policy_code(policy.model_copy(update={"min_stake": n}), network) for n in (0, 5)}) == 2
 
 
-def test_a_folder_in_use_and_names_that_nothing_can_have_are_refused(tmp_path: Path) -> None:
+def test_a_folder_in_use_and_names_that_nothing_can_have_are_rejected(tmp_path: Path) -> None:
     (tmp_path / "mine").mkdir()
     (tmp_path / "mine" / "workflow.py").touch()
     for folder, template, reason in (

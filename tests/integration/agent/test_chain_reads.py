@@ -148,7 +148,7 @@ async def test_reads_have_limits(reading) -> None:
         assert BlockNumber(chain.block) == chain.block
 
 
-async def test_an_endpoint_that_goes_on_refusing_is_named_before_the_handler_s_time_is_over(
+async def test_an_endpoint_that_goes_on_rejecting_is_named_before_the_handlers_time_is_over(
     reading, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("agent.reading.chain_reads.RETRY_TIMEOUT_S", 0.6)

@@ -88,7 +88,7 @@ async def test_an_edited_module_is_at_work_at_once_and_what_had_begun_ends_with_
         assert (said["files"], said["redefined"]) == ((f"{author.folder}/helper.py",), [])
 
 
-async def test_a_mistake_is_told_with_its_line_and_the_old_code_goes_on_until_it_is_mended(
+async def test_broken_edit_is_reported_with_its_line_and_old_code_runs_until_fixed(
     author: Author,
 ) -> None:
     spec, files = f"{author.folder}/edited.py:wf", CodeFiles(reload=True)
@@ -123,7 +123,7 @@ async def test_a_change_of_the_definition_is_told(author: Author) -> None:
         assert logged[0]["redefined"] == [spec]
 
 
-async def test_who_does_not_reload_says_that_its_code_is_old(
+async def test_agent_without_reloading_reports_outdated_code(
     author: Author, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("agent.performers.code_files.POLL_INTERVAL_S", 0.05)

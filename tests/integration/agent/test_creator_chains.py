@@ -302,7 +302,7 @@ async def test_reads_stop_once_the_byte_limit_is_spent() -> None:
     assert len(queries) <= MAX_CONCURRENT_READS
 
 
-async def test_spent_budget_refuses_requests_after_a_bounded_wait() -> None:
+async def test_spent_budget_rejects_requests_after_a_bounded_wait() -> None:
     rpc, few_requests, few_bytes = AsyncMock(), ChainBudget(0.01), ChainBudget(100)
     await BudgetedRpc(rpc, few_requests, 1).request("eth_call")
     with pytest.raises(TimeoutError):

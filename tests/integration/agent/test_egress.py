@@ -222,7 +222,7 @@ async def test_credentials_do_not_follow_a_redirect_to_another_host(world: World
         {5: -1},
     ],
 )
-async def test_invalid_message_is_refused(world: World, changes: dict[int, Any]) -> None:
+async def test_invalid_message_is_rejected(world: World, changes: dict[int, Any]) -> None:
     valid: list[Any] = ["GET", world.url(), [], b"", None, None]
     message = [changes.get(index, item) for index, item in enumerate(valid)]
     reply = await Egress(HOSTS, [], world.gateway()).serve(message, inf)
@@ -264,7 +264,7 @@ async def test_response_limit_applies_after_decompression(world: World, compress
 
 
 @pytest.mark.parametrize("size", [101, 2**20 + 1])
-async def test_large_request_is_refused(world: World, size: int) -> None:
+async def test_large_request_is_rejected(world: World, size: int) -> None:
     request = world.client(max_request_bytes=100).post(world.url(), content=bytes(size))
     assert await refusal(request) is Reason.HTTP_LIMIT_EXCEEDED
 
@@ -611,7 +611,7 @@ async def test_echo_is_scrubbed_across_search_windows(world: World, before_bound
     assert (await world.client().get(world.url())).text == f"{padding}{KEY}."
 
 
-async def test_endless_echo_is_refused(world: World) -> None:
+async def test_endless_echo_is_rejected(world: World) -> None:
     world.replies = [web.Response(text=VALUE * 10_001)]
     assert await refusal(world.client().get(world.url())) is Reason.HTTP_LIMIT_EXCEEDED
 

@@ -391,7 +391,7 @@ async def test_post_that_went_through_the_tunnel_is_not_retried(world: World) ->
         assert (reply["reason"], len(world.seen)) == ("http_failed", count)
 
 
-def test_squid_rules_in_the_guide_refuse_what_the_guard_refuses() -> None:
+def test_squid_rules_in_the_guide_reject_what_the_guard_rejects() -> None:
     (rules,) = [block for block in blocks("docs/operators/secrets-and-egress.md", "text") if "acl " in block]
     denied = [ip_network(word) for line in rules.splitlines() for word in line.split()[3:]]
     # A connection to `::` reaches the proxy's own machine.

@@ -63,18 +63,18 @@ async def refused(
 # ── What it is given ──────────────────────────────────────────────────────────────────────────────────
 
 
-async def test_a_plain_task_s_payload_reaches_the_performer_untouched(address: str, connect: Open) -> None:
+async def test_a_plain_tasks_payload_reaches_the_performer_untouched(address: str, connect: Open) -> None:
     performer = await connect(address)
     for payload in (b'{"numberToBeSquared":"4"}', b"", bytes(range(256)), bytes(131_072)):
         assert await performer.perform(task(payload), TIMEOUT_S) == payload[::-1]
 
 
-async def test_a_task_s_id_is_its_hash_as_text(address: str, connect: Open) -> None:
+async def test_a_tasks_id_is_its_hash_as_text(address: str, connect: Open) -> None:
     performer = await connect(address)
     assert await performer.perform(task(b"id"), TIMEOUT_S) == b"0x" + TASK_HASH.hex().encode()
 
 
-async def test_one_performer_tells_phases_from_tasks(address: str, connect: Open) -> None:
+async def test_one_performer_distinguishes_phases_from_tasks(address: str, connect: Open) -> None:
     performer = await connect(address)
     assert await performer.perform(phase(), TIMEOUT_S) == b"payload by phase"
     assert await performer.perform(phase(PhaseType.COORDINATION), TIMEOUT_S) == word(107)
@@ -93,7 +93,7 @@ async def test_a_tick_comes_with_the_wish_to_stop(address: str, connect: Open) -
         assert TickValue.decode(seen) == TickValue(stops, word(tick))
 
 
-async def test_conditions_and_reducers_are_the_agent_s(address: str, connect: Open) -> None:
+async def test_conditions_and_reducers_are_the_agents(address: str, connect: Open) -> None:
     performer = await connect(address)
     assert await performer.watch(phase(PhaseType.CONDITIONAL), TIMEOUT_S) is None
     with pytest.raises(HandlerError, match="list the workflow under `workflows`"):
@@ -104,7 +104,7 @@ async def test_conditions_and_reducers_are_the_agent_s(address: str, connect: Op
     assert await performer.reduce(Reduction(bytes(32), PhaseIndex(0), agreed, ticks), TIMEOUT_S) == word(4)
 
 
-async def test_a_hundred_tasks_are_under_way_at_once(address: str, connect: Open) -> None:
+async def test_a_hundred_tasks_are_in_flight_at_once(address: str, connect: Open) -> None:
     performer = await connect(address)
     works = [task(b"%d" % n, execution_id=ExecutionId(bytes([n]) * 32)) for n in range(100)]
     async with asyncio.timeout(TIMEOUT_S):
@@ -112,7 +112,7 @@ async def test_a_hundred_tasks_are_under_way_at_once(address: str, connect: Open
     assert results == [work.payload[::-1] for work in works]
 
 
-async def test_it_is_told_to_start_once_for_each_connection() -> None:
+async def test_start_request_is_sent_once_per_connection() -> None:
     with foreign_performer() as (where, _):
         for connections in (1, 2):
             config = PerformerConfig(address=where, health_interval_s=0.001)
@@ -123,7 +123,7 @@ async def test_it_is_told_to_start_once_for_each_connection() -> None:
                 assert await performer.perform(task(b"synced"), TIMEOUT_S) == str(connections).encode()
 
 
-async def test_one_that_takes_longer_to_start_than_work_waits_is_told_once_and_then_used(
+async def test_slow_starting_performer_gets_one_start_request_and_is_then_used(
     connect: Open,
 ) -> None:
     with foreign_performer(SYNC_S="3") as (where, _):
@@ -148,12 +148,12 @@ async def test_a_performer_that_lacks_what_is_optional_is_used(lacking: str, con
 
 
 @pytest.mark.parametrize("verb", [b"wrong-id", b"no-id"])
-async def test_an_answer_for_another_task_is_refused(address: str, connect: Open, verb: bytes) -> None:
+async def test_an_answer_for_another_task_is_rejected(address: str, connect: Open, verb: bytes) -> None:
     error = await refused(await connect(address), task(verb))
     assert error.reason is Reason.PERFORMER_WRONG_ANSWER
 
 
-async def test_an_answer_beyond_all_limits_is_refused(address: str, connect: Open) -> None:
+async def test_an_answer_beyond_all_limits_is_rejected(address: str, connect: Open) -> None:
     performer = await connect(address)
     assert len(await performer.perform(task(b"large 1500000"), TIMEOUT_S)) == 1_500_000
     error = await refused(performer, task(b"large %d" % MAX_MESSAGE_BYTES))
@@ -168,13 +168,13 @@ async def test_a_task_that_poses_as_a_phase_never_reaches_the_performer(address:
     assert int(await performer.perform(task(b"calls"), TIMEOUT_S)) == before + 1
 
 
-async def test_a_tick_with_a_depth_is_refused(address: str, connect: Open) -> None:
+async def test_a_tick_with_a_depth_is_rejected(address: str, connect: Open) -> None:
     metadata = encode_continuous_metadata(12, 1, "block_depth=3 majority")
     work = replace(phase(PhaseType.CONTINUOUS, tick=Tick(1)), metadata=metadata)
     assert (await refused(await connect(address), work)).reason is Reason.PERFORMER_UNSUITED
 
 
-async def test_a_tick_without_its_first_byte_is_refused(address: str, connect: Open) -> None:
+async def test_a_tick_without_its_first_byte_is_rejected(address: str, connect: Open) -> None:
     bare = phase(PhaseType.CONTINUOUS, tick=Tick(1), payload=b"bare")
     error = await refused(await connect(address), bare)
     assert error.reason is Reason.PERFORMER_WRONG_ANSWER
@@ -193,7 +193,7 @@ async def test_a_tick_without_its_first_byte_is_refused(address: str, connect: O
         (b"PERMISSION_DENIED", Reason.PERFORMER_UNSUITED),
     ],
 )
-async def test_a_status_is_told_apart_and_nothing_is_asked_twice(
+async def test_error_status_maps_to_its_reason_and_is_not_retried(
     address: str, connect: Open, status: bytes, reason: Reason
 ) -> None:
     performer = await connect(address)
@@ -208,7 +208,7 @@ async def test_a_status_is_told_apart_and_nothing_is_asked_twice(
 # ── Time ──────────────────────────────────────────────────────────────────────────────────────────────
 
 
-async def test_the_deadline_is_the_work_s_own(address: str, connect: Open) -> None:
+async def test_the_deadline_is_the_works_own(address: str, connect: Open) -> None:
     performer = await connect(address)
     await performer.perform(task(b"x"), TIMEOUT_S)  # connects
     error = await refused(performer, task(b"sleep 3"), timeout_s=0.5)
@@ -236,13 +236,13 @@ async def test_giving_up_reaches_the_call(address: str, connect: Open) -> None:
 # ── A performer that is not there ─────────────────────────────────────────────────────────────────────
 
 
-async def test_nobody_there_is_said_so_in_time(connect: Open) -> None:
+async def test_unreachable_performer_fails_within_the_call_timeout(connect: Open) -> None:
     performer = await connect(CLOSED_ADDRESS)
     error = await refused(performer, task(b"x"), timeout_s=0.7)
     assert error.reason is Reason.PERFORMER_UNREACHABLE
 
 
-async def test_whoever_asked_is_told_long_before_the_time_is_over(connect: Open) -> None:
+async def test_unreachable_performer_fails_long_before_a_long_call_timeout(connect: Open) -> None:
     performer = await connect(CLOSED_ADDRESS, patience_s=0.3)
     async with asyncio.timeout(TIMEOUT_S):
         error = await refused(performer, task(b"x"), timeout_s=600)
@@ -273,9 +273,7 @@ async def test_work_waits_for_a_performer_that_is_still_coming_up(
         assert await asked == b"ba"
 
 
-async def test_a_performer_that_died_while_it_worked_is_asked_again_only_if_it_may_be(
-    tmp_path: Path, connect: Open
-) -> None:
+async def test_call_to_a_crashed_performer_is_retried_only_if_allowed(tmp_path: Path, connect: Open) -> None:
     for idempotent in (False, True):
         mark = tmp_path / f"died-{idempotent}"
         with ExitStack() as stack:

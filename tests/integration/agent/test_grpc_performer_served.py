@@ -134,7 +134,7 @@ async def test_tasks_and_phases_give_the_very_bytes_of_the_handlers(
         assert await performer.perform(work, 10) == expected == await python.perform(work, 10)
 
 
-async def test_a_refusal_crosses_with_its_reason(performer: GrpcPerformer) -> None:
+async def test_a_rejection_crosses_with_its_reason(performer: GrpcPerformer) -> None:
     failed = await reason_of(performer, b"raise")
     assert failed.reason is Reason.HANDLER_FAILED
     assert "RuntimeError: down" in failed.detail
@@ -181,7 +181,7 @@ async def test_a_caller_that_gives_up_ends_the_handler(performer: GrpcPerformer,
         (b"0x" + b"0" * 64, MAGIC + b"\x02" + b"later", grpc.StatusCode.UNIMPLEMENTED),
     ],
 )
-async def test_what_is_no_request_is_refused(
+async def test_malformed_request_is_rejected(
     port: int, task_id: bytes, payload: bytes, code: grpc.StatusCode
 ) -> None:
     request = build_task_request(task(payload[:0]))
@@ -192,7 +192,7 @@ async def test_what_is_no_request_is_refused(
     assert caught.value.code() is code
 
 
-async def test_it_says_that_it_serves_and_no_longer_and_ends_what_is_under_way(
+async def test_health_status_follows_shutdown_and_calls_in_flight_end(
     python: PythonPerformer, tmp_path: Path
 ) -> None:
     mark = tmp_path / "begun"

@@ -85,7 +85,7 @@ async def said(words: str, capsys: pytest.CaptureFixture[str]) -> str:
     return heard
 
 
-async def test_it_serves_tasks_and_phases_as_soon_as_it_is_up(start: Start) -> None:
+async def test_performer_serves_tasks_and_phases_once_started(start: Start) -> None:
     performer = await start()
     results = (
         await performer.perform(task(b"abc"), TIMEOUT_S),
@@ -94,7 +94,7 @@ async def test_it_serves_tasks_and_phases_as_soon_as_it_is_up(start: Start) -> N
     assert results == (b"cba", b"payload by phase")
 
 
-async def test_killed_while_it_works_it_comes_back_and_the_reason_is_told(start: Start) -> None:
+async def test_performer_killed_mid_call_restarts_and_the_crash_is_reported(start: Start) -> None:
     performer = await start()
     with pytest.raises(HandlerError) as caught:
         await performer.perform(task(b"crash"), TIMEOUT_S)
@@ -102,13 +102,13 @@ async def test_killed_while_it_works_it_comes_back_and_the_reason_is_told(start:
     assert await performer.perform(task(b"abc"), TIMEOUT_S) == b"cba"
 
 
-async def test_killed_while_it_works_it_is_asked_again_if_it_may_be(start: Start, tmp_path: Path) -> None:
+async def test_performer_killed_mid_call_is_retried_if_allowed(start: Start, tmp_path: Path) -> None:
     performer = await start(idempotent=True)
     dying = task(b"crash-once " + str(tmp_path / "mark").encode())
     assert await performer.perform(dying, TIMEOUT_S) == dying.payload[::-1]
 
 
-async def test_one_that_never_serves_is_started_again_and_work_is_told_why(
+async def test_performer_that_never_serves_is_restarted_and_calls_get_the_reason(
     start: Start, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     starts = tmp_path / "starts"
@@ -187,7 +187,7 @@ async def test_one_that_talks_nonsense_about_its_health_is_started_again_and_end
     await said("did not serve within", capsys)
 
 
-async def test_one_that_is_too_busy_to_say_that_it_is_well_is_left_to_its_work(start: Start) -> None:
+async def test_busy_performer_that_misses_health_checks_is_not_restarted(start: Start) -> None:
     performer = await start(unhealthy_after=1, environment={"WORKERS": "1"})
     pid = await performer.perform(task(b"pid"), TIMEOUT_S)
     # Longer than a health check may take, which has to wait for the only thread.
@@ -217,7 +217,7 @@ async def test_it_ends_even_if_the_agent_is_killed() -> None:
     assert not await listens(address)
 
 
-async def test_it_sees_none_of_the_agent_s_own_environment(
+async def test_it_sees_none_of_the_agents_own_environment(
     start: Start, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("OPERATOR_SECRET", "0x1234")

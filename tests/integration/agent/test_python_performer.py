@@ -269,7 +269,7 @@ async def test_a_failure_has_its_reason_and_the_next_call_works(
         ),
     ],
 )
-async def test_whoever_was_at_work_when_the_process_ended_is_told_how(
+async def test_calls_in_flight_get_the_cause_of_the_process_exit(
     start: Start, does: str, said: str, tmp_path: Path
 ) -> None:
     """Who is killed for want of memory has no last words."""
@@ -319,7 +319,7 @@ async def test_a_definition_that_was_not_loaded_is_an_unknown_workflow(start: St
     assert caught.value.reason is Reason.UNKNOWN_WORKFLOW
 
 
-async def test_the_agent_s_environment_does_not_reach_the_handlers(
+async def test_the_agents_environment_does_not_reach_the_handlers(
     start: Start, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("OPERATOR_PASSWORD", "hidden")
@@ -368,7 +368,7 @@ async def test_a_start_that_may_go_better_the_next_time_is_tried_again_by_a_supe
     assert exit_code(told) is Exit.UNREACHABLE
 
 
-async def test_the_author_s_modules_may_be_named_like_this_project_s(start: Start, tmp_path: Path) -> None:
+async def test_the_authors_modules_may_be_named_like_this_projects(start: Start, tmp_path: Path) -> None:
     for name in ("agent", "messages", "aggregator", "workflow", "python"):
         (tmp_path / f"{name}.py").write_text(f"WHO = 'the author\\'s {name}'")
     performer = await start(
@@ -402,7 +402,7 @@ def _first(error: BaseException) -> BaseException:
     return error
 
 
-async def test_a_tick_s_observation_carries_the_wish_to_stop(start: Start) -> None:
+async def test_a_ticks_observation_carries_the_wish_to_stop(start: Start) -> None:
     performer = await start()
     for tick, expected in ((1, TickValue(False, word(10))), (2, TickValue(True, word(20)))):
         asked = replace(work(performer, "ticks"), tick=Tick(tick))
@@ -423,7 +423,7 @@ async def test_ticks_are_reduced_by_their_values_and_rubbish_is_left_out(start: 
     assert await performer.reduce(reduction, 10) == word(3)
 
 
-async def test_a_handler_that_raises_is_told_with_the_author_s_line(start: Start) -> None:
+async def test_a_handler_that_raises_is_told_with_the_authors_line(start: Start) -> None:
     performer = await start()
     with pytest.raises(HandlerError) as caught:
         await performer.perform(work(performer, "raises"), TIMEOUT_S)
@@ -462,7 +462,7 @@ async def test_the_code_is_asked_for_the_condition(start: Start) -> None:
     assert failed.value.reason is Reason.HANDLER_FAILED
 
 
-async def test_the_code_is_asked_which_event_it_wants(start: Start) -> None:
+async def test_awaited_event_is_obtained_from_the_workflow_code(start: Start) -> None:
     performer = await start()
     asked, token, topics = work(performer, "large"), Address(b"\x70" * 20), (keccak(b"Paid(uint256)"),)
     assert await performer.compute_condition(asked, TIMEOUT_S) == any_of(
@@ -490,7 +490,7 @@ async def test_a_watch_gives_a_value_approvals_or_nothing(start: Start) -> None:
     assert await performer.watch(work(performer, "twice"), TIMEOUT_S) is None
 
 
-async def test_what_opened_the_gate_reaches_the_handler(start: Start) -> None:
+async def test_trigger_data_reaches_the_handler(start: Start) -> None:
     performer = await start()
     asked = replace(work(performer, "watched"), trigger_data=b"key")
     assert await performer.perform(asked, TIMEOUT_S) == b"key"
@@ -526,7 +526,7 @@ def held_handler(name: str, gate: Path) -> str:
     return handler(name, mark(gate), waits, "return 'well'")
 
 
-async def test_what_a_handler_prints_is_told_at_once(start: Start) -> None:
+async def test_handler_output_is_logged_immediately(start: Start) -> None:
     performer = await start(HEADER + handler("observe", "print('seen 4999')", "return 'done'"))
     with capture_logs() as logs:
         await performer.perform(work(performer, "observe"), TIMEOUT_S)
@@ -570,7 +570,7 @@ async def test_a_process_that_is_busy_is_not_taken_for_one_that_hangs(start: Sta
     assert {result.result() for result in busy} == {b"well"}
 
 
-async def test_fifty_calls_that_block_do_not_hold_up_another_handler_s(start: Start, tmp_path: Path) -> None:
+async def test_fifty_calls_that_block_do_not_hold_up_another_handlers(start: Start, tmp_path: Path) -> None:
     (begun := tmp_path / "begun").touch()
     blocks = handler("observe", mark(begun), "await asyncio.to_thread(RELEASED.wait)", "return 'well'")
     releases = handler("twice", "return await asyncio.to_thread(lambda: RELEASED.set() or '7')")
@@ -582,7 +582,7 @@ async def test_fifty_calls_that_block_do_not_hold_up_another_handler_s(start: St
         assert await performer.perform(work(performer, "twice"), TIMEOUT_S) == b"7"
 
 
-async def test_threads_that_never_come_back_do_not_keep_later_handlers_from_theirs(start: Start) -> None:
+async def test_hung_threads_do_not_block_later_handlers(start: Start) -> None:
     hangs = handler("observe", "await asyncio.to_thread(time.sleep, 3600)", "return 'never'")
     asks = handler("twice", "return await asyncio.to_thread(str, 7)")
     performer = await start(HEADER + "import time\n" + hangs + asks)
@@ -709,7 +709,7 @@ async def test_how_ever_a_handler_fails_those_beside_it_go_on(
     assert beside.result() == b"well"
 
 
-async def test_a_result_of_many_megabytes_is_refused_and_holds_up_nobody(start: Start) -> None:
+async def test_a_result_of_many_megabytes_is_rejected_and_holds_up_nobody(start: Start) -> None:
     large = handler("observe", "return 'x' * 200_000_000")
     performer = await start(HEADER + large + handler("twice", "return 'well'"))
     async with asyncio.TaskGroup() as group:
@@ -766,7 +766,7 @@ with open({str(starts)!r}, "a+") as file:
     assert len(starts.read_text()) == 2
 
 
-async def test_where_no_process_can_be_started_that_is_said_and_it_is_tried_again(
+async def test_failed_process_start_is_reported_and_retried(
     start: Start, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """As while another release of Python, or of this project, is being installed."""

@@ -583,7 +583,7 @@ def read():
 """
 
 
-async def test_a_release_reports_its_own_frames_and_none_of_the_operator_s_paths(tmp_path: Path) -> None:
+async def test_a_release_reports_its_own_frames_and_none_of_the_operators_paths(tmp_path: Path) -> None:
     folder = tmp_path / "an operator" / "code"
     folder.mkdir(parents=True)
     (folder / "workflow.py").write_text(FAILING)

@@ -116,7 +116,7 @@ async def attest(remote: RemoteSigner, result: bytes, slot: Slot = samples.SLOT)
     return await asyncio.to_thread(remote.attest, samples.unsigned(result, slot=slot, began=BEGAN))
 
 
-async def test_it_signs_what_the_agent_s_own_signer_would_and_remembers(tmp_path: Path) -> None:
+async def test_served_signer_signs_like_a_local_signer_and_journals(tmp_path: Path) -> None:
     async with server(tmp_path), client(asked_by(tmp_path)) as remote:
         assert await asyncio.to_thread(remote.check_freshness, NOW, 0), "its journal is new"
         assert await attest(remote, b"a") == samples.attestation(0, b"a")
@@ -208,7 +208,7 @@ async def test_a_key_that_hangs_holds_up_nobody_who_asks_for_something_else(tmp_
             await asyncio.gather(*signing)
 
 
-async def test_after_a_restart_it_signs_nothing_before_it_knows_the_chain_s_time(tmp_path: Path) -> None:
+async def test_after_a_restart_it_signs_nothing_before_it_knows_the_chains_time(tmp_path: Path) -> None:
     async with AsyncExitStack() as stack:
         async with server(tmp_path):
             remote = await stack.enter_async_context(client(asked_by(tmp_path)))
@@ -244,7 +244,7 @@ async def test_only_its_owner_may_connect(tmp_path: Path) -> None:
         assert (tmp_path / "signer.sock").stat().st_mode & 0o077 == 0
 
 
-async def test_what_a_killed_signer_left_of_its_socket_is_no_obstacle(tmp_path: Path) -> None:
+async def test_stale_socket_of_a_killed_signer_does_not_block_startup(tmp_path: Path) -> None:
     left = socket.socket(socket.AF_UNIX)
     left.bind(str(tmp_path / "signer.sock"))
     left.close()
@@ -252,7 +252,7 @@ async def test_what_a_killed_signer_left_of_its_socket_is_no_obstacle(tmp_path: 
         assert remote.operator == ME
 
 
-async def test_a_signer_takes_no_other_s_socket(tmp_path: Path) -> None:
+async def test_a_signer_takes_no_others_socket(tmp_path: Path) -> None:
     """Two operators on one host, one's settings copied from the other's."""
     second = Signer(MemoryJournal(), samples.operator_keys(1))
     async with server(tmp_path):
@@ -300,7 +300,7 @@ async def test_over_tls_both_sides_show_who_they_are(tmp_path: Path) -> None:
     assert await outcome("localhost.pem", "stranger.pem") is Reason.SIGNER_UNREACHABLE
 
 
-async def test_who_speaks_another_language_is_told_so_and_nobody_else_suffers(tmp_path: Path) -> None:
+async def test_client_with_another_protocol_gets_an_error_and_affects_no_other(tmp_path: Path) -> None:
     async with server(tmp_path), client(asked_by(tmp_path)) as remote:
         await asyncio.to_thread(remote.check_freshness, NOW, 0)
         for said in (
@@ -434,7 +434,7 @@ ATTEST = samples.unsigned(b"a", began=BEGAN)
         ),
     ],
 )
-def test_what_is_not_this_operator_s_to_sign_is_refused(question: SignerRequest, why: str) -> None:
+def test_request_for_another_operator_is_rejected(question: SignerRequest, why: str) -> None:
     service = SigningService(
         settings_of(Path("none")), Signer(MemoryJournal(), samples.operator_keys(0)), lambda: float(NOW)
     )
@@ -474,7 +474,7 @@ def test_whatever_a_hostile_agent_asks_no_two_digests_of_one_phase_or_task_are_s
         assert answer.operator_set == samples.SET
 
 
-def test_no_agent_keeps_its_signer_s_journal_from_being_moved(tmp_path: Path) -> None:
+def test_no_agent_keeps_its_signers_journal_from_being_moved(tmp_path: Path) -> None:
     """A phase's attempts count from 1. Two phases' attempts 0 would pass for one task that was signed twice."""
     with Journal.open(tmp_path / "old") as old, Journal.open(tmp_path / "new") as new:
         service = SigningService(

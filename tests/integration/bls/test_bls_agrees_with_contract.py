@@ -69,7 +69,7 @@ def case(chance: Random) -> tuple[list[SecretKey], bytes]:
     return keys, chance.randbytes(32)
 
 
-async def test_the_contract_accepts_every_generated_aggregate_and_refuses_every_spoiled_one(
+async def test_the_contract_accepts_every_generated_aggregate_and_rejects_every_spoiled_one(
     contract: Contract,
 ) -> None:
     chance = Random(20_261_123)

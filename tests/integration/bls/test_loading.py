@@ -16,7 +16,7 @@ def python(code: str) -> str:
 
 
 @needs_native
-def test_a_library_initialised_for_the_wheel_s_own_curve_is_refused() -> None:
+def test_a_library_initialised_for_the_wheels_own_curve_is_rejected() -> None:
     answer = python(
         "from hourglass.bls import mcl, signatures\n"
         "mcl.LIBRARY.mclBn_init(0, 44)\n"

@@ -120,7 +120,7 @@ async def publish(bus: NatsBus, *numbers: int) -> None:
 
 
 @pytest.mark.parametrize("status", ["100", "404", "409", "nonsense"])
-async def test_nobody_s_headers_pass_for_the_server_s_own_word(status: str, tmp_path: Path) -> None:
+async def test_nobodys_headers_pass_for_the_servers_own_word(status: str, tmp_path: Path) -> None:
     async with (
         NatsServer.start(tmp_path) as server,
         NatsBus.connect(BusConfig(url=server.url)) as bus,
@@ -354,9 +354,7 @@ async def test_slow_consumer_dropped_by_server_receives_remaining_messages_later
             await until(heard, set(range(40)))
 
 
-async def test_what_a_node_asks_for_at_once_is_bounded_in_bytes(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_fetch_size_is_bounded_in_bytes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("hourglass.bus.nats_consumer.BATCH_BYTES", 3 * LARGE)
     async with NatsServer.start(tmp_path) as server, NatsBus.connect(BusConfig(url=server.url)) as bus:
         await bus.ensure_streams((WORK,))
@@ -366,7 +364,7 @@ async def test_what_a_node_asks_for_at_once_is_bounded_in_bytes(
         assert [delivery.data[0] for delivery in heard] == list(range(20))
 
 
-async def test_whoever_reads_what_there_is_gets_all_of_it_however_large(
+async def test_read_returns_all_stored_messages_of_any_size(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """More at once than a server keeps for a node is lost, and whose answer it was would seem to have been silent."""
@@ -380,7 +378,7 @@ async def test_whoever_reads_what_there_is_gets_all_of_it_however_large(
         assert [kept.data[0] async for kept in bus.read("WORK", ("work.>",))] == list(range(40))
 
 
-async def test_a_node_that_has_had_all_that_it_asked_for_asks_on_and_misses_nothing(
+async def test_consumer_fetches_again_after_a_full_batch_and_misses_nothing(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The server has a last word about a batch that is complete, which comes when the next one is under way."""
@@ -412,7 +410,7 @@ async def test_a_node_that_leaves_has_acknowledged_what_it_took(tmp_path: Path) 
             await eventually(is_acknowledged)
 
 
-async def test_what_the_bus_remembers_is_told_also_when_the_server_is_busy_for_a_moment(
+async def test_retention_query_succeeds_while_the_server_is_briefly_busy(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Else an operator that never received a request would be said to have kept silent."""

@@ -116,7 +116,7 @@ async def reading(bus: Bus, durable: str, *subjects: str, ack: bool = True) -> A
         await asyncio.gather(task, return_exceptions=True)
 
 
-async def test_what_is_published_is_delivered_unaltered_and_in_order(server: Server) -> None:
+async def test_published_messages_are_delivered_unaltered_and_in_order(server: Server) -> None:
     bus = await ready(server)
     async with reading(bus, "one") as reader:
         for number in range(20):
@@ -126,7 +126,7 @@ async def test_what_is_published_is_delivered_unaltered_and_in_order(server: Ser
         assert not any(delivery.redelivered for delivery in reader.seen)
 
 
-async def test_what_was_published_before_the_consumer_came_is_delivered_too(server: Server) -> None:
+async def test_messages_published_before_subscribing_are_delivered(server: Server) -> None:
     bus = await ready(server)
     await bus.publish("work.early", b"1")
     async with reading(bus, "one") as reader:
@@ -181,7 +181,7 @@ async def test_a_consumer_resumes_from_its_place(server: Server) -> None:
         assert await reader.until(1) == [b"2"]
 
 
-async def test_a_consumer_that_comes_back_for_more_subjects_hears_them_and_keeps_its_place(
+async def test_returning_consumer_receives_added_subjects_and_keeps_its_position(
     server: Server,
 ) -> None:
     """An operator joins another operator set."""
@@ -197,7 +197,7 @@ async def test_a_consumer_that_comes_back_for_more_subjects_hears_them_and_keeps
         assert await reader.until(2) == [b"2", b"3"]
 
 
-async def test_what_a_stream_holds_is_read_in_order_with_its_time_and_then_there_is_an_end(
+async def test_read_returns_stored_messages_in_order_with_timestamps_and_ends(
     server: Server,
 ) -> None:
     bus = await ready(server)
@@ -227,7 +227,7 @@ async def test_the_server_tells_when_a_consumer_last_took_a_message(server: Serv
     assert first <= seen.last < second, "nobody has taken the second"
 
 
-async def test_a_node_s_notes_are_seen_by_others_also_when_they_change_and_whether_it_listens(
+async def test_a_nodes_notes_are_seen_by_others_also_when_they_change_and_whether_it_listens(
     server: Server,
 ) -> None:
     bus, notes = await ready(server), {"serves": "one"}
@@ -248,7 +248,7 @@ async def test_a_node_s_notes_are_seen_by_others_also_when_they_change_and_wheth
         assert (await taken).data == b"after the change"
 
 
-async def test_a_stream_tells_since_when_it_has_forgotten_nothing(server: Server) -> None:
+async def test_stream_reports_since_when_it_is_complete(server: Server) -> None:
     bus = await ready(server)
     await bus.publish("work.a", b"1")
     (first,) = [kept.at async for kept in bus.read(STREAM.name, (">",))]
@@ -272,14 +272,14 @@ async def test_a_stream_of_a_server_that_is_away_cannot_be_read(server: Server) 
     assert caught.value.reason is Reason.BUS_UNREACHABLE
 
 
-async def test_an_oversized_message_is_refused_with_its_reason(server: Server) -> None:
+async def test_an_oversized_message_is_rejected_with_its_reason(server: Server) -> None:
     bus = await ready(server)
     with pytest.raises(BusError) as caught:
         await bus.publish("work.a", bytes(2_000_000))
     assert caught.value.reason is Reason.OVERSIZED
 
 
-async def test_a_message_brings_what_its_publisher_says_of_its_trace(server: Server) -> None:
+async def test_message_carries_its_publishers_trace_context(server: Server) -> None:
     bus = await ready(server)
     async with reading(bus, "one") as reader:
         await bus.publish("work.a", b"traced", TRACEPARENT)
@@ -348,7 +348,7 @@ async def test_only_messages_from_before_the_subscription_have_a_backlog_age(ser
 
 
 @on_virtual_time
-async def test_what_was_not_acknowledged_comes_again_to_the_memory_s_consumer() -> None:
+async def test_unacknowledged_message_is_redelivered_in_memory() -> None:
     bus = MemoryBus(MemoryHub())
     await bus.ensure_streams((STREAM,))
     async with reading(bus, "one", ack=False) as reader:
@@ -358,7 +358,7 @@ async def test_what_was_not_acknowledged_comes_again_to_the_memory_s_consumer() 
 
 
 @pytest.mark.processes
-async def test_what_was_not_acknowledged_comes_again_to_nats_consumer(
+async def test_unacknowledged_message_is_redelivered_by_nats(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("hourglass.bus.nats_consumer.ACK_WAIT_S", 0.2)
@@ -392,7 +392,7 @@ async def test_a_server_that_is_not_there_is_an_error_without_its_password() -> 
         ("a.*.c", "a.b.d", False),
     ],
 )
-def test_patterns_match_as_the_server_s_do(pattern: str, subject: str, expected: bool) -> None:
+def test_patterns_match_as_the_servers_do(pattern: str, subject: str, expected: bool) -> None:
     assert subject_matches(pattern, subject) is expected
 
 

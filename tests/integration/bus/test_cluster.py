@@ -116,7 +116,7 @@ async def until_longer(acknowledged: list[bytes]) -> None:
     await eventually(lambda: len(acknowledged) > length)
 
 
-async def test_three_servers_keep_what_is_said_and_how_far_each_node_has_read(pair: Pair) -> None:
+async def test_cluster_replicates_messages_and_consumer_positions(pair: Pair) -> None:
     async with (
         subscribed(pair.alice, "PHASES", agent_consumer_name(ALICE)) as requests,
         subscribed(pair.asking, "RESPONSES", aggregator_consumer_name(AGGREGATOR)) as answers,

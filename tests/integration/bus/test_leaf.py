@@ -67,7 +67,7 @@ async def sites(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterato
     [(agent(ALICE), agent(BOB)), (agent(ALICE), aggregator()), (aggregator(),)],
     ids=["agents", "an agent and the aggregator", "the aggregator"],
 )
-async def test_a_site_s_nodes_work_with_a_cluster(tmp_path: Path, behind: tuple[BusMember, ...]) -> None:
+async def test_a_sites_nodes_work_with_a_cluster(tmp_path: Path, behind: tuple[BusMember, ...]) -> None:
     async with secured_bus(tmp_path, place=await cluster(*behind)) as bus:
         patience = {"publish_timeout_s": TIMEOUT_S}
         asking, alice = (
@@ -85,14 +85,14 @@ async def test_a_site_s_nodes_work_with_a_cluster(tmp_path: Path, behind: tuple[
             assert await next_of(answers) == (response_subject(ALICE), b"done")
 
 
-async def test_a_node_behind_a_site_s_server_learns_what_it_may_do(sites: Sites) -> None:
+async def test_a_node_behind_a_sites_server_learns_what_it_may_do(sites: Sites) -> None:
     """The link does not say that nobody listens on a subject, so some questions are never answered."""
     await sites.alice.check(STREAMS, agent(ALICE).access)
     assert await find_denied_subjects(sites.alice, agent(ALICE).access) == ()
     assert any(BOB.hex() in subject for subject in await find_denied_subjects(sites.alice, agent(BOB).access))
 
 
-async def test_a_site_that_was_away_hears_what_was_said_meanwhile(sites: Sites) -> None:
+async def test_reconnected_leaf_receives_missed_messages(sites: Sites) -> None:
     async with subscribed(sites.alice, "PHASES", ALICE_S) as requests:
         await sites.asking.publish(request_subject(), b"before")
         await next_of(requests)
@@ -103,7 +103,7 @@ async def test_a_site_that_was_away_hears_what_was_said_meanwhile(sites: Sites) 
         await until_received(requests, b"1", b"2")
 
 
-async def test_a_site_whose_link_was_gone_goes_on_when_it_is_back(sites: Sites) -> None:
+async def test_leaf_resumes_after_its_link_returns(sites: Sites) -> None:
     async with (
         subscribed(sites.alice, "PHASES", ALICE_S) as requests,
         subscribed(sites.asking, "RESPONSES", AGGREGATOR_S) as answers,

@@ -57,7 +57,7 @@ async def test_nothing_is_stored_and_no_message_is_taken(bus: SecuredBus) -> Non
         assert await next_of(heard) == (response_subject(ALICE), b"the only one")
 
 
-async def test_what_is_forbidden_is_named(bus: SecuredBus) -> None:
+async def test_denied_subjects_are_named(bus: SecuredBus) -> None:
     alice, anne = await bus.connect(agent(ALICE)), await bus.connect(aggregator())
     await anne.ensure_streams(STREAMS)
     refused = await find_denied_subjects(alice, agent_access(ALICE, (SET, OTHER_SET)))
@@ -67,7 +67,7 @@ async def test_what_is_forbidden_is_named(bus: SecuredBus) -> None:
     assert f"$JS.API.CONSUMER.MSG.NEXT.RESPONSES.{aggregator_consumer_name(AGGREGATOR)}" in as_anne
 
 
-async def test_what_a_node_can_do_without_is_not_called_forbidden(bus: SecuredBus) -> None:
+async def test_optional_subjects_are_not_reported_as_denied(bus: SecuredBus) -> None:
     """Settings of the release before know a consumer by its plain name only, and nodes go by that then."""
     users, consumer = bus.folder / "users.conf", agent_consumer_name(ALICE)
     lines = users.read_text().splitlines(keepends=True)
@@ -89,7 +89,7 @@ async def test_settings_that_know_no_acknowledgements_of_nats_2_16_are_noticed_b
     assert all(map(is_v2_ack_subject, refused))
 
 
-async def test_a_server_s_certificate_and_clock_are_seen(bus: SecuredBus) -> None:
+async def test_a_servers_certificate_and_clock_are_seen(bus: SecuredBus) -> None:
     anne = await bus.connect(aggregator())
     await anne.ensure_streams(STREAMS)
     seen = await inspect_server(anne, STREAM_NAMES)

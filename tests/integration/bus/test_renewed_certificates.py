@@ -28,7 +28,7 @@ from messages.subjects import STREAMS
 pytestmark = pytest.mark.processes
 
 
-async def test_the_command_renews_a_running_server_s_certificate_and_no_node_is_cut_off(
+async def test_the_command_renews_a_running_servers_certificate_and_no_node_is_cut_off(
     tmp_path: Path,
 ) -> None:
     async with secured_bus(tmp_path) as bus:

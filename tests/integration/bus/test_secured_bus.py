@@ -191,7 +191,7 @@ async def test_an_operator_says_nothing_longer_than_an_answer(bus: SecuredBus) -
     await eventually(lambda: "maximum payload exceeded" in bus.server.log.read_text())
 
 
-async def test_an_operator_s_connection_has_few_subscriptions(bus: SecuredBus) -> None:
+async def test_an_operators_connection_has_few_subscriptions(bus: SecuredBus) -> None:
     alice = await bus.connect(agent(ALICE))
     closed = alice.client
     for _ in range(200):
@@ -208,19 +208,19 @@ async def test_an_operator_overhears_nobody(bus: SecuredBus, subject: str) -> No
 
 
 @pytest.mark.parametrize("deed", ["DELETE.PHASES", "PURGE.PHASES", "PURGE.RESPONSES"])
-async def test_not_even_an_aggregator_deletes_what_was_said(bus: SecuredBus, deed: str) -> None:
+async def test_aggregator_cannot_delete_messages(bus: SecuredBus, deed: str) -> None:
     asking = await bus.connect(aggregator())
     assert (await refusal(ask(asking, f"$JS.API.STREAM.{deed}"))).reason is Reason.BUS_DENIED
     assert (await refusal(asking.publish(response_subject(ALICE), b"forged"))).reason is Reason.BUS_DENIED
 
 
-async def test_an_observer_hears_nobody_but_by_reading_and_says_nothing(bus: SecuredBus) -> None:
+async def test_observer_can_only_read_and_cannot_publish(bus: SecuredBus) -> None:
     console = await bus.connect(observer())
     assert (await refusal(listen(console, "attest.>"))).reason is Reason.BUS_DENIED
     assert (await refusal(console.publish(request_subject(), b"x"))).reason is Reason.BUS_DENIED
 
 
-async def test_an_observer_reads_what_was_said_before_it_came_and_takes_it_from_nobody(
+async def test_observer_reads_earlier_messages_without_consuming_them(
     bus: SecuredBus,
 ) -> None:
     asking, console = await bus.connect(aggregator()), await bus.connect(observer())
@@ -299,7 +299,7 @@ async def test_operator_cannot_drain_other_nodes_consumers(
             assert [(await answers.get()).data for _ in range(5)] == [b"0", b"1", b"2", b"3", b"4"]
 
 
-async def test_a_server_whose_settings_know_no_key_in_a_consumer_s_name_is_heard_all_the_same(
+async def test_server_that_permits_only_consumer_names_without_a_key_still_delivers(
     bus: SecuredBus,
 ) -> None:
     users = bus.folder / "users.conf"
@@ -371,7 +371,7 @@ async def test_connection_without_an_authorized_key_is_denied(
     assert seed.read_text() not in said
 
 
-async def test_what_one_server_refuses_another_may_grant(bus: SecuredBus, tmp_path: Path) -> None:
+async def test_credentials_of_another_bus_are_denied_or_untrusted(bus: SecuredBus, tmp_path: Path) -> None:
     elsewhere = tmp_path / "elsewhere"
     async with secured_bus(elsewhere, agent(BOB)) as other:
         url = f"{other.server.url},{bus.server.url}"
@@ -409,7 +409,7 @@ async def test_a_node_that_wants_tls_speaks_to_no_server_without(tmp_path: Path)
     ],
     ids=["by the URL", "by `tls`", "by both"],
 )
-async def test_a_server_without_tls_is_refused_by_name_if_the_settings_want_it(
+async def test_a_server_without_tls_is_rejected_by_name_if_the_settings_want_it(
     tmp_path: Path, scheme: str, tls: BusTlsConfig | None
 ) -> None:
     async with NatsServer.start(tmp_path) as plain:
@@ -444,7 +444,7 @@ async def test_a_server_of_others_may_speak_before_tls_does_and_ask_for_a_certif
         assert (await refusal(NatsBus.connect(config).__aenter__())).reason is Reason.BUS_UNREACHABLE
 
 
-async def test_an_inbox_that_is_not_the_node_s_own_is_said_to_be_the_reason(bus: SecuredBus) -> None:
+async def test_an_inbox_that_is_not_the_nodes_own_is_said_to_be_the_reason(bus: SecuredBus) -> None:
     alice = await bus.connect(agent(ALICE), inbox_prefix="_INBOX", publish_timeout_s=NEVER_S)
     error = await refusal(alice.ensure_streams(STREAMS))
     assert error.reason is Reason.BUS_DENIED
@@ -485,7 +485,7 @@ async def test_who_has_left_is_cut_off_and_who_stays_notices_nothing(bus: Secure
         assert alice.client.stats["reconnects"] == asking.client.stats["reconnects"] == 0
 
 
-async def test_who_is_let_in_again_goes_on_without_a_restart(
+async def test_readmitted_node_resumes_without_a_restart(
     bus: SecuredBus, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("hourglass.bus.nats_consumer.REJECTED_RETRY_DELAY_S", 0.1)

@@ -115,7 +115,7 @@ async def test_users_that_an_earlier_release_has_written_keep_the_stream_on_the_
         assert "hourglass bus init" in found.advice
 
 
-async def test_what_an_operator_repeats_takes_little_room(tmp_path: Path) -> None:
+async def test_repeated_operator_messages_use_little_storage(tmp_path: Path) -> None:
     async with secured_bus(tmp_path) as bus:
         asking, alice, bob = [
             await bus.connect(member) for member in (aggregator(), agent(ALICE), agent(BOB))

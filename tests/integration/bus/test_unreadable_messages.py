@@ -44,7 +44,7 @@ async def test_a_message_that_cannot_be_read_keeps_nobody_from_the_next(odd: byt
         assert [kept.data async for kept in bus.read("RESPONSES", (">",))] == [b"x", b"done"]
 
 
-async def test_no_operator_s_subject_keeps_an_aggregator_from_hearing_the_others(tmp_path: Path) -> None:
+async def test_no_operators_subject_keeps_an_aggregator_from_hearing_the_others(tmp_path: Path) -> None:
     async with secured_bus(tmp_path) as bus:
         asking, alice, bob = [
             await bus.connect(member) for member in (aggregator(), agent(ALICE), agent(BOB))

@@ -39,6 +39,6 @@ async def test_a_percent_encoded_token_is_accepted(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("password", ["tq4#Lm", "12/8x", "a?b", "a,b"])
-def test_a_reserved_character_in_a_password_is_refused_with_the_remedy(password: str) -> None:
+def test_a_reserved_character_in_a_password_is_rejected_with_the_remedy(password: str) -> None:
     with pytest.raises(ValidationError, match="percent-encode"):
         BusConfig(url=f"nats://agent:{password}@bus.example.org:4222")

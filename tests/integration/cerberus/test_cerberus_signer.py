@@ -70,7 +70,7 @@ def refusal(config: CerberusConfig) -> SignerError:
     return caught.value
 
 
-def test_it_signs_as_the_key_itself_would(cerberus: Cerberus, configure: Configure) -> None:
+def test_remote_signature_equals_the_local_keys(cerberus: Cerberus, configure: Configure) -> None:
     with CerberusSigner.open(configure(cerberus.port), MCL) as signer:
         signer.self_test()
         assert signer.sign(DIGEST) == sign(SECRET, DIGEST, MCL)
@@ -129,7 +129,7 @@ def test_a_key_that_is_not_the_configured_one_is_noticed(cerberus: Cerberus, con
         ({"password": None}, "cannot open with b''"),
     ],
 )
-def test_wrong_credentials_are_refused_and_never_shown(
+def test_wrong_credentials_are_rejected_and_never_shown(
     cerberus: Cerberus, configure: Configure, credentials: dict[str, str | None], said: str
 ) -> None:
     config = configure(cerberus.port, **credentials)
@@ -201,7 +201,7 @@ def test_a_server_without_tls_is_not_spoken_to_unless_that_is_said(
 
 
 @pytest.mark.parametrize("key_data", ["00" * 192, "ff" * 192, "11" * 192])
-def test_a_public_key_that_is_none_is_refused_before_anyone_is_asked(
+def test_a_public_key_that_is_none_is_rejected_before_anyone_is_asked(
     configure: Configure, key_data: str
 ) -> None:
     with (
@@ -212,7 +212,7 @@ def test_a_public_key_that_is_none_is_refused_before_anyone_is_asked(
     assert caught.value.reason is Reason.KEY_UNUSABLE
 
 
-def test_halves_of_two_keys_are_refused(configure: Configure) -> None:
+def test_halves_of_two_keys_are_rejected(configure: Configure) -> None:
     mixed = SECRET.public_key(MCL).g1.to_bytes() + OTHER.public_key(MCL).g2.to_bytes()
     with (
         pytest.raises(ConfigError, match="different keys"),
@@ -231,7 +231,7 @@ def test_halves_of_two_keys_are_refused(configure: Configure) -> None:
         {"api_key": "in the file of settings"},
     ],
 )
-def test_settings_that_cannot_be_meant_are_refused(wrong: dict[str, object]) -> None:
+def test_settings_that_cannot_be_meant_are_rejected(wrong: dict[str, object]) -> None:
     right = {"address": "signer:50051", "public_key": SECRET.public_key(MCL).key_data.hex()}
     assert CerberusConfig.model_validate(right).timeout_s > 0
     with pytest.raises(ValueError):
@@ -239,7 +239,7 @@ def test_settings_that_cannot_be_meant_are_refused(wrong: dict[str, object]) -> 
 
 
 @pytest.mark.parametrize("api_key", ["two\nlines", "é", "bell\a"])
-def test_an_api_key_that_cannot_be_sent_is_refused(configure: Configure, api_key: str) -> None:
+def test_an_api_key_that_cannot_be_sent_is_rejected(configure: Configure, api_key: str) -> None:
     config = configure(1, api_key=api_key)
     with pytest.raises(ConfigError, match="no valid API key"), CerberusSigner.open(config, MCL):
         pass

@@ -308,7 +308,7 @@ def batched(
 @pytest.mark.parametrize("spoil", CORRUPTIONS, ids=lambda spoil: spoil.__name__)
 @settings(laws, max_examples=SPOILT_EXAMPLES)
 @given(st.data())
-async def test_a_spoilt_certificate_is_refused_for_the_same_reason(
+async def test_a_spoilt_certificate_is_rejected_for_the_same_reason(
     verifier: Verifier, spoil: Corruption, data: st.DataObject
 ) -> None:
     reason, absent = CORRUPTIONS[spoil]
@@ -321,7 +321,7 @@ async def test_a_spoilt_certificate_is_refused_for_the_same_reason(
 
 @settings(laws, max_examples=SPOILT_EXAMPLES)
 @given(cases())
-async def test_another_tables_certificate_is_refused(verifier: Verifier, case: Case) -> None:
+async def test_another_tables_certificate_is_rejected(verifier: Verifier, case: Case) -> None:
     """One operator more, and every index and key is as it was, but not the sum."""
     grown = replace(
         case.table,

@@ -197,7 +197,7 @@ SPOILT: dict[Callable[[EcdsaCase], EcdsaCertificate], tuple[str, int]] = {
 @pytest.mark.parametrize("spoil", SPOILT, ids=lambda spoil: spoil.__name__)
 @settings(laws, max_examples=SPOILT_EXAMPLES)
 @given(st.data())
-async def test_a_spoilt_certificate_is_refused_for_the_same_reason(
+async def test_a_spoilt_certificate_is_rejected_for_the_same_reason(
     verifier: Verifier, spoil: Callable[[EcdsaCase], EcdsaCertificate], data: st.DataObject
 ) -> None:
     reason, signers = SPOILT[spoil]

@@ -191,7 +191,7 @@ async def chain_timestamp(chain: EvmChain, deployed: Deployment) -> ReferenceTim
 
 
 @pytest.mark.processes
-def test_what_proves_nothing_is_refused_without_asking_anybody(tmp_path: Path) -> None:
+def test_invalid_evidence_is_rejected_without_a_network_request(tmp_path: Path) -> None:
     (tmp_path / "evidence.json").write_text("{}", "utf-8")
     assert "operator" in commands.error_message(
         commands.run("evidence", "verify", "evidence.json", cwd=tmp_path)

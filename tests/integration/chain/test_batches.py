@@ -80,7 +80,7 @@ async def test_strangers_results_share_no_transaction_with_others_and_are_counte
     assert sender.spending.third_party_wei == sum(receipt.cost_wei for receipt in receipts[:2])
 
 
-async def test_a_result_that_is_refused_costs_the_others_nothing(world: ChainUnderTest) -> None:
+async def test_a_result_that_is_rejected_costs_the_others_nothing(world: ChainUnderTest) -> None:
     good, decided, other = await submissions(world, 3)
     await world.send(decided)
     first, refusal, last = await send_all(world, [good, decided, other])
@@ -91,7 +91,7 @@ async def test_a_result_that_is_refused_costs_the_others_nothing(world: ChainUnd
     assert first.tx_hash == last.tx_hash
 
 
-async def test_what_is_decided_before_its_batch_is_mined_is_named_and_the_others_stand(
+async def test_call_decided_before_its_batch_is_mined_is_reported_and_others_succeed(
     world: ChainUnderTest,
 ) -> None:
     calls = await submissions(world, 3)
@@ -190,7 +190,7 @@ async def test_results_that_start_each_other_share_a_transaction_in_order(world:
     assert (await world.view(calls[0].execution_id, SECOND)).result == b"next"
 
 
-async def test_nobody_pays_for_what_builds_on_a_certificate_that_is_refused(world: ChainUnderTest) -> None:
+async def test_nobody_pays_for_what_builds_on_a_certificate_that_is_rejected(world: ChainUnderTest) -> None:
     first, second = await two_in_a_row(world)
     nonce = await world.chain.next_nonce(world.admin.address)
     told = await send_all(world, [replace(first, result=b"another"), second])

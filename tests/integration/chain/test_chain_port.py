@@ -98,13 +98,13 @@ async def test_executing_starts_every_phase_that_waits_for_nothing(world: ChainU
     assert waiting.inputs_hash == bytes(32)
 
 
-async def test_an_execution_of_nothing_is_refused(world: ChainUnderTest) -> None:
+async def test_an_execution_of_nothing_is_rejected(world: ChainUnderTest) -> None:
     with pytest.raises(RevertedError) as refused:
         await world.send(ExecuteWorkflow(WorkflowId(b"\x05" * 32), b""))
     assert (refused.value.reason, refused.value.error_name) == (Reason.UNKNOWN_NAME, "UnknownWorkflow")
 
 
-async def test_an_execution_whose_phases_have_lost_their_operators_stake_is_refused(
+async def test_an_execution_whose_phases_have_lost_their_operators_stake_is_rejected(
     world: ChainUnderTest,
 ) -> None:
     stake = sum(WEIGHTS)
@@ -139,7 +139,7 @@ async def test_only_of_the_phases_that_start_must_the_table_be_fresh_until_the_d
     assert (await world.send(ExecuteWorkflow(later, b""))).succeeded
 
 
-async def test_an_execution_s_deadline_bounds_those_of_its_phases(world: ChainUnderTest) -> None:
+async def test_an_executions_deadline_bounds_those_of_its_phases(world: ChainUnderTest) -> None:
     timeout_s = TIMEOUT_S + 100
     definition = WorkflowDefinition(
         "w", (build_phase_definition("a"), build_phase_definition("b", 0)), timeout_s
@@ -187,7 +187,7 @@ async def test_blocks_form_a_chain_whose_time_rises(world: ChainUnderTest) -> No
         block = parent
 
 
-async def test_events_are_the_same_however_they_are_asked_for(world: ChainUnderTest) -> None:
+async def test_events_are_the_same_for_every_query_method(world: ChainUnderTest) -> None:
     execution = await world.register_and_execute(TWO_PHASES)
     await world.send(await world.build_result_submission(execution, FIRST, b"r"))
     first, last = await world.chain.start_block(), (await world.chain.head()).number
@@ -216,7 +216,7 @@ async def test_events_are_the_same_however_they_are_asked_for(world: ChainUnderT
     assert history.executions[execution].phase(SECOND).status is view.status
 
 
-async def test_events_of_a_block_that_is_not_there_are_refused_not_empty(world: ChainUnderTest) -> None:
+async def test_events_of_a_block_that_is_not_there_are_rejected_not_empty(world: ChainUnderTest) -> None:
     head = await world.chain.head()
     replaced = Block(head.number, b"\x07" * 32, head.parent_hash, head.timestamp)
     with pytest.raises(ChainError) as refused:
@@ -224,7 +224,7 @@ async def test_events_of_a_block_that_is_not_there_are_refused_not_empty(world: 
     assert refused.value.reason is Reason.ENDPOINT_REFUSED
 
 
-async def test_transactions_wait_for_their_nonce_and_a_used_one_is_refused(world: ChainUnderTest) -> None:
+async def test_transactions_wait_for_their_nonce_and_a_used_one_is_rejected(world: ChainUnderTest) -> None:
     workflow = await world.register_workflow(ONE_PHASE)
     await world.disable_automine()
     nonce = await world.chain.next_nonce(world.admin.address)
@@ -261,7 +261,7 @@ async def test_transactions_wait_for_their_nonce_and_a_used_one_is_refused(world
     assert used.value.reason is Reason.NONCE_USED
 
 
-async def test_the_state_machine_s_own_events_are_among_those_that_a_condition_can_wait_for(
+async def test_the_state_machines_own_events_are_among_those_that_a_condition_can_wait_for(
     world: ChainUnderTest,
 ) -> None:
     execution = await world.register_and_execute(ONE_PHASE)
@@ -274,7 +274,7 @@ async def test_the_state_machine_s_own_events_are_among_those_that_a_condition_c
     assert (log.block, log.topics, log.data) == (receipt.block, completed.topics, b"")
 
 
-async def test_any_contract_s_events_are_found_by_their_topics(world: ChainUnderTest) -> None:
+async def test_any_contracts_events_are_found_by_their_topics(world: ChainUnderTest) -> None:
     one, two, three = (bytes([number]) * 32 for number in (1, 2, 3))
     first = await world.log((one, two), b"first")
     start = (await world.chain.head()).number

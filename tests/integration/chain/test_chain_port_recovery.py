@@ -83,7 +83,7 @@ async def resolved(world: ChainUnderTest, execution: ExecutionId) -> tuple[Execu
 # ── Attempts ──────────────────────────────────────────────────────────────────────────────────────────
 
 
-async def test_another_attempt_has_its_whole_time_the_newest_table_and_the_same_inputs(
+async def test_another_attempt_has_its_whole_time_the_latest_table_and_the_same_inputs(
     world: ChainUnderTest,
 ) -> None:
     execution = await world.register_and_execute(
@@ -150,7 +150,7 @@ async def test_the_last_attempt_that_times_out_ends_the_execution(world: ChainUn
     ]
 
 
-async def test_after_the_execution_s_deadline_there_is_no_other_attempt(world: ChainUnderTest) -> None:
+async def test_after_the_executions_deadline_there_is_no_other_attempt(world: ChainUnderTest) -> None:
     definition = WorkflowDefinition(
         "w", (build_phase_definition("a", max_attempts=9, on_failure=CONTINUE),), TIMEOUT_S + 50
     )
@@ -202,7 +202,7 @@ async def test_an_execution_whose_last_phase_is_given_up_has_completed(world: Ch
     assert await resolved(world, execution) == (ExecutionStatus.COMPLETED, {0})
 
 
-async def test_a_fallback_stands_in_and_its_result_is_the_phase_s(world: ChainUnderTest) -> None:
+async def test_a_fallback_stands_in_and_its_result_is_the_phases(world: ChainUnderTest) -> None:
     phases = (
         build_phase_definition("a", on_failure=FALLBACK, fallback_phase=SECOND),
         build_phase_definition("b", threshold=1),
@@ -275,7 +275,9 @@ async def test_a_later_phase_that_cannot_start_fails_the_execution_and_keeps_the
     assert await resolved(world, execution) == (ExecutionStatus.FAILED, {0})
 
 
-async def test_whatever_cannot_start_is_told_in_one_go_and_the_rest_goes_on(world: ChainUnderTest) -> None:
+async def test_all_phases_that_cannot_start_are_reported_together_and_others_continue(
+    world: ChainUnderTest,
+) -> None:
     """A chain of fallbacks and phases to be given up, none of which has a usable table."""
     phases = (
         build_phase_definition("a"),
@@ -391,7 +393,7 @@ async def test_certified_false_condition_skips_or_fails_the_phase_immediately(
 # ── Cancellation and pause ────────────────────────────────────────────────────────────────────────────
 
 
-async def test_an_execution_is_cancelled_by_whoever_started_it_and_by_nobody_else(
+async def test_only_the_initiator_can_cancel_an_execution(
     world: ChainUnderTest,
 ) -> None:
     workflow = await world.register_workflow(ONE_PHASE)

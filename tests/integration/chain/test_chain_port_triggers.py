@@ -132,7 +132,7 @@ async def test_operators_who_watch_themselves_need_no_trigger(world: ChainUnderT
     assert (await world.send(await world.build_result_submission(execution, FIRST, b"r"))).succeeded
 
 
-async def test_only_sources_trigger_those_of_the_contract_and_the_workflow_s_own(
+async def test_only_sources_trigger_those_of_the_contract_and_the_workflows_own(
     world: ChainUnderTest,
 ) -> None:
     common = await waiting(world, always())
@@ -221,7 +221,7 @@ async def test_each_kind_of_condition_is_judged_by_its_own_data(world: ChainUnde
             assert (await world.send(Trigger(execution, FIRST, met))).succeeded, number
 
 
-async def test_approvals_are_for_one_attempt_and_each_signer_s_own(world: ChainUnderTest) -> None:
+async def test_approvals_are_for_one_attempt_and_each_signers_own(world: ChainUnderTest) -> None:
     execution = await waiting(world, approved_by(*SIGNERS, required=2), max_attempts=2)
 
     def approvals(attempt: int, *who: int) -> bytes:

@@ -84,7 +84,7 @@ async def test_only_a_creator_registers(world: ChainUnderTest) -> None:
     assert refused.value.error_name == "AccessControlUnauthorizedAccount"
 
 
-async def test_an_impossible_definition_is_refused_by_the_name_of_the_rule_that_it_breaks(
+async def test_an_impossible_definition_is_rejected_by_the_name_of_the_rule_that_it_breaks(
     world: ChainUnderTest,
 ) -> None:
     for rule, broken in INVALID_DEFINITIONS.items():
@@ -114,7 +114,7 @@ async def test_a_workflow_keeps_its_own_trigger_sources_and_they_are_limited(wor
     assert refused.value.error_name == "TooManyTriggers"
 
 
-async def test_a_workflow_s_creator_says_which_phases_store_hashes_until_it_runs(
+async def test_a_workflows_creator_says_which_phases_store_hashes_until_it_runs(
     world: ChainUnderTest,
 ) -> None:
     workflow, both = await world.register_workflow(TWO_PHASES), frozenset({FIRST, SECOND})
@@ -138,7 +138,7 @@ async def test_a_workflow_s_creator_says_which_phases_store_hashes_until_it_runs
     assert await world.chain.hash_only_phases(workflow) == {SECOND}
 
 
-async def test_a_phase_may_be_worked_by_another_avs_s_operators(world: ChainUnderTest) -> None:
+async def test_phase_may_be_executed_by_operators_of_another_avs(world: ChainUnderTest) -> None:
     definition = WorkflowDefinition(
         "w", (build_phase_definition("a", avs=FOREIGN_AVS, threshold=7_500), build_phase_definition("b"))
     )
@@ -162,7 +162,7 @@ async def test_a_phase_may_be_worked_by_another_avs_s_operators(world: ChainUnde
     ],
     ids=["no table", "no table there", "too little stake"],
 )
-async def test_a_phase_without_operators_to_work_it_is_refused_wherever_it_stands(
+async def test_a_phase_without_operators_to_work_it_is_rejected_wherever_it_stands(
     world: ChainUnderTest, changes: dict[str, Any], reason: Reason, error: str
 ) -> None:
     for phases in (
@@ -184,7 +184,7 @@ async def test_a_set_without_stake_of_the_first_kind_works_nothing(world: ChainU
         assert refused.value.error_name == "RequiredStakeNotMet"
 
 
-async def test_a_timeout_that_no_table_of_the_set_could_last_is_refused(world: ChainUnderTest) -> None:
+async def test_a_timeout_that_no_table_of_the_set_could_last_is_rejected(world: ChainUnderTest) -> None:
     await world.republish(OTHER_SET_ID, [(1,)], TIMEOUT_S)
     lasting, too_long = (
         build_phase_definition("a", operator_set=OTHER_SET),

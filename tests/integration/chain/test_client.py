@@ -135,7 +135,7 @@ async def test_an_endpoint_that_is_down_is_unreachable_and_its_key_is_not_told()
     assert error.value.__suppress_context__
 
 
-async def test_an_endpoint_that_repeats_what_it_was_asked_does_not_have_its_key_told() -> None:
+async def test_api_key_echoed_by_an_endpoint_is_redacted() -> None:
     """What it says goes into logs, and with an agent's refusals to everybody on the bus."""
 
     async def repeating(_: dict[str, Any]) -> bytes:
@@ -154,7 +154,7 @@ async def test_an_endpoint_that_repeats_what_it_was_asked_does_not_have_its_key_
     assert error.value.detail.encode(), "a message takes it"
 
 
-async def test_another_chain_is_refused() -> None:
+async def test_another_chain_is_rejected() -> None:
     async with endpoint(well) as url:
         with pytest.raises(ChainError) as error:
             async with EvmChain.connect(config(url, chain_id=1)):
@@ -164,7 +164,7 @@ async def test_another_chain_is_refused() -> None:
 
 
 @pytest.mark.parametrize("answer", [result("chain"), result(None), refused(-32601, "no")], ids=repr)
-async def test_an_endpoint_that_is_no_chain_at_all_is_refused(answer: bytes) -> None:
+async def test_an_endpoint_that_is_no_chain_at_all_is_rejected(answer: bytes) -> None:
     async def always(_request: dict[str, Any]) -> bytes:
         return answer
 
@@ -175,7 +175,7 @@ async def test_an_endpoint_that_is_no_chain_at_all_is_refused(answer: bytes) -> 
 
 
 @pytest.mark.parametrize("answer", [result("chain"), result(None)], ids=repr)
-async def test_where_the_endpoint_of_the_stake_s_chain_is_no_chain_that_one_is_named(answer: bytes) -> None:
+async def test_where_the_endpoint_of_the_stakes_chain_is_no_chain_that_one_is_named(answer: bytes) -> None:
     async def always(_request: dict[str, Any]) -> bytes:
         return answer
 
@@ -187,7 +187,7 @@ async def test_where_the_endpoint_of_the_stake_s_chain_is_no_chain_that_one_is_n
     assert error.value.reason is Reason.CHAIN_UNREACHABLE
 
 
-async def test_an_address_without_a_contract_is_refused(shared_chain: SharedChain) -> None:
+async def test_an_address_without_a_contract_is_rejected(shared_chain: SharedChain) -> None:
     async with shared_chain.as_deployed() as (anvil, _):
         with pytest.raises(ChainError) as error:
             async with EvmChain.connect(config(anvil.rpc_url)):
@@ -274,7 +274,7 @@ CHAINSTACK = (
         ("403 Forbidden", -32602, CHAINSTACK),
     ],
 )
-async def test_a_refusal_is_one_whatever_http_status_it_comes_with(
+async def test_a_rejection_is_one_whatever_http_status_it_comes_with(
     status: str, code: int, words: str
 ) -> None:
     """As of an eth_getLogs over too many blocks: asked for fewer, the endpoint answers."""
@@ -312,9 +312,7 @@ async def test_an_endpoint_that_does_not_serve_us_now_is_unreachable_and_its_sta
         (-32005, "You've exceeded the RPS limit available on the current plan."),
     ],
 )
-async def test_an_endpoint_that_was_asked_too_often_does_not_refuse_what_it_was_asked(
-    code: int, words: str
-) -> None:
+async def test_rate_limit_is_not_reported_as_a_rejection(code: int, words: str) -> None:
     """Some say so with HTTP's 200. Asked for less at once, it would be asked yet more often."""
 
     async def answer(_request: dict[str, Any]) -> bytes:
@@ -344,7 +342,7 @@ async def test_an_answer_that_would_fill_the_memory_is_not_read_to_its_end() -> 
 
 
 @pytest.mark.parametrize("code", [-32005, -32601, -32000], ids=["rate", "method", "other"])
-async def test_an_endpoint_that_refuses_is_quoted(code: int) -> None:
+async def test_an_endpoint_that_rejects_is_quoted(code: int) -> None:
     async def answer(_request: dict[str, Any]) -> bytes:
         return refused(code, "not for you")
 
@@ -388,7 +386,7 @@ async def test_a_simulation_that_fails_is_a_revert_even_if_nobody_knows_why(answ
     ],
     ids=["geth, no data", "geth", "geth, a jump", "reth", "Nethermind", "Besu"],
 )
-async def test_a_contract_that_refuses_without_data_refuses_at_every_client(answer: bytes) -> None:
+async def test_a_contract_that_rejects_without_data_rejects_at_every_client(answer: bytes) -> None:
     """All operators have to see the same: a `ContractError`, and no failure of their endpoint."""
 
     async def always(_request: dict[str, Any]) -> bytes:
@@ -407,7 +405,7 @@ async def test_a_contract_that_refuses_without_data_refuses_at_every_client(answ
     ],
     ids=["geth", "anvil"],
 )
-async def test_who_has_less_than_a_call_pays_is_told_so_and_not_that_the_contract_refuses(
+async def test_insufficient_balance_is_not_reported_as_a_revert(
     answer: bytes,
 ) -> None:
     async def always(_request: dict[str, Any]) -> bytes:
@@ -436,7 +434,7 @@ async def test_an_endpoint_that_lacks_the_block_to_simulate_on_says_nothing_abou
 
 
 @pytest.mark.parametrize("told", ["{}", "Reverted {}", "err: {} (supplied gas 36000000)"])
-async def test_why_a_contract_refuses_is_understood_however_the_client_words_it(told: str) -> None:
+async def test_why_a_contract_rejects_is_understood_however_the_client_words_it(told: str) -> None:
     selector = "0x" + load_contract("WorkflowStateMachine").error_selector("UnknownExecution").hex()
 
     async def answer(_request: dict[str, Any]) -> bytes:
@@ -456,7 +454,7 @@ async def test_why_a_contract_refuses_is_understood_however_the_client_words_it(
     ],
     ids=["unknown method", "method for others", "reverted without a reason", "nonsense"],
 )
-async def test_gas_is_asked_for_the_long_way_where_the_short_one_gives_no_answer(short_way: bytes) -> None:
+async def test_gas_estimate_falls_back_when_the_fast_method_fails(short_way: bytes) -> None:
     async def answer(request: dict[str, Any]) -> bytes:
         return short_way if request["method"] == "eth_createAccessList" else result("0x1234")
 
@@ -507,7 +505,7 @@ async def test_a_call_may_take_more_than_is_executed_where_the_chain_allows_it()
     assert gas == 20_000_000
 
 
-async def test_an_endpoint_that_advises_no_priority_fee_tells_it_by_its_gas_price() -> None:
+async def test_priority_fee_falls_back_to_the_gas_price() -> None:
     async def answer(request: dict[str, Any]) -> bytes:
         match request["method"]:
             case "eth_getBlockByNumber":
@@ -542,7 +540,7 @@ async def test_an_answer_of_another_shape_means_another_contract() -> None:
     assert error.value.reason is Reason.CONTRACT_MISSING
 
 
-async def test_what_other_contracts_log_in_our_transaction_keeps_nobody_from_its_receipt() -> None:
+async def test_foreign_logs_in_a_transaction_do_not_break_its_receipt() -> None:
     """A task's hook may log anything, also what looks like the state machine's."""
     place = {"blockNumber": "0x1", "blockHash": "0x01", "logIndex": "0x0", "transactionHash": "0x02"}
     topic = "0x" + load_contract("WorkflowStateMachine").event_topic("PhaseCompleted").hex()
@@ -698,7 +696,7 @@ async def test_the_hash_that_is_computed_is_the_hash_that_the_chain_gives(shared
         assert (await world.chain.receipt(receipt.tx_hash)) == receipt
 
 
-async def test_a_valid_call_that_lacks_gas_is_told_from_one_that_is_refused_however_much_it_has() -> None:
+async def test_out_of_gas_is_distinguished_from_a_revert() -> None:
     """For lack of gas the verifier says that the certificate is invalid."""
     call = ExecuteWorkflow(WorkflowId(b"\x01" * 32), b"")
     for needs, reason in ((20_000_000, Reason.TOO_MUCH_GAS), (2**63, Reason.CERTIFICATE_REJECTED)):

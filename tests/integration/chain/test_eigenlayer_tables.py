@@ -58,7 +58,7 @@ async def test_members_without_weight_or_key_are_left_out_and_the_others_move_up
     assert [table.index_of(operator(number)) for number in (0, 1, 2, 3, 5)] == [None, 0, None, 1, 2]
 
 
-async def test_what_changes_later_changes_nothing_in_a_pinned_table(world: Transported) -> None:
+async def test_later_changes_do_not_affect_a_pinned_table(world: Transported) -> None:
     await world.set_members([member(0), member(1), member(2)])
     await world.transport()
     async with world.chain() as chain:
@@ -135,7 +135,7 @@ async def test_the_root_of_an_ecdsa_set_is_asked_about_at_its_own_verifier(is_va
     assert await root_is_disabled(Views(), ecdsa_verifier, ReferenceTimestamp(77)) is not is_valid
 
 
-async def test_a_table_that_does_not_hash_to_the_verifier_s_root_is_believed_by_nobody(
+async def test_a_table_that_does_not_hash_to_the_verifiers_root_is_believed_by_nobody(
     world: Transported,
 ) -> None:
     await world.set_members([member(0), member(1)])

@@ -94,9 +94,7 @@ async def test_without_its_headers_an_endpoint_is_unreachable_and_says_why(
 
 
 @pytest.mark.parametrize("scheme", ["http", "ws"])
-async def test_an_endpoint_that_repeats_its_headers_does_not_have_them_told(
-    scheme: str, tmp_path: Path
-) -> None:
+async def test_headers_echoed_by_an_endpoint_are_redacted(scheme: str, tmp_path: Path) -> None:
     async def repeat(request: web.Request) -> web.StreamResponse:
         said = f"who is {dict(request.headers)}, or {SECRET.split()[1]}?"
         if "Upgrade" not in request.headers:
@@ -169,7 +167,7 @@ async def test_an_endpoint_that_redirects_for_ever_is_left() -> None:
 
 
 @pytest.mark.parametrize("lines", ["s3cr3t", "Authorization:", "Two Words: s3cr3t", "A: s3cr3t\x07"])
-async def test_what_is_no_header_is_refused_and_not_shown(lines: str, tmp_path: Path) -> None:
+async def test_invalid_header_is_rejected_and_not_shown(lines: str, tmp_path: Path) -> None:
     file = tmp_path / "headers"
     file.write_text(lines)
     with pytest.raises(ConfigError, match="must have the form `Header-Name: value`") as refused:
@@ -240,7 +238,7 @@ async def test_new_blocks_with_long_extra_data_are_announced() -> None:
 
 
 @pytest.mark.parametrize("kind", ["ws", "ipc"])
-async def test_an_answer_that_is_far_too_long_is_a_refusal_of_that_request_alone(
+async def test_an_answer_that_is_far_too_long_is_a_rejection_of_that_request_alone(
     kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """So that events are asked for in smaller parts."""

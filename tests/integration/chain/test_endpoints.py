@@ -226,7 +226,7 @@ async def test_events_of_many_blocks_are_read_in_parts_where_a_quorum_is_given_f
         assert [log.data for log in found] == [b"\x02" * 32]
 
 
-async def test_an_endpoint_that_lags_a_little_is_asked_about_a_block_that_it_has(several) -> None:
+async def test_slightly_lagging_endpoint_is_queried_at_a_block_that_it_has(several) -> None:
     async with several(2, quorum=2) as net:
         execution = await net.world.register_and_execute(ONE_PHASE)
         truth = await net.world.view(execution, FIRST)
@@ -332,7 +332,7 @@ async def test_too_few_endpoints_at_the_start_are_told(several) -> None:
     assert few.value.reason is Reason.CHAIN_UNREACHABLE
 
 
-async def test_an_endpoint_of_another_chain_is_refused_at_the_start(several) -> None:
+async def test_an_endpoint_of_another_chain_is_rejected_at_the_start(several) -> None:
     with pytest.raises(ChainError) as wrong:
         async with several(2, {1: {"replacements": {"0x7a69": "0x1"}}}):
             pass
@@ -346,7 +346,7 @@ async def _until_seen(net: Several, seen: list[LoggedEvent]) -> None:
     assert seen == list(truth)
 
 
-async def test_an_endpoint_that_answers_null_for_a_block_that_it_lacks_has_no_vote_and_is_no_liar(
+async def test_endpoint_that_returns_null_for_a_missing_block_abstains_and_stays_healthy(
     several,
 ) -> None:
     async with several(3, quorum=2) as net:

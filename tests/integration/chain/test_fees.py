@@ -58,7 +58,7 @@ async def executed(world: ChainUnderTest, value_wei: int = FEE) -> ExecutionId:
     return started.execution_id
 
 
-async def test_without_a_vault_there_is_none_and_whoever_needs_one_is_told(world: ChainUnderTest) -> None:
+async def test_missing_vault_is_none_and_an_error_where_required(world: ChainUnderTest) -> None:
     assert await FeeVault.find(evm(world)) is None
     with pytest.raises(ConfigError) as caught:
         await FeeVault.find_or_raise(evm(world))
@@ -74,13 +74,13 @@ async def test_prices_are_read_as_they_were_set(world: ChainUnderTest, vault: Ea
     assert await vault.tokens() == (None,)
 
 
-async def test_a_registration_s_fee_is_the_protocol_s(world: ChainUnderTest, vault: EarlierVault) -> None:
+async def test_a_registrations_fee_is_the_protocols(world: ChainUnderTest, vault: EarlierVault) -> None:
     await registered(world)
     assert await vault.credit(None, RECIPIENT) == PRICES.workflow_fee
 
 
 @pytest.mark.parametrize("missing", [1, FEE])
-async def test_a_call_that_pays_too_little_is_refused_for_its_fee(
+async def test_a_call_that_pays_too_little_is_rejected_for_its_fee(
     world: ChainUnderTest, vault: EarlierVault, missing: int
 ) -> None:
     with pytest.raises(RevertedError) as caught:
@@ -89,7 +89,7 @@ async def test_a_call_that_pays_too_little_is_refused_for_its_fee(
     assert caught.value.reason is Reason.FEE_NOT_MET
 
 
-async def test_what_an_execution_paid_stands_by_until_its_phases_complete_and_goes_back_when_it_ends(
+async def test_fees_stay_in_escrow_until_phases_complete_and_the_rest_is_refunded(
     world: ChainUnderTest, vault: EarlierVault
 ) -> None:
     execution = await executed(world)

@@ -61,7 +61,7 @@ async def submission(
     return SubmitPhaseResult(started.execution_id, FIRST, Round(0), RESULT, certificate)
 
 
-async def test_who_signed_shares_the_pool_by_stake_and_takes_it_out() -> None:
+async def test_signers_share_the_pool_by_stake_and_withdraw_it() -> None:
     async with Anvil.start() as anvil:
         deployed = await deploy_local(anvil, registrations(), [THIRD_PARTY.address], with_fees=True)
         assert deployed.fee_vault is not None

@@ -32,7 +32,7 @@ async def echo(ctx: Context) -> bytes:
     return ctx.payload
 
 
-async def test_contracts_tell_who_owns_a_schedule_who_started_it_and_who_is_trusted_or_pays(
+async def test_contracts_report_schedule_owner_starter_trust_and_payer(
     shared_chain: SharedChain,
 ) -> None:
     async with shared_chain.as_deployed() as (anvil, deployed):

@@ -102,13 +102,13 @@ def test_a_missing_anvil_is_installed_once(
     assert capsys.readouterr().err.count("Installing anvil") == 1
 
 
-def test_an_anvil_that_npm_refuses_is_an_error_with_npm_s_words(without_anvil: Path) -> None:
+def test_an_anvil_that_npm_rejects_is_an_error_with_npms_words(without_anvil: Path) -> None:
     program(without_anvil, "npm", "import sys; sys.exit('npm error code EINTEGRITY')")
     with pytest.raises(ConfigError, match="EINTEGRITY"):
         find_anvil()
 
 
-async def test_time_moves_when_it_is_told_to() -> None:
+async def test_chain_time_advances_on_request() -> None:
     async with Anvil.start(genesis_timestamp=1_900_000_000) as anvil:
         before = await anvil.request("eth_getBlockByNumber", "latest", False)
         assert int(before["timestamp"], 16) == 1_900_000_000
@@ -157,7 +157,7 @@ async def test_contracts_stand_where_they_were_computed_to_be_with_a_table_for_e
     assert tables[1].max_staleness_s == 900
 
 
-async def test_a_deployment_that_the_contracts_refuse_names_the_step() -> None:
+async def test_a_deployment_that_the_contracts_reject_names_the_step() -> None:
     twice = [OperatorRegistration(OPERATOR, SecretKey(3), {1: (5,), 2: (5,)})]
     async with Anvil.start() as anvil:
         with pytest.raises(ChainError) as refused:
@@ -206,7 +206,7 @@ async def test_blocks_that_are_replaced_while_transactions_rush_in_leave_a_whole
     assert [block["parentHash"] for block in blocks[1:]] == [block["hash"] for block in blocks[:-1]]
 
 
-async def test_what_the_chain_has_lost_is_sent_again() -> None:
+async def test_lost_transaction_is_resent() -> None:
     async with Anvil.start() as anvil:
         await anvil.set_automine(False)
         script = await DeploymentScript.for_account(anvil, anvil.accounts[0])
@@ -224,7 +224,7 @@ async def test_what_the_chain_has_lost_is_sent_again() -> None:
             assert await anvil.request("eth_getCode", str(address), "latest") != "0x"
 
 
-async def test_the_contracts_come_up_where_storage_is_dear(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_contracts_deploy_with_expensive_storage(monkeypatch: pytest.MonkeyPatch) -> None:
     """From the Amsterdam fork on a large contract takes more gas than anvil's blocks have."""
 
     async def dear(_: object) -> StoragePrices:

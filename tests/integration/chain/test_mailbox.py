@@ -124,7 +124,7 @@ async def test_tasks_are_found_through_a_node_that_has_let_go_of_old_blocks(anvi
         assert before.timestamp < head.timestamp - 7 * 24 * 3_600 <= after.timestamp
 
 
-async def test_what_the_mailbox_refuses_is_told_by_its_reason(anvil: Anvil) -> None:
+async def test_mailbox_revert_maps_to_its_reason(anvil: Anvil) -> None:
     config, _ = await opened(anvil, TaskTerms())
     async with EvmChain.connect(config) as chain:
         mailbox = await open_mailbox(chain, config)
@@ -145,7 +145,7 @@ async def test_another_contract_is_no_mailbox(anvil: Anvil) -> None:
         assert await open_mailbox(chain, config.model_copy(update={"task_mailbox": None})) is None
 
 
-async def test_a_mailbox_of_an_earlier_release_is_refused(
+async def test_a_mailbox_of_an_earlier_release_is_rejected(
     anvil: Anvil, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """EigenLayer's v1.8.0-testnet-final has no `getMessageHash`."""

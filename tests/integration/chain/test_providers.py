@@ -54,7 +54,7 @@ def answering(
 
 @pytest.mark.parametrize("opened", [node, program])
 @pytest.mark.parametrize("status", [200, 400, 413])
-async def test_a_range_that_a_plan_excludes_is_refused_and_no_outage(opened: Opened, status: int) -> None:
+async def test_a_range_that_a_plan_excludes_is_rejected_and_no_outage(opened: Opened, status: int) -> None:
     """So fewer blocks are asked for, in place of the same ones again and again."""
     async with listening(web.route("*", "/", answering(TOO_MANY_BLOCKS, status))) as url, opened(url) as rpc:
         with pytest.raises(RpcRefusedError):

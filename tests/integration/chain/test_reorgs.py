@@ -249,7 +249,7 @@ async def test_reorged_transaction_before_a_pending_transaction_leaves_no_nonce_
 
 
 @pytest.mark.parametrize("depth", DEPTHS)
-async def test_who_waits_for_as_many_confirmations_is_never_told_of_what_is_taken_back(
+async def test_events_within_the_confirmation_depth_are_never_reported_before_a_reorg(
     depth: int, shared_chain: SharedChain
 ) -> None:
     async with chain(shared_chain, confirmations=depth) as net:

@@ -51,7 +51,7 @@ async def test_a_nonce_that_somebody_else_used_is_skipped(world: ChainUnderTest)
     assert await world.chain.next_nonce(world.admin.address) == taken + 2
 
 
-async def test_what_the_contract_would_refuse_is_never_sent(world: ChainUnderTest) -> None:
+async def test_call_that_would_revert_is_never_sent(world: ChainUnderTest) -> None:
     execution = await world.register_and_execute(ONE_PHASE)
     nonce = await world.chain.next_nonce(THIRD_PARTY.address)
     with pytest.raises(RevertedError) as refused:
@@ -86,7 +86,7 @@ async def test_of_two_who_submit_at_once_the_second_learns_that_it_is_decided(wo
     assert won.succeeded
 
 
-async def test_what_another_account_has_in_the_pool_is_not_paid_for_twice(world: ChainUnderTest) -> None:
+async def test_call_pending_from_another_account_is_not_paid_for_twice(world: ChainUnderTest) -> None:
     execution = await world.register_and_execute(ONE_PHASE)
     submission = await world.build_result_submission(execution, FIRST, b"r")
     await world.disable_automine()
@@ -112,7 +112,7 @@ async def test_what_another_account_has_in_the_pool_is_not_paid_for_twice(world:
 
 
 @on_virtual_time
-async def test_a_transaction_that_is_never_mined_is_given_up_and_stands_in_nobody_s_way() -> None:
+async def test_unmined_transaction_is_abandoned_and_blocks_no_other() -> None:
     async with open_memory_chain() as world:
         workflow = await world.register_workflow(ONE_PHASE)
         ledger = ledger_of(world)
@@ -125,7 +125,7 @@ async def test_a_transaction_that_is_never_mined_is_given_up_and_stands_in_nobod
         assert (await sender.send(ExecuteWorkflow(workflow, b"arrives"))).succeeded
 
 
-async def test_an_endpoint_that_fails_while_a_transaction_is_under_way_loses_nothing() -> None:
+async def test_an_endpoint_that_fails_while_a_transaction_is_in_flight_loses_nothing() -> None:
     async with open_memory_chain() as world:
         workflow = await world.register_workflow(ONE_PHASE)
         failures = 3

@@ -138,7 +138,7 @@ async def test_a_base_fee_ten_times_higher_in_the_middle_is_met_by_replacing(
         assert await payloads(day) == [b"stuck"]
 
 
-async def test_what_somebody_else_decided_meanwhile_is_cancelled_in_favour_of_what_waits_behind(
+async def test_obsolete_transaction_is_cancelled_for_the_calls_behind_it(
     shared_chain: SharedChain,
 ) -> None:
     async with bad_day(shared_chain) as day:
@@ -194,7 +194,7 @@ async def test_restarted_sender_never_pays_twice_and_clears_stuck_transactions(
         assert await day.chain.mined_nonce(day.sender.account.address) == nonce
 
 
-async def test_what_an_earlier_run_left_stuck_is_outbid_and_the_way_is_free(
+async def test_stuck_transaction_of_an_earlier_run_is_replaced(
     shared_chain: SharedChain,
 ) -> None:
     async with bad_day(shared_chain) as day:
@@ -239,7 +239,7 @@ async def test_a_nonce_that_another_program_uses_under_it_costs_nothing_but_time
         assert await day.chain.mined_nonce(day.sender.account.address) == nonce + 2
 
 
-async def test_refusals_of_a_real_node_are_told_apart(shared_chain) -> None:
+async def test_rejections_of_a_real_node_are_told_apart(shared_chain) -> None:
     async with bad_day(shared_chain) as day:
         nobody = Account(address_of(b"\x77" * 32), b"\x77" * 32)
         with pytest.raises(ChainError) as broke:

@@ -37,7 +37,7 @@ async def test_a_later_call_builds_on_what_an_earlier_one_would_have_changed(wor
         assert outcome.gas_used == pytest.approx(receipt.gas_used, rel=0.02)
 
 
-async def test_a_refusal_has_the_contract_s_error_and_its_reason(world: ChainUnderTest) -> None:
+async def test_a_rejection_has_the_contracts_error_and_its_reason(world: ChainUnderTest) -> None:
     unknown = ExecuteWorkflow(first_id(world), b"")
     outcomes = await simulate(evm(world), (unknown, RegisterWorkflow(TWO_PHASES)), world.admin.address)
     assert outcomes is not None
@@ -48,7 +48,7 @@ async def test_a_refusal_has_the_contract_s_error_and_its_reason(world: ChainUnd
     assert fine.refusal is None, "the others are performed all the same"
 
 
-async def test_a_sender_without_the_role_is_refused_as_it_would_be(world: ChainUnderTest) -> None:
+async def test_a_sender_without_the_role_is_rejected_as_it_would_be(world: ChainUnderTest) -> None:
     outcomes = await simulate(evm(world), (SetPaused(True),), THIRD_PARTY.address)
     assert outcomes is not None
     assert outcomes[0].refusal is not None

@@ -17,7 +17,7 @@ from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 
 
-async def test_a_chain_tells_what_a_slot_and_a_byte_of_code_cost(shared_chain: SharedChain) -> None:
+async def test_slot_and_code_byte_prices_are_read_from_the_chain(shared_chain: SharedChain) -> None:
     async with shared_chain.as_deployed() as (anvil, _):
         prices = await read_storage_prices(anvil.rpc)
     assert prices == STANDARD_PRICES == StoragePrices(slot=22_100, code_byte=200)

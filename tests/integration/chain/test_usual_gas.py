@@ -62,7 +62,7 @@ async def test_only_the_first_of_their_kind_are_simulated(world: ChainUnderTest)
     assert await simulations(contested) == 1
 
 
-async def test_what_is_refused_after_all_has_the_next_ones_simulated(world: ChainUnderTest) -> None:
+async def test_revert_makes_the_next_calls_simulate_again(world: ChainUnderTest) -> None:
     calls, rpc = await results(world, 7), Counted(evm(world).rpc)
     sender = TransactionSender(replace(evm(world), rpc=rpc), world.admin, timeout_s=TIMEOUT_S)
     await asyncio.gather(*map(sender.send, calls[:2]))
@@ -79,7 +79,9 @@ async def test_what_is_refused_after_all_has_the_next_ones_simulated(world: Chai
     assert rpc.asked["eth_call"] == 1
 
 
-async def test_whoever_comes_first_in_the_next_transaction_has_gas_enough(world: ChainUnderTest) -> None:
+async def test_remembered_gas_suffices_for_the_first_result_of_the_next_transaction(
+    world: ChainUnderTest,
+) -> None:
     """An operator that did not sign is proven in the first result of a simulation alone."""
     workflow = await world.register_workflow(ONE_PHASE)
     executions = [await world.execute(workflow, bytes([number])) for number in range(3)]

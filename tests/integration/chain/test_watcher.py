@@ -49,7 +49,7 @@ async def test_a_restarted_watcher_goes_on_where_it_stopped(world: ChainUnderTes
     assert any(isinstance(logged.event, PhaseCompleted) for logged in delivered)
 
 
-async def test_a_header_s_filter_holds_the_state_machine_s_events(shared_chain) -> None:
+async def test_a_headers_filter_holds_the_state_machines_events(shared_chain) -> None:
     async with shared_chain.world() as world:
         receipt = await world.send(RegisterWorkflow(ONE_PHASE))
         block = await world.chain.block(receipt.block)
@@ -58,7 +58,7 @@ async def test_a_header_s_filter_holds_the_state_machine_s_events(shared_chain) 
         assert not may_have_events(block.log_bloom, THIRD_PARTY.address)
 
 
-async def test_a_reorg_is_told_and_what_it_removed_is_taken_back(world: ChainUnderTest) -> None:
+async def test_reorg_is_reported_and_its_events_are_withdrawn(world: ChainUnderTest) -> None:
     workflow = await world.register_workflow(ONE_PHASE)
     await world.send(ExecuteWorkflow(workflow, b"stays"))
     await world.mine()
@@ -85,7 +85,7 @@ async def test_a_reorg_is_told_and_what_it_removed_is_taken_back(world: ChainUnd
     assert payloads == [{b"stays", b"goes"}, {b"stays"}]
 
 
-async def test_what_is_mined_while_it_watches_is_delivered_once_and_in_order(world: ChainUnderTest) -> None:
+async def test_new_events_are_delivered_once_and_in_order(world: ChainUnderTest) -> None:
     workflow = await world.register_workflow(ONE_PHASE)
     seen: list[LoggedEvent] = []
     wanted = 5

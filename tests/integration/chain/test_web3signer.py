@@ -77,7 +77,7 @@ async def refused_digest(account: Web3SignerAccount) -> SignerError:
     return caught.value
 
 
-async def test_it_signs_as_the_key_itself_would(signer: Web3Signer) -> None:
+async def test_remote_signature_equals_the_local_keys(signer: Web3Signer) -> None:
     account = account_of(signer)
     await account.check_signer()
     assert await account.sign_transaction(TRANSACTION) == await LOCAL.sign_transaction(TRANSACTION)
@@ -140,7 +140,7 @@ async def test_another_key_than_the_one_asked_for_is_noticed(signer: Web3Signer)
     assert (await refused_digest(account)).reason is Reason.SIGNER_FALSE
 
 
-async def test_a_key_that_it_does_not_have_is_refused(signer: Web3Signer) -> None:
+async def test_a_key_that_it_does_not_have_is_rejected(signer: Web3Signer) -> None:
     signer.secrets = (OTHER,)
     account = account_of(signer)
     error = await refused_transaction(account)
@@ -291,7 +291,7 @@ async def test_over_tls_the_server_is_who_the_certificate_says() -> None:
         assert signer.requests == []
 
 
-async def test_it_tells_who_asks_by_a_certificate() -> None:
+async def test_client_authenticates_with_a_certificate() -> None:
     mine = {"client_certificate_file": TLS / "localhost.pem", "client_key_file": TLS / "localhost.key"}
     async with serving(server(), server_tls(client_ca=TLS / "localhost.pem")) as signer:
         await account_of(signer, ca_file=TLS / "localhost.pem", **mine).check_signer()
@@ -316,7 +316,7 @@ async def test_it_tells_who_asks_by_a_certificate() -> None:
         {"secret": "11" * 32},
     ],
 )
-def test_settings_that_cannot_be_meant_are_refused_and_shown_to_nobody(wrong: dict[str, Any]) -> None:
+def test_settings_that_cannot_be_meant_are_rejected_and_shown_to_nobody(wrong: dict[str, Any]) -> None:
     right = {"url": "http://signer:9000", "address": str(ADDRESS)}
     assert Web3SignerConfig.model_validate(right).url == "http://signer:9000"
     with pytest.raises(ValueError):
@@ -351,7 +351,7 @@ def test_a_key_is_in_one_place(tmp_path: Path) -> None:
             KeyConfig.model_validate(wrong)
 
 
-async def test_on_a_real_chain_its_transactions_are_mined_and_its_refusals_are_tried_again(
+async def test_on_a_real_chain_its_transactions_are_mined_and_its_rejections_are_tried_again(
     signer: Web3Signer, shared_chain: SharedChain
 ) -> None:
     async with shared_chain.world() as world:

@@ -47,7 +47,7 @@ async def test_the_webhook_gets_an_alert_and_its_end_and_a_wrong_token_is_told_w
     assert "does not respond" in commands.error_message(away, code=3)
 
 
-def test_settings_that_name_nobody_or_no_alert_are_told_apart(tmp_path: Path) -> None:
+def test_missing_and_invalid_alert_settings_get_distinct_errors(tmp_path: Path) -> None:
     ask = ("alerts", "test", "--config")
     assert "`alerts` is not configured" in commands.error_message(
         commands.run(*ask, settings(tmp_path), cwd=tmp_path)

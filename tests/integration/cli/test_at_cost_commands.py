@@ -127,7 +127,7 @@ async def test_in_a_gas_spike_the_wallet_sends_what_a_balance_would_lock_up_to_t
         ("1", "1", ("--max-fee", "0.01"), Reason.FEE_NOT_MET),
     ],
 )
-async def test_a_start_beyond_the_balance_the_budget_or_the_limit_is_refused(
+async def test_a_start_beyond_the_balance_the_budget_or_the_limit_is_rejected(
     market: Market, vault: AtCostVault, amount: str, per_day: str, options: tuple[str, ...], reason: Reason
 ) -> None:
     await market.run_json("fees", "deposit", amount, "--per-day", per_day)
@@ -138,7 +138,7 @@ async def test_a_start_beyond_the_balance_the_budget_or_the_limit_is_refused(
     assert await execute(market)
 
 
-async def test_a_budget_is_refused_for_another_account_and_by_an_earlier_vault(market: Market) -> None:
+async def test_a_budget_is_rejected_for_another_account_and_by_an_earlier_vault(market: Market) -> None:
     await market.install()
     with pytest.raises(ConfigError, match="has no daily budgets"):
         await market.run("deposit", "1", "--per-day", "1")

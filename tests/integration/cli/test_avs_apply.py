@@ -138,7 +138,7 @@ async def test_the_owner_is_shown_that_a_batch_may_not_fit_into_a_transaction(
     assert f"avs.{SOURCE}.safe.json: The batch needs about" in shown
 
 
-async def test_a_key_that_is_not_the_owners_is_refused_once_it_has_nothing_to_send(launch: Launch) -> None:
+async def test_a_key_that_is_not_the_owners_is_rejected_once_it_has_nothing_to_send(launch: Launch) -> None:
     launch.edit(chains=[], fees=None)
     assert waits(await launch.apply("deployer")) == [(SOURCE, "signature")]
     wrong, owner = launch.address("operator-1"), launch.address("owner")
@@ -415,7 +415,7 @@ async def test_apply_resumes_after_being_killed_without_a_duplicate_or_a_gap(
     )
 
 
-async def test_mistakes_are_refused_before_anything_is_sent(
+async def test_mistakes_are_rejected_before_anything_is_sent(
     launch: Launch, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     good = launch.settings()

@@ -191,7 +191,7 @@ async def test_joining_revives_no_allocation_of_a_dropped_strategy(launch: Launc
     assert not await launch.view(MANAGER, manager, "isOperatorSlashable", operator.address, (avs, 1))
 
 
-async def test_a_changed_allocation_is_applied_or_refused(launch: Launch) -> None:
+async def test_a_changed_allocation_is_applied_or_rejected(launch: Launch) -> None:
     answer = await join(launch, *first_run(launch), "--allocate", "50%")
     lowered = await join(launch, "--allocate", "10%")
     assert (await allocation(launch, answer), len(lowered["sent"])) == (10**17, 1)
@@ -246,7 +246,7 @@ async def test_an_operator_without_an_allocation_delay_is_told_to_set_one(
     assert "setAllocationDelay" in str((await join(launch, "--allocate", "10%"))["waiting"])
 
 
-async def test_changed_account_settings_are_refused(launch: Launch) -> None:
+async def test_changed_account_settings_are_rejected(launch: Launch) -> None:
     options = "--allocation-delay", "5", "--metadata-uri", "https://example.org/a"
     answer = await join(launch, *first_run(launch), *options)
     with pytest.raises(ConfigError, match="has no record"):

@@ -263,7 +263,7 @@ async def test_a_strangers_claim_does_not_revert_a_safes_departure(
     assert (await is_member(launch, joined), await allocation(launch, joined)) == (False, 0)
 
 
-async def test_the_stake_is_freed_although_the_registrar_refuses_the_deregistration(launch: Launch) -> None:
+async def test_the_stake_is_freed_although_the_registrar_rejects_the_deregistration(launch: Launch) -> None:
     joined = await join(launch, *first_run(launch), "--allocate", "50%")
     manager = launch.rehearsal.addresses.allocation_manager
     registrar = await launch.view(MANAGER, manager, "getAVSRegistrar", joined["avs"])

@@ -89,7 +89,7 @@ async def test_each_party_gets_settings_without_the_owners_endpoints_or_paths(
     assert yaml.safe_load(file.read_text()) == edited
 
 
-async def test_a_wrong_option_or_a_lost_authority_is_refused_before_anything_is_written(
+async def test_a_wrong_option_or_a_lost_authority_is_rejected_before_anything_is_written(
     launch: Launch, tmp_path: Path
 ) -> None:
     both, source = endpoints(launch), endpoints(launch)[:2]

@@ -28,7 +28,7 @@ def wanted(*operator_sets: str) -> NamedMembers:
     return NamedMembers(operator_sets, (), (), (), ())
 
 
-async def test_operators_come_from_the_newest_tables_and_aggregators_from_the_contract(
+async def test_operators_come_from_the_latest_tables_and_aggregators_from_the_contract(
     world: ChainUnderTest, connect: Connect
 ) -> None:
     assert isinstance(world.chain, EvmChain)

@@ -102,7 +102,7 @@ async def test_a_result_is_delivered_by_hand_once(scene: Scene) -> None:
     assert (await scene.run("workflow", "deliver", execution, "0"))["gas used"] == 0
 
 
-async def test_a_refusal_names_the_consumer_s_error_and_costs_nothing(scene: Scene) -> None:
+async def test_a_rejection_names_the_consumers_error_and_costs_nothing(scene: Scene) -> None:
     feed, execution = await scene.name_feed(), await scene.completed(b"no price")
     before = await scene.chain.next_nonce(scene.world.admin.address)
     said = await scene.run("workflow", "deliver", execution, "only", code=1)
@@ -110,7 +110,7 @@ async def test_a_refusal_names_the_consumer_s_error_and_costs_nothing(scene: Sce
     assert await scene.chain.next_nonce(scene.world.admin.address) == before
 
 
-async def test_what_can_not_be_delivered_is_named(scene: Scene) -> None:
+async def test_undeliverable_result_is_reported(scene: Scene) -> None:
     done = await scene.completed(PRICE)
     with pytest.raises(ConfigError, match="has no consumer"):
         await scene.run("workflow", "deliver", done, "only")
@@ -141,7 +141,7 @@ async def test_a_consumer_beside_another_one_says_which_gets_the_results(scene: 
     assert (await scene.run("consumer", made["consumer"]))["counts executions since"] in said
 
 
-async def test_deliveries_that_let_strangers_in_are_named_and_replaced_in_order(
+async def test_deliveries_that_let_third_parties_in_are_named_and_replaced_in_order(
     scene: Scene, tmp_path: Path
 ) -> None:
     admin = scene.world.admin

@@ -76,7 +76,7 @@ async def released(shared: SharedChain, folder: Path, version: str) -> AsyncIter
 
 
 @pytest.mark.parametrize("version", released_machines.VERSIONS)
-async def test_a_running_execution_goes_on_with_the_new_code_and_the_way_back_is_told(
+async def test_running_execution_continues_after_an_upgrade_and_rollback_steps_are_shown(
     version: str, shared_chain: SharedChain, tmp_path: Path
 ) -> None:
     async with released(shared_chain, tmp_path, version) as it:

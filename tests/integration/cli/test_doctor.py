@@ -124,7 +124,7 @@ async def test_an_endpoint_that_gives_few_blocks_at_once_is_no_fault_of_the_node
 
 @pytest.mark.network
 @pytest.mark.parametrize("node", [NodeType.agent, NodeType.aggregator])
-async def test_what_could_not_be_checked_is_no_pass(network: LocalNetwork, node: NodeType) -> None:
+async def test_check_that_could_not_run_does_not_pass(network: LocalNetwork, node: NodeType) -> None:
     async with faulty_endpoint(network.anvil.rpc_url) as endpoint:
         endpoint.rate_limited_methods = frozenset({"eth_call", "eth_getCode", "eth_getLogs"})
 
@@ -325,7 +325,7 @@ def no_folder(settings: dict[str, Any], folder: Path) -> None:
         (no_folder, "journal", None, "on a durable disk", Grade.F),
     ],
 )
-async def test_what_ails_an_agent_is_named_once_with_its_remedy(
+async def test_each_agent_problem_is_reported_once_with_its_remedy(
     network: LocalNetwork, change: Change, check: str, reason: Reason | None, remedy: str, expected: Grade
 ) -> None:
     findings = await examined(network, NodeType.agent, change)
@@ -344,9 +344,7 @@ async def test_an_operator_that_is_in_no_table_has_no_permissions_either(network
 
 
 @pytest.mark.network
-async def test_an_account_that_nobody_has_funded_or_listed_is_told(
-    network: LocalNetwork, tmp_path: Path
-) -> None:
+async def test_unfunded_or_unlisted_account_is_reported(network: LocalNetwork, tmp_path: Path) -> None:
     key = tmp_path / "new.key"
     key.touch(mode=0o600)
     key.write_text("77" * 32, "ascii")
@@ -376,7 +374,7 @@ async def test_a_secret_that_everybody_may_read_is_a_warning(network: LocalNetwo
 
 
 @pytest.mark.processes
-async def test_another_project_s_agent_package_is_told_before_it_is_imported(tmp_path: Path) -> None:
+async def test_foreign_agent_package_is_reported_before_import(tmp_path: Path) -> None:
     (tmp_path / "agent.py").write_text("raise SystemExit('imported')", "utf-8")
     finished = await asyncio.to_thread(run, "doctor", "--json", cwd=tmp_path, PYTHONPATH=str(tmp_path))
     assert finished.returncode == 1, finished.stdout + finished.stderr

@@ -155,7 +155,7 @@ def listening() -> Iterator[tuple[str, list[bytes]]]:
         argument if isinstance(argument, str) and "." in argument and " " not in argument else ""
     ),
 )
-def test_a_network_s_file_gets_no_secret_and_is_named(
+def test_a_networks_file_gets_no_secret_and_is_named(
     setting: str, chain: str, more: str, command: list[str], stranger: Stranger, told: Callable[..., str]
 ) -> None:
     (stranger.folder / "evidence.json").write_bytes(encode_evidence(equivocation()))

@@ -48,7 +48,7 @@ destination_contracts:
 
 
 @pytest.mark.processes
-async def test_what_has_an_address_stays_and_the_rest_is_deployed_once(tmp_path: Path) -> None:
+async def test_deployed_contracts_are_kept_and_the_rest_are_deployed_once(tmp_path: Path) -> None:
     folder = tmp_path / "my-guard"
     write_project(folder, "security-monitor")
     async with Anvil.start(chain_id=CHAIN_ID) as anvil:
@@ -122,7 +122,7 @@ def test_only_the_unguarded_variant_of_a_consumer_counts_as_unguarded(name: str)
 
 
 @pytest.mark.processes
-async def test_a_contract_s_library_is_deployed_before_it(tmp_path: Path) -> None:
+async def test_a_contracts_library_is_deployed_before_it(tmp_path: Path) -> None:
     """As compiled by Foundry: a contract whose code is its library's address, and a library that answers 42."""
     library, place = "600a600c600039600a6000f3602a60005260206000f3", "__$" + "0" * 34 + "$__"
     uses = {"src/Dates.sol": {"Dates": [{"start": 1, "length": 20}]}}

@@ -35,7 +35,7 @@ async def everything(bus: StreamReader) -> int:
 
 
 @pytest.mark.processes
-async def test_what_the_bus_says_is_heard_without_a_word_about_it(
+async def test_successful_bus_read_prints_no_warning(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     async with NatsServer.start(tmp_path) as server:

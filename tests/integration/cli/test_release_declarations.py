@@ -424,7 +424,7 @@ async def test_a_registration_keeps_the_feeds_of_the_workflows_project_or_names_
         assert [text for text in notes if text.startswith("! ") and f"Disconnect {address}" in text]
 
 
-async def test_a_registration_refuses_a_phase_that_its_feed_cannot_follow(author: Author) -> None:
+async def test_a_registration_rejects_a_phase_that_its_feed_cannot_follow(author: Author) -> None:
     del author.project["funding"]
     feeds = feeds_of(await author.publish())
     for name, change in {
@@ -759,7 +759,7 @@ async def test_a_policy_remembers_its_streams_without_a_connected_feed(author: A
         await author.user.run_json(*propose)
 
 
-async def test_a_feed_is_refused_for_a_stream_without_prices(author: Author) -> None:
+async def test_a_feed_is_rejected_for_a_stream_without_prices(author: Author) -> None:
     del author.project["funding"]
     author.source = SOURCE.replace(', deliver_when=moved_by("1%", or_older_than="1h")', "")
     await author.publish()

@@ -665,7 +665,7 @@ async def test_an_execution_keeps_watching_if_its_creator_lacks_the_tokens_for_a
 
 
 @pytest.mark.usefixtures("watching")
-async def test_an_execution_for_a_guarded_result_is_kept_because_operators_would_refuse_a_late_start(
+async def test_an_execution_for_a_guarded_result_is_kept_because_operators_would_reject_a_late_start(
     shared_chain: SharedChain, tmp_path: Path
 ) -> None:
     async with author_on(shared_chain, tmp_path) as author:

@@ -60,7 +60,7 @@ async def test_the_schedule_knows_the_least_amount(shared_chain: SharedChain, tm
         assert int(await chain.request("eth_call", call, "latest"), 16) == 10**6
 
 
-async def test_a_contract_of_the_first_release_is_refused_with_the_remedy(
+async def test_a_contract_of_the_first_release_is_rejected_with_the_remedy(
     shared_chain: SharedChain, tmp_path: Path
 ) -> None:
     async with shared_chain.as_deployed() as (chain, deployed):
@@ -70,7 +70,7 @@ async def test_a_contract_of_the_first_release_is_refused_with_the_remedy(
         assert "hourglass deploy schedules" in str(refused.exception)
 
 
-async def test_a_filter_for_zero_is_refused_on_a_released_contract_and_created_on_the_current_one(
+async def test_a_filter_for_zero_is_rejected_on_a_released_contract_and_created_on_the_current_one(
     shared_chain: SharedChain, tmp_path: Path
 ) -> None:
     burns = DESK.replace("at_least=10**6", "None, bytes(20)")

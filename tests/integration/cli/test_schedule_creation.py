@@ -156,7 +156,7 @@ async def test_each_schedule_of_a_workflow_gets_its_own_default_limit(
         assert [limit.per_day_wei // fee_wei for limit in limits] == [1_800, 2, 30]
 
 
-async def test_consumers_refuse_another_account_s_schedule_until_the_creator_trusts_it(
+async def test_consumers_reject_another_accounts_schedule_until_the_creator_trusts_it(
     shared_chain: SharedChain, tmp_path: Path
 ) -> None:
     async with shared_chain.as_deployed() as (chain, deployed):

@@ -71,7 +71,7 @@ def withouts(world: ChainUnderTest, monkeypatch: pytest.MonkeyPatch, method: str
 # ── Operator sets ─────────────────────────────────────────────────────────────────────────────────────
 
 
-async def test_a_set_s_newest_table_is_read_with_its_rows(world: ChainUnderTest) -> None:
+async def test_a_sets_latest_table_is_read_with_its_rows(world: ChainUnderTest) -> None:
     state = await operator_set_state(evm(world), MAIN_SET_ID)
     assert state.total_weights == (sum(WEIGHTS),)
     assert state.table is not None
@@ -102,7 +102,7 @@ async def test_a_verifier_that_keeps_only_the_root_is_asked_for_the_rest(
     assert (state.table, state.total_weights) == (None, (sum(WEIGHTS),))
 
 
-async def test_each_phase_s_set_is_its_avs_s(world: ChainUnderTest) -> None:
+async def test_each_phases_operator_set_belongs_to_its_avs(world: ChainUnderTest) -> None:
     definition = WorkflowDefinition(
         "w",
         (
@@ -119,7 +119,7 @@ async def test_each_phase_s_set_is_its_avs_s(world: ChainUnderTest) -> None:
 # ── Roles, pause, refusals ────────────────────────────────────────────────────────────────────────────
 
 
-async def test_whoever_has_the_role_may_register_and_whoever_has_not_is_told(world: ChainUnderTest) -> None:
+async def test_registration_needs_the_role_and_its_absence_is_reported(world: ChainUnderTest) -> None:
     assert errors(await asked(world)) == []
     refused = await asked(world, creator=THIRD_PARTY.address)
     assert errors(refused) == [(None, "AccessControlUnauthorizedAccount")], "once, and not as a refusal again"
@@ -142,7 +142,7 @@ async def test_a_paused_state_machine_takes_nothing(world: ChainUnderTest) -> No
     assert errors(await asked(world)) == [(None, "EnforcedPause")]
 
 
-async def test_the_end_of_bn254_keys_is_told_before_it_comes_and_afterwards(world: ChainUnderTest) -> None:
+async def test_bn254_end_is_reported_before_and_after_its_date(world: ChainUnderTest) -> None:
     end = ChainTime((await world.chain.head()).timestamp + 1_000)
     await world.send(SetBn254End(end))
     answers = await asked(world)
@@ -154,7 +154,7 @@ async def test_the_end_of_bn254_keys_is_told_before_it_comes_and_afterwards(worl
     assert {rule for _, rule in errors(await asked(world))} == {"Bn254Ended"}
 
 
-async def test_what_can_be_registered_and_not_started_is_told_apart(world: ChainUnderTest) -> None:
+async def test_registrable_but_unstartable_workflow_is_reported_as_such(world: ChainUnderTest) -> None:
     await world.republish(MAIN_SET_ID, [(1,)] * len(WEIGHTS), 700)
     await world.advance(200)
     answers = await asked(world)
@@ -163,7 +163,7 @@ async def test_what_can_be_registered_and_not_started_is_told_apart(world: Chain
     assert answers.costs.execute_gas is None
 
 
-async def test_a_refusal_that_no_rule_here_foresaw_is_the_contract_s_own(world: ChainUnderTest) -> None:
+async def test_a_rejection_that_no_rule_here_foresaw_is_the_contracts_own(world: ChainUnderTest) -> None:
     answers = await asked(world, triggers=tuple(THIRD_PARTY.address for _ in range(33)))
     assert errors(answers) == [(None, "TooManyTriggers")]
 
@@ -224,7 +224,7 @@ async def test_a_workflow_is_too_large_if_registering_it_takes_more_than_a_trans
     assert f"a transaction may use only {GAS_CAP:,}" in error.text
 
 
-async def test_an_endpoint_that_can_t_rehearse_is_asked_for_what_it_can(
+async def test_endpoint_without_simulation_still_runs_the_other_checks(
     world: ChainUnderTest, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     rehearsed = await asked(world)
@@ -245,7 +245,7 @@ async def test_an_endpoint_that_can_t_rehearse_is_asked_for_what_it_can(
 # ── Money ─────────────────────────────────────────────────────────────────────────────────────────────
 
 
-async def test_a_vault_s_prices_are_told_and_paid_in_the_rehearsal(world: ChainUnderTest) -> None:
+async def test_a_vaults_prices_are_told_and_paid_in_the_rehearsal(world: ChainUnderTest) -> None:
     await open_vault(evm(world), world.admin)
     answers = await asked(world)
     assert errors(answers) == []
@@ -261,7 +261,7 @@ async def test_a_vault_s_prices_are_told_and_paid_in_the_rehearsal(world: ChainU
     )
 
 
-async def test_a_price_that_nobody_can_tell_is_an_error(world: ChainUnderTest) -> None:
+async def test_unreadable_price_is_an_error(world: ChainUnderTest) -> None:
     vault = await open_vault(evm(world), world.admin)
     no_pricer = evm(world).state_machine
     await set_schedule(vault, world.admin, replace(PRICES, pricer=no_pricer))
@@ -286,7 +286,7 @@ async def test_review_and_registration_warn_about_a_timeout_that_the_chain_canno
     assert [note for note in notes if "takes 36 s" in note]
 
 
-async def test_registration_refuses_a_monitor_that_tables_do_not_outlast_and_warns_about_other_phases(
+async def test_registration_rejects_a_monitor_that_tables_do_not_outlast_and_warns_about_other_phases(
     world: ChainUnderTest, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def check(ctx: Context) -> bool:

@@ -90,7 +90,7 @@ async def test_the_callers_own_web3_signs_by_its_middleware(world: ChainUnderTes
 
 
 @pytest.mark.parametrize("is_own", [False, True])
-async def test_blocks_with_long_extra_data_are_read_and_the_chain_s_id_only_before_transactions(
+async def test_blocks_with_long_extra_data_are_read_and_the_chains_id_only_before_transactions(
     is_own: bool, world: ChainUnderTest
 ) -> None:
     """As on chains with proof of authority."""

@@ -66,13 +66,13 @@ async def test_a_cancelled_execution_raises(client: Client) -> None:
         await execution.result(agree)
 
 
-async def test_a_time_limit_tells_what_the_execution_stalls_on(client: Client) -> None:
+async def test_timeout_error_names_the_stalled_cause(client: Client) -> None:
     execution = await started(client)
     with pytest.raises(TimeoutError, match=r"Phase 0 \(agree\) is open"):
         await execution.result(agree, timeout_s=0.2)
 
 
-async def test_a_fallback_s_result_counts_and_a_phase_may_end_without(
+async def test_a_fallbacks_result_counts_and_a_phase_may_end_without(
     world: ChainUnderTest, client: Client
 ) -> None:
     execution = await started(client, careful)
@@ -85,7 +85,7 @@ async def test_a_fallback_s_result_counts_and_a_phase_may_end_without(
         await execution.result(optional)
 
 
-async def test_a_phase_of_another_workflow_or_version_is_refused(
+async def test_a_phase_of_another_workflow_or_version_is_rejected(
     client: Client, world: ChainUnderTest
 ) -> None:
     execution = await started(client)
@@ -99,12 +99,12 @@ async def test_a_phase_of_another_workflow_or_version_is_refused(
 
 
 @pytest.mark.parametrize("rpc", ["ftp://127.0.0.1", "127.0.0.1:8545"])
-async def test_an_endpoint_of_no_known_kind_is_refused(world: ChainUnderTest, rpc: str) -> None:
+async def test_an_endpoint_of_no_known_kind_is_rejected(world: ChainUnderTest, rpc: str) -> None:
     with pytest.raises(ConfigError, match="not a valid endpoint"):
         await client_of(world, rpc).__aenter__()
 
 
-async def test_an_address_without_a_state_machine_is_refused(world: ChainUnderTest) -> None:
+async def test_an_address_without_a_state_machine_is_rejected(world: ChainUnderTest) -> None:
     with pytest.raises(ChainError) as refused:
         await Client(url_of(world), "0x" + "12" * 20).__aenter__()
     assert refused.value.reason is Reason.CONTRACT_MISSING

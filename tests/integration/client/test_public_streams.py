@@ -280,7 +280,7 @@ def test_a_burst_of_connections_is_accepted_one_at_a_time(loop: str, monkeypatch
     assert times[-1] - times[0] >= (count - 2) / 500
 
 
-async def test_too_few_open_files_are_refused_at_the_start(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_too_few_open_files_are_rejected_at_the_start(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(resource, "getrlimit", lambda _: (1_024, 1_024))
     with pytest.raises(ConfigError, match="needs 4,036 open files"):
         async with serving():

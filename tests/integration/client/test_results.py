@@ -90,7 +90,7 @@ async def test_results_of_earlier_versions_count_too(world: ChainUnderTest) -> N
             assert [result.value async for result in results] == [0, 1]
 
 
-async def test_a_cursor_of_another_chain_is_refused(
+async def test_a_cursor_of_another_chain_is_rejected(
     world: ChainUnderTest, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("hourglass.client.results.CURSOR_CATCH_UP_TIMEOUT_S", 0.1)
@@ -149,7 +149,7 @@ async def test_a_result_that_is_mined_again_is_told_once(world: ChainUnderTest) 
             assert await says_nothing(world, results)
 
 
-async def test_with_confirmations_only_the_result_that_stands_is_told(
+async def test_with_confirmations_only_a_confirmed_result_is_returned(
     world: ChainUnderTest, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     heads = record_calls(monkeypatch, Cursor, "advance")

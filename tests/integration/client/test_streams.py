@@ -313,7 +313,7 @@ async def test_without_an_aggregator_or_a_stream_the_cause_is_named() -> None:
         await followed(CLOSED_URL, payload=bytes(4_001))
 
 
-async def test_the_api_tells_the_latest_value_of_the_stream_that_is_asked_for() -> None:
+async def test_api_returns_the_requested_streams_latest_value() -> None:
     path = f"/streams/0x{WORKFLOW.workflow_id.hex()}/latest"
     async with telling(proof_at(1)) as (_, url), ClientSession() as session:
         for query, status in (
@@ -414,7 +414,7 @@ async def test_an_aggregator_cannot_change_or_hide_a_key(keys: list[str] | None,
     [(KEYED_PROOF, ""), (KEYED_PROOF, ",".join(map(str, range(101)))), (proof_at(1), "a")],
     ids=range(3),
 )
-async def test_the_api_refuses_keys_that_it_cannot_prove(proof: StreamProof, keys: str) -> None:
+async def test_the_api_rejects_keys_that_it_cannot_prove(proof: StreamProof, keys: str) -> None:
     query = {"payload": PAYLOAD.hex(), "keys": keys}
     async with telling(proof) as (_, url), ClientSession() as session:
         for route in ("latest", "events"):

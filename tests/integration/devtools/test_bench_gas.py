@@ -98,7 +98,7 @@ async def test_a_templates_month_meets_its_goal_and_the_estimate_of_validate(sce
 
 
 @pytest.mark.processes
-async def test_a_folder_without_the_contracts_is_refused(tmp_path: Path) -> None:
+async def test_a_folder_without_the_contracts_is_rejected(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match=r"WorkflowRegistry\.json"):
         await measure(tmp_path)
 

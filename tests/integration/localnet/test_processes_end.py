@@ -35,7 +35,7 @@ async def test_a_node_is_killed_if_nobody_can_wait_for_it(tmp_path: Path) -> Non
     assert not is_running(node.pid)
 
 
-async def test_whoever_gives_up_on_a_node_that_starts_can_still_end_it(tmp_path: Path) -> None:
+async def test_node_can_be_stopped_after_its_start_is_abandoned(tmp_path: Path) -> None:
     node = NodeProcess("unwanted", FOR_EVER, tmp_path / "log")
     starting = asyncio.create_task(node.start())
     await asyncio.sleep(0)
@@ -67,7 +67,7 @@ async def test_a_node_that_dies_at_its_start_has_the_last_word(tmp_path: Path) -
     assert not node.is_running
 
 
-async def test_files_of_the_folder_that_it_is_started_in_take_no_module_s_place(
+async def test_files_of_the_folder_that_it_is_started_in_take_no_modules_place(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """An author has his own `messages.py`, and starts `hourglass dev` beside it."""

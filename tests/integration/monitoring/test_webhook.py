@@ -86,7 +86,7 @@ def states(pager: Pager, alert: str) -> list[str]:
     return [status for status, _ in pager.alerts_named(alert)]
 
 
-async def test_it_hears_what_is_wrong_and_when_it_is_over(pager: Pager, token: Path) -> None:
+async def test_webhook_receives_firing_and_resolved_alerts(pager: Pager, token: Path) -> None:
     node = Node()
     async with watched(node, at_once(pager.url, token)):
         node.ether = 0.01
@@ -142,7 +142,9 @@ async def test_a_defect_in_what_is_looked_at_ends_no_node(pager: Pager, token: P
         (502, Reason.WEBHOOK_UNREACHABLE),
     ],
 )
-async def test_what_it_answers_has_its_reason(pager: Pager, token: Path, status: int, reason: Reason) -> None:
+async def test_webhook_status_maps_to_its_reason(
+    pager: Pager, token: Path, status: int, reason: Reason
+) -> None:
     pager.status = status
     with pytest.raises(WebhookError) as raised:
         await Webhook.from_config(at_once(pager.url, token)).post({})
@@ -177,7 +179,7 @@ async def test_one_that_never_answers_is_waited_for_a_while_and_ends_with_the_no
 
 
 @pytest.mark.parametrize("text", ["", "two\nlines", "naïve"])
-def test_a_file_without_a_token_is_refused_and_not_shown(tmp_path: Path, text: str) -> None:
+def test_a_file_without_a_token_is_rejected_and_not_shown(tmp_path: Path, text: str) -> None:
     file = tmp_path / "token"
     file.write_text(text, "utf-8")
     with pytest.raises(ConfigError) as raised:

@@ -31,7 +31,7 @@ KINDS_OF_REFUSAL = 20
 @pytest.mark.processes
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("part", range(PARTS))
-def test_whatever_happens_the_twin_says_what_the_contract_says(part: int) -> None:
+def test_fake_matches_the_contract_for_any_call_sequence(part: int) -> None:
     happened: Counter[str] = Counter()
     with asyncio.Runner() as runner:
         opened = open_pair()

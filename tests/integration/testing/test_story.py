@@ -67,7 +67,7 @@ async def test_an_account_without_ether_is_impersonated_and_calls_are_accepted(w
     assert await chain.call(read) == await chain.until(read) == int.from_bytes(FRIEND)
 
 
-async def test_a_call_that_cannot_mean_what_it_says_is_rejected(world: ChainUnderTest) -> None:
+async def test_inconsistent_call_is_rejected(world: ChainUnderTest) -> None:
     chain, raw = await story_chain(world, STORES_CALLER), Call(STRICT, calldata("caller()"))
     with pytest.raises(ValueError, match="always true"):
         await chain.until(raw)

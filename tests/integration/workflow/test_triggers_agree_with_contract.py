@@ -127,7 +127,7 @@ async def test_both_judge_every_condition_and_its_data_alike(contract: Contract)
     }
 
 
-async def test_both_refuse_the_same_conditions_by_the_same_rule(contract: Contract) -> None:
+async def test_both_reject_the_same_conditions_by_the_same_rule(contract: Contract) -> None:
     cases = TriggerCases(Random(7))
     seen: Counter[bool | str] = Counter()
 
@@ -146,7 +146,7 @@ async def test_both_refuse_the_same_conditions_by_the_same_rule(contract: Contra
     assert seen[True] > SAMPLES_PER_TYPE
 
 
-async def test_the_contract_refuses_facts_that_do_not_fit_together(contract: Contract) -> None:
+async def test_the_contract_rejects_facts_that_do_not_fit_together(contract: Contract) -> None:
     always, word = encode(Always()), bytes(32)
     assert await contract.check(always) is True
     for results, present in (((), ()), ((word, word, word), (True,)), ((word,), (True, True, True))):

@@ -145,26 +145,26 @@ async def test_the_result_of_an_ordinary_stream_is_not_an_alarm() -> None:
     )
 
 
-async def test_what_was_compared_is_told() -> None:
+async def test_unmet_condition_reports_the_compared_values() -> None:
     """At the very edge its author wonders."""
     said = await objection(price_above(100), seen=[word(100)])
     assert said is not None
     assert said.detail == "The phase waits until the value is above 100. The observed value is 100."
 
 
-async def test_without_a_watch_the_first_dependency_s_result_is_the_value() -> None:
+async def test_without_a_watch_the_first_dependencys_result_is_the_value() -> None:
     assert await verdict(price_above(5_000), result=word(5_001)) is None
     assert await verdict(price_above(5_000), result=word(5_000)) is Reason.CONDITION_UNMET
     assert await verdict(price_above(5_000), result=None) is Reason.CONDITION_UNMET
     assert await verdict(price_above(5_000), result=b"no number") is Reason.CONDITION_UNMET
 
 
-async def test_what_the_author_watches_comes_before_any_result() -> None:
+async def test_observed_value_takes_precedence_over_a_dependency_result() -> None:
     assert await verdict(price_above(5_000), result=word(9_999), seen=[word(1)]) is Reason.CONDITION_UNMET
     assert await verdict(data_hash(keccak(b"secret")), seen=[b"secret"]) is None
 
 
-async def test_time_and_block_are_the_chain_s() -> None:
+async def test_time_and_block_are_the_chains() -> None:
     assert await verdict(at_time(200), as_of=ChainTime(200)) is None
     assert await verdict(at_time(200), as_of=ChainTime(199)) is Reason.CONDITION_UNMET
     assert await verdict(at_block(12), block=BlockNumber(12)) is None
@@ -205,7 +205,7 @@ async def test_approvals_are_those_of_this_attempt() -> None:
     assert await verdict(approved_by(signer), seen=[]) is Reason.CONDITION_UNMET
 
 
-async def test_a_hardware_wallet_s_approval_counts() -> None:
+async def test_a_hardware_wallets_approval_counts() -> None:
     signature = sign_digest(samples.SECRETS[1], approval_digest(samples.OBSERVATION_SLOT))
     from_wallet = signature[:-1] + bytes([signature[-1] - 27])
     assert await verdict(approved_by(samples.OPERATORS[1]), seen=[from_wallet]) is None
@@ -228,7 +228,7 @@ async def test_contract_approvals_are_checked_at_the_latest_confirmed_block() ->
     assert await judged(any_of(price_above(1), approved_by(late)), seen=seen[:1], block=21) is None
 
 
-async def test_one_approval_is_no_price_and_spoils_no_condition_that_takes_either() -> None:
+async def test_approval_is_not_read_as_a_price_in_an_any_of_condition() -> None:
     signer = samples.OPERATORS[1]
     good = sign_digest(samples.SECRETS[1], approval_digest(samples.OBSERVATION_SLOT))
     either = any_of(price_above(5_000), approved_by(signer))
@@ -299,7 +299,7 @@ async def test_a_delivery_that_takes_weeks_is_looked_for_in_new_blocks_alone() -
         assert [(first, last) for _, _, first, last in logs.asked] == [(first, block)]
 
 
-async def test_a_fallback_s_delivery_counts_as_that_of_the_phase_that_it_stands_in_for() -> None:
+async def test_a_fallbacks_delivery_counts_as_that_of_the_phase_that_it_stands_in_for() -> None:
     failed = samples.view(status=PhaseStatus.TIMED_OUT)
     logs = Logs([ChainLog(BlockNumber(7), DELIVERIES, (b"",), b"")], {PhaseIndex(0): failed, FIRST: GIVEN})
     assert await verdict(delivered(0), logs=logs) is Reason.CONDITION_UNMET
@@ -314,7 +314,7 @@ async def test_nothing_is_delivered_of_a_phase_without_a_result_or_that_is_not_t
         assert await verdict(delivered(index), logs=logs) is Reason.CONDITION_UNMET
 
 
-async def test_who_does_not_know_the_contract_says_so() -> None:
+async def test_unknown_deliveries_contract_is_reported() -> None:
     assert await verdict(delivered(FIRST), deliveries=None) is Reason.DELIVERIES_UNKNOWN
     assert "`chain.deliveries`" in Reason.DELIVERIES_UNKNOWN.advice
 
@@ -348,7 +348,7 @@ async def test_a_delivery_on_another_chain_is_looked_for_there() -> None:
 
 
 @pytest.mark.parametrize("junk", [b"", b"\x01", bytes(64)])
-async def test_a_definition_whose_condition_cannot_be_read_is_the_author_s_fault(junk: bytes) -> None:
+async def test_a_definition_whose_condition_cannot_be_read_is_the_authors_fault(junk: bytes) -> None:
     phase = samples.phase(PhaseType.CONDITIONAL, trigger_condition=junk)
     evidence = ChainSnapshot(samples.view(PhaseType.CONDITIONAL), samples.TABLE, phase)
     objection = await evaluate_condition(

@@ -49,7 +49,7 @@ async def test_a_long_line_is_never_split_inside_a_secret() -> None:
     assert {word for line in lines for word in line.split()} == {key}
 
 
-async def test_a_pipe_s_overlong_line_is_skipped_with_its_end() -> None:
+async def test_a_pipes_overlong_line_is_skipped_with_its_end() -> None:
     printed, prints = os.pipe()
 
     def write() -> None:

@@ -97,7 +97,7 @@ def test_a_conditional_phase_is_worked_for_what_its_condition_waited_for() -> No
     ]
 
 
-def test_a_condition_is_looked_at_when_its_author_says_however_often_somebody_asks() -> None:
+def test_condition_is_polled_at_its_own_interval_regardless_of_requests() -> None:
     unmet = Rejection(Reason.CONDITION_UNMET, "It waits.")
     operator = Operator(evidence(PhaseType.CONDITIONAL), evaluate_condition=unmet)
     operator.polls_condition = True
@@ -133,7 +133,7 @@ def test_after_a_restart_the_journal_answers_attestations_before_the_observation
     assert operator.published == [first, second, mine]
 
 
-def test_an_aggregator_that_asks_again_hears_that_the_handler_still_runs_and_no_other_does() -> None:
+def test_repeated_request_gets_a_handler_running_response_and_no_second_run() -> None:
     operator = Operator(evidence(), run_handler=WAITS)
     another = replace(REQUEST, aggregator=samples.AGGREGATORS[1].address)
     operator.receive(REQUEST)
@@ -196,7 +196,7 @@ def test_while_the_chain_is_read_the_same_question_does_not_have_it_read_again()
     assert operator.receive(by_another).step == ("read_snapshot", samples.OBSERVATION_SLOT, by_another)
 
 
-def test_whoever_asks_for_something_else_meanwhile_hides_no_honest_question() -> None:
+def test_conflicting_request_does_not_block_the_honest_request() -> None:
     operator = Operator(WAITS)
     operator.receive(replace(REQUEST, inputs_hash=InputsHash(b"\x66" * 32)))
     assert operator.receive(REQUEST).step == ("read_snapshot", samples.OBSERVATION_SLOT, REQUEST)
@@ -252,14 +252,14 @@ def test_the_log_has_an_exception_whole_and_the_bus_without_its_secrets() -> Non
         ({"reference_timestamp": 5}, Reason.WRONG_REFERENCE_TIMESTAMP),
     ],
 )
-def test_what_the_chain_does_not_confirm_is_refused(changed: dict[str, Any], reason: Reason) -> None:
+def test_request_that_contradicts_the_chain_is_rejected(changed: dict[str, Any], reason: Reason) -> None:
     operator = Operator(evidence(**changed))
     operator.receive(REQUEST)
     assert operator.reason is reason
     assert operator.names == ["read_signed_history", "read_snapshot"]
 
 
-def test_whoever_hears_of_a_phase_when_it_is_over_says_so_once() -> None:
+def test_request_for_an_ended_phase_is_rejected_once() -> None:
     operator = Operator(evidence(status=PhaseStatus.COMPLETED))
     operator.receive(REQUEST)
     operator.receive(REQUEST)
@@ -311,7 +311,7 @@ def test_an_operator_works_with_its_registered_key_and_says_so_if_it_has_another
 @pytest.mark.parametrize(
     ("message", "phase_type"), [(REQUEST, PhaseType.IMMEDIATE), (PROPOSAL, PhaseType.COORDINATION)]
 )
-def test_nothing_is_worked_or_signed_before_enough_blocks_stand_on_the_phase_s_start(
+def test_nothing_is_worked_or_signed_before_enough_blocks_stand_on_the_phases_start(
     message: Any, phase_type: PhaseType
 ) -> None:
     operator = Operator(evidence(phase_type, block=BlockNumber(15)), replace(ME, confirmations=6))
@@ -326,14 +326,14 @@ def test_nothing_is_worked_or_signed_before_enough_blocks_stand_on_the_phase_s_s
 # ── What can't be signed ──────────────────────────────────────────────────────────────────────────────
 
 
-def test_a_refused_signature_is_told_and_nothing_is_published_in_its_place() -> None:
+def test_a_rejected_signature_is_told_and_nothing_is_published_in_its_place() -> None:
     operator = Operator(evidence(), attest=Rejection(Reason.WOULD_EQUIVOCATE))
     operator.receive(REQUEST)
     assert operator.refusals == [Reason.WOULD_EQUIVOCATE.code]
     assert len(operator.published) == 1
 
 
-def test_what_could_not_be_signed_is_signed_later_and_not_worked_again() -> None:
+def test_failed_signing_is_retried_without_rerunning_the_handler() -> None:
     operator = Operator(evidence(), attest=Rejection(Reason.JOURNAL_UNAVAILABLE))
     for _ in range(3):
         operator.receive(REQUEST)
@@ -341,7 +341,7 @@ def test_what_could_not_be_signed_is_signed_later_and_not_worked_again() -> None
     assert len(operator.did("run_handler")) == 1
 
 
-def test_what_could_not_be_signed_is_worked_again_if_the_chain_says_something_else_since() -> None:
+def test_failed_signing_reruns_the_handler_if_chain_state_changed() -> None:
     operator = Operator(evidence(), attest=Rejection(Reason.BELOW_WATERMARK))
     operator.receive(REQUEST)
     since = ReferenceTimestamp(samples.TIMESTAMP + 12)
@@ -350,7 +350,7 @@ def test_what_could_not_be_signed_is_worked_again_if_the_chain_says_something_el
     assert len(operator.did("run_handler")) == 2
 
 
-def test_a_proposal_that_can_t_be_signed_lets_no_second_handler_start() -> None:
+def test_a_proposal_that_cannot_be_signed_lets_no_second_handler_start() -> None:
     operator = Operator(
         evidence(PhaseType.COORDINATION), run_handler=WAITS, attest=Rejection(Reason.JOURNAL_UNAVAILABLE)
     )
@@ -369,7 +369,7 @@ def judged(proposed: Any, **changes: Any) -> Operator:
     return operator
 
 
-def test_a_proposal_by_an_aggregator_whose_turn_it_is_not_is_refused() -> None:
+def test_proposal_from_a_non_leader_is_rejected() -> None:
     other = next(aggregator for aggregator in samples.AGGREGATORS if aggregator != turn_of(0))
     proposed = samples.proposal(other, {0: 7, 1: 8, 2: 9})
     assert judged(proposed).reason is Reason.WRONG_PROPOSER
@@ -398,7 +398,7 @@ def test_a_proposal_with_an_observation_above_the_limit_is_rejected(size: int, r
     assert operator.did("reduce") if reason is None else operator.reason is reason
 
 
-def test_an_observation_by_somebody_outside_the_operator_table_is_refused() -> None:
+def test_an_observation_by_somebody_outside_the_operator_table_is_rejected() -> None:
     """Even one that its author signed, beside a quorum of others."""
     secret = b"\x63" * 32
     value = (10**9).to_bytes(32, "big")
@@ -413,13 +413,13 @@ def test_an_observation_counted_twice_is_noticed() -> None:
     assert judged(samples.proposal_of(turn_of(0), twice)).reason is Reason.DUPLICATE_OBSERVATION
 
 
-def test_a_proposal_from_the_future_is_refused_and_taken_when_its_time_has_come() -> None:
+def test_a_proposal_from_the_future_is_rejected_and_taken_when_its_time_has_come() -> None:
     early = samples.proposal(turn_of(3), {0: 7, 1: 8, 2: 9}, round=3)
     assert judged(early).reason is Reason.WRONG_ROUND
     assert judged(early, open_for_s=3.0 * round_timeout_s(samples.TIMEOUT_S)).did("reduce")
 
 
-def test_a_proposal_for_a_phase_that_takes_none_is_refused() -> None:
+def test_a_proposal_for_a_phase_that_takes_none_is_rejected() -> None:
     operator = Operator(evidence())
     operator.receive(PROPOSAL)
     assert operator.reason is Reason.WRONG_ROUND
@@ -463,7 +463,7 @@ def test_a_reducer_that_fails_is_told_and_the_round_stays_open() -> None:
         ("404 for https://a.com/data/price and url: /data/price", None),
     ],
 )
-def test_a_refusal_has_the_frames_and_no_absolute_path(detail: str, published: str | None) -> None:
+def test_a_rejection_has_the_frames_and_no_absolute_path(detail: str, published: str | None) -> None:
     frames = "flow.py, line 9, in watch\nprices.py, line 2, in volume"
     operator = Operator(evidence(), run_handler=Rejection(Reason.HANDLER_FAILED, detail, frames=frames))
     operator.receive(REQUEST)

@@ -72,7 +72,7 @@ def test_it_is_signed_in_a_round_of_its_own_and_after_the_start_again_without_wo
     assert last == SIGNED_LATER.with_signature(ME.operator, b"signature")
 
 
-def test_after_a_restart_the_journal_tells_what_was_worked_ahead() -> None:
+def test_journal_restores_speculative_results_after_a_restart() -> None:
     before = SIGNED_AHEAD.with_signature(ME.operator, b"signature")
     operator = Operator(started(), read_signed_history=SigningHistory(None, (before,)))
     operator.receive(LATER)
@@ -146,7 +146,7 @@ def test_round_of_a_request_is_ignored_once_the_phase_has_started() -> None:
     assert operator.did("attest") == [("attest", SIGNED_LATER)]
 
 
-def test_what_certificates_do_not_start_is_refused() -> None:
+def test_speculative_request_that_certificates_do_not_start_is_rejected() -> None:
     operator = Operator(foretold(status=PhaseStatus.PENDING))
     operator.receive(AHEAD)
     assert operator.reason is Reason.UNKNOWN_EXECUTION
@@ -171,14 +171,14 @@ def test_code_that_wants_the_chain_is_worked_once_the_phase_has_started() -> Non
         (samples.phase(PhaseType.AGGREGATION), True),
     ],
 )
-def test_only_what_earlier_results_decide_is_worked_ahead(phase: Any, may: bool) -> None:
+def test_only_phases_determined_by_earlier_results_run_speculatively(phase: Any, may: bool) -> None:
     operator = Operator(replace(foretold(phase.phase_type), phase=phase))
     operator.receive(AHEAD)
     assert bool(operator.did("attest")) is may
     assert may or operator.reason is Reason.NOT_AHEAD
 
 
-def test_operators_observe_and_agree_ahead_and_then_anew_if_that_was_in_vain() -> None:
+def test_discarded_speculative_coordination_is_observed_and_agreed_again() -> None:
     operator = Operator(foretold(PhaseType.COORDINATION), run_handler=b"\x07", reduce=b"\x08")
     operator.receive(AHEAD)
     observed = operator.published[0]
@@ -194,7 +194,7 @@ def test_operators_observe_and_agree_ahead_and_then_anew_if_that_was_in_vain() -
     ]
 
 
-def test_a_round_ahead_is_refused_once_the_chain_has_started_the_phase() -> None:
+def test_a_round_ahead_is_rejected_once_the_chain_has_started_the_phase() -> None:
     operator = Operator(started(PhaseType.COORDINATION))
     operator.receive(_proposed_ahead())
     assert operator.reason is Reason.WRONG_ROUND

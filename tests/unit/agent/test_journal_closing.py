@@ -32,7 +32,7 @@ def use(journal: Journal, writes: bool, busy: threading.Barrier, refused: list[R
 
 
 @pytest.mark.parametrize("attempt", range(20))
-def test_a_journal_is_closed_between_two_uses_and_refuses_later_ones(tmp_path: Path, attempt: int) -> None:
+def test_a_journal_is_closed_between_two_uses_and_rejects_later_ones(tmp_path: Path, attempt: int) -> None:
     busy, refused = threading.Barrier(USERS + 1), list[Reason]()
     with Journal.open(tmp_path / "journal") as journal:
         threads = [

@@ -119,7 +119,7 @@ def test_a_merge_raises_the_watermark_and_never_lowers_it() -> None:
         lambda file: [],
     ],
 )
-def test_a_spoilt_file_is_refused(spoil: object) -> None:
+def test_a_spoilt_file_is_rejected(spoil: object) -> None:
     journal = MemoryJournal()
     ask(journal, samples.SLOT, b"one")
     file = json.loads(written(page(journal)))

@@ -47,7 +47,7 @@ def days_pass(journal: Journal, since: int, days: int) -> None:
         journal.record_heartbeat_time(ChainTime(since + day * DAY_S), ChainTime(0))
 
 
-def test_what_was_signed_more_than_a_month_ago_is_gone_and_refused(journal: Journal) -> None:
+def test_entries_older_than_a_month_are_pruned_and_their_slots_rejected(journal: Journal) -> None:
     journal.record_heartbeat_time(NOW, ChainTime(0))
     for number in range(5):
         sign(journal, number)
@@ -62,7 +62,7 @@ def test_what_was_signed_more_than_a_month_ago_is_gone_and_refused(journal: Jour
     assert refused.value.reason is Reason.BELOW_WATERMARK
 
 
-def test_what_was_signed_before_its_attempt_began_is_not_signed_again_once_it_begins(
+def test_speculative_signature_is_not_signed_again_when_the_attempt_starts(
     journal: Journal, tmp_path: Path
 ) -> None:
     """A false endpoint may have shown the attempt, or another's agent have asked, long before."""
@@ -83,7 +83,7 @@ def test_what_was_signed_before_its_attempt_began_is_not_signed_again_once_it_be
             assert refused.value.reason is Reason.BELOW_WATERMARK
 
 
-def test_a_day_s_signatures_go_little_by_little(journal: Journal) -> None:
+def test_a_days_signatures_go_little_by_little(journal: Journal) -> None:
     """So that none that is asked for meanwhile waits for them all."""
     entries = [journal.record_attestation(Digest(bytes(32)), replace(SIGNED, slot=slot_of(0)))]
     many = [

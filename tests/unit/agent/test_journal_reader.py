@@ -60,7 +60,7 @@ def test_one_that_is_open_is_in_use(path: Path) -> None:
     assert inspect_journal(path) == JournalState(commits=2, alive=ChainTime(7))
 
 
-def test_an_older_copy_is_told_as_an_agent_would_refuse_it(path: Path, tmp_path: Path) -> None:
+def test_outdated_journal_copy_gets_the_agents_error(path: Path, tmp_path: Path) -> None:
     write(path, 1)
     shutil.copy(path, tmp_path / "copy")
     write(path, 2)
@@ -70,7 +70,7 @@ def test_an_older_copy_is_told_as_an_agent_would_refuse_it(path: Path, tmp_path:
     assert caught.value.reason is Reason.JOURNAL_UNAVAILABLE
 
 
-def test_one_that_was_deleted_is_told_as_an_agent_would_refuse_it(path: Path) -> None:
+def test_deleted_journal_gets_the_agents_error(path: Path) -> None:
     write(path, 1)
     path.unlink()
     with pytest.raises(SignerError, match="is missing"):
@@ -79,7 +79,7 @@ def test_one_that_was_deleted_is_told_as_an_agent_would_refuse_it(path: Path) ->
         pass
 
 
-def test_one_without_its_mark_is_none_that_an_agent_would_refuse(path: Path) -> None:
+def test_one_without_its_mark_is_none_that_an_agent_would_reject(path: Path) -> None:
     write(path, 1)
     (path.parent / "journal.sqlite.mark").unlink()
     assert inspect_journal(path) == JournalState(commits=2, alive=None, may_be_outdated=True)
@@ -87,7 +87,7 @@ def test_one_without_its_mark_is_none_that_an_agent_would_refuse(path: Path) -> 
         assert journal.last_heartbeat is None
 
 
-def test_what_is_no_journal_is_told(path: Path) -> None:
+def test_file_that_is_no_journal_is_reported(path: Path) -> None:
     path.write_bytes(b"no database at all" * 100)
     with pytest.raises(SignerError, match="not a database"):
         inspect_journal(path)
@@ -104,9 +104,7 @@ def test_a_write_that_was_cut_short_is_left_for_the_agent_to_undo(path: Path) ->
 
 
 @pytest.mark.processes
-def test_an_agent_that_starts_waits_for_whoever_looks_at_it(
-    path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_starting_agent_waits_for_a_journal_reader(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A supervisor would not start it again: a journal that another agent has is no passing matter."""
     assert sqlite.LOCK_TIMEOUT_S > 0.2
     # On a slow machine, the reader may need much longer than its 0.2 s.

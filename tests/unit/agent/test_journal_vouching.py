@@ -116,7 +116,7 @@ async def live(hub: MemoryHub, journal: MemoryJournal, ready: Callable[[AgentNod
     return chain.now
 
 
-def test_a_new_journal_vouches_from_when_its_agent_can_be_asked_and_not_from_when_it_was_started() -> None:
+def test_new_journal_is_trusted_from_agent_readiness_not_from_startup() -> None:
     """Until then another machine may have signed, from which the key is being moved."""
     journal, hub = MemoryJournal(), MemoryHub()
     hub.up = False

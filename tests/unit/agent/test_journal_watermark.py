@@ -95,7 +95,7 @@ def test_a_journal_without_its_mark_may_be_a_copy_however_young(tmp_path: Path) 
         assert not vouch(opened, NOW + 2)
 
 
-def test_what_the_journal_knows_is_answered_whenever_it_began(journal: SlotJournal) -> None:
+def test_journaled_slot_is_served_regardless_of_the_watermark(journal: SlotJournal) -> None:
     vouch(journal, NOW)
     signed = attest(journal, NOW + 1)
     vouch(journal, NOW + 10_000)
@@ -141,7 +141,7 @@ def test_a_journal_without_what_undoes_its_last_write_may_have_lost_something(tm
             assert vouch(journal, NOW + 1) is may_have_lost
 
 
-def test_whoever_dies_again_and_again_before_it_has_written_anything_loses_nothing(tmp_path: Path) -> None:
+def test_repeated_crashes_before_any_write_lose_nothing(tmp_path: Path) -> None:
     """As an agent may while the chain is away, for which it waits before it notes the time."""
     (tmp_path / "0").mkdir()
     with Journal.open(tmp_path / "0" / "journal") as journal:

@@ -31,7 +31,7 @@ with lock_keys(samples.operator_keys(0), 1, Path(sys.argv[1])):
 
 
 @pytest.mark.processes
-def test_a_second_process_is_refused_and_told_which_one_has_the_key(tmp_path: Path) -> None:
+def test_a_second_process_is_rejected_and_told_which_one_has_the_key(tmp_path: Path) -> None:
     with subprocess.Popen(
         [sys.executable, "-c", HOLDER, str(tmp_path)],
         stdin=subprocess.PIPE,
@@ -61,7 +61,7 @@ def test_who_clears_temporary_files_away_leaves_a_lock_that_is_held(tmp_path: Pa
         assert all(lock.stat().st_mode & stat.S_ISVTX for lock in locks)
 
 
-def test_one_bls_key_alone_is_enough_to_be_in_the_way(tmp_path: Path) -> None:
+def test_one_shared_bls_key_blocks_a_second_process(tmp_path: Path) -> None:
     mine, other = samples.operator_keys(0), samples.operator_keys(1)
     copied = OperatorKeys(other.operator, mine.bls)
     with (
@@ -72,7 +72,7 @@ def test_one_bls_key_alone_is_enough_to_be_in_the_way(tmp_path: Path) -> None:
         pass
 
 
-def test_other_operators_keys_are_nobody_s_business(tmp_path: Path) -> None:
+def test_other_operators_keys_are_nobodys_business(tmp_path: Path) -> None:
     with lock_keys(samples.operator_keys(0), 1, tmp_path), lock_keys(samples.operator_keys(1), 1, tmp_path):
         pass
 
@@ -124,7 +124,7 @@ def test_a_second_process_with_another_key_for_the_same_set_is_rejected(
     assert refused.value.reason is Reason.KEY_IN_USE
 
 
-def test_one_key_for_two_purposes_does_not_wait_for_itself(tmp_path: Path) -> None:
+def test_key_used_for_two_purposes_does_not_deadlock(tmp_path: Path) -> None:
     mine = samples.operator_keys(0)
     assert mine.account is not None
     twice = OperatorKeys(
@@ -152,7 +152,7 @@ def test_of_many_that_come_and_go_never_two_have_it(tmp_path: Path) -> None:
     assert had > 8
 
 
-def test_no_link_is_followed_to_somebody_else_s_file(tmp_path: Path) -> None:
+def test_no_link_is_followed_to_somebody_elses_file(tmp_path: Path) -> None:
     with lock_keys(samples.operator_keys(0), 1, tmp_path):
         locks = list(tmp_path.iterdir())
     assert locks

@@ -136,7 +136,7 @@ async def test_an_operator_key_with_a_web3signer_signs_observations(folder: Path
         ({"address": CLOSED_ADDRESS}, Reason.SIGNER_UNREACHABLE),
     ],
 )
-async def test_an_agent_that_can_t_sign_does_not_start(
+async def test_an_agent_that_cannot_sign_does_not_start(
     folder: Path, cerberus: Cerberus, change: dict[str, Any], reason: Reason
 ) -> None:
     sets = [{"number": 1, "bls_key": remote(folder, cerberus.port, **change)}]
@@ -162,7 +162,7 @@ async def test_a_keystore_that_does_not_open_is_named(folder: Path) -> None:
         ([{"number": 4, "ecdsa_key": {}}], "use either file or web3signer"),
     ],
 )
-def test_a_set_without_a_key_is_refused(folder: Path, sets: list[dict[str, Any]], said: str) -> None:
+def test_a_set_without_a_key_is_rejected(folder: Path, sets: list[dict[str, Any]], said: str) -> None:
     with pytest.raises(ValueError, match=said):
         config(folder, sets)
 
@@ -175,7 +175,7 @@ def test_a_key_is_in_one_place(folder: Path) -> None:
         config(folder, [{"number": 1, "bls_key": remote(folder, 1) | {"password_file": "pw"}}])
 
 
-async def test_no_agent_signs_with_another_operator_s_journal(folder: Path) -> None:
+async def test_no_agent_signs_with_another_operators_journal(folder: Path) -> None:
     """Two files mixed up in a move: each would vouch for what it has never seen, and slots be signed a second time."""
     with Journal.open(folder / "journal") as journal:
         Signer(journal, samples.operator_keys(0)).observe(samples.unsigned_observation(b"seen"))

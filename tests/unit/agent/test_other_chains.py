@@ -149,7 +149,9 @@ async def test_source_block_must_be_confirmed_before_it_selects_another_chains_b
     assert raised.value.reason is Reason.BLOCK_REPLACED
 
 
-async def test_refusal_for_an_endpoint_of_another_chain_is_published(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_rejection_for_an_endpoint_of_another_chain_is_published(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr("agent.reading.chain_reads.RETRY_TIMEOUT_S", 0)
     state = AsyncMock()
     state.head.side_effect = ChainError(Reason.WRONG_CHAIN, "The endpoint is chain 1, not 10.")

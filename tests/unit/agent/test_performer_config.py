@@ -44,6 +44,6 @@ def test_a_performer_is_at_an_address_or_in_a_container(settings: dict[str, Any]
         ({"address": "a:1", "health_interval_s": 0}, "greater than 0"),
     ],
 )
-def test_what_contradicts_itself_is_refused(settings: dict[str, Any], wrong: str) -> None:
+def test_contradictory_settings_are_rejected(settings: dict[str, Any], wrong: str) -> None:
     with pytest.raises(ValidationError, match=wrong):
         PerformerConfig.model_validate(settings)

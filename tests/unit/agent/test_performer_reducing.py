@@ -77,5 +77,5 @@ def test_metadata_of_other_making_names_no_rule() -> None:
         assert reason_of(phase, seen((word(1), 1))) is Reason.REDUCER_UNKNOWN
 
 
-def test_disagreement_is_the_reducer_s_no() -> None:
+def test_disagreement_is_the_reducers_no() -> None:
     assert reason_of(naming("identical"), seen((b"a", 1), (b"b", 1))) is Reason.REDUCER_FAILED

@@ -59,7 +59,7 @@ async def test_a_phase_goes_to_who_defines_it(definition: bytes, who: bytes) -> 
     )
 
 
-async def test_a_task_goes_to_the_grpc_performer_whatever_it_says_of_definitions() -> None:
+async def test_task_goes_to_the_grpc_performer_regardless_of_its_definitions() -> None:
     python, foreign, performer = routed()
     assert await performer.perform(task(b"x", definition_hash=OURS), 1) == b"foreign"
     assert (python.asked, foreign.asked) == ([], ["perform"])
@@ -97,7 +97,7 @@ def settings(**code: Any) -> AgentConfig:
     )
 
 
-def test_an_agent_without_any_code_is_refused() -> None:
+def test_an_agent_without_any_code_is_rejected() -> None:
     with pytest.raises(ValueError, match="no code to run"):
         settings()
 
@@ -117,7 +117,7 @@ async def test_each_combination_opens_what_it_needs(tmp_path: Path) -> None:
 
 
 @pytest.mark.processes
-async def test_two_that_would_answer_tasks_are_refused(tmp_path: Path) -> None:
+async def test_two_that_would_answer_tasks_are_rejected(tmp_path: Path) -> None:
     (tmp_path / "tasks.py").write_text(TASKS)
     workflows = [f"{tmp_path / 'tasks.py'}:wf"]
     async with PythonPerformer.start(workflows, {}) as python:

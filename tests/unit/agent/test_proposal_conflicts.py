@@ -43,7 +43,7 @@ def test_replayed_conflicts_from_two_restarts_implicate_no_aggregator() -> None:
     assert named_ticks(*map(conflict, ticks + ticks[::-1])) == {}
 
 
-def test_one_restart_a_day_names_nobody() -> None:
+def test_one_restart_a_day_implicates_no_aggregator() -> None:
     assert named_ticks(*(conflict(1 + day * MAX_CONFLICT_AGE_S) for day in range(6))) == {}
 
 

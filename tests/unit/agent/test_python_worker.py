@@ -32,7 +32,7 @@ def request(phase: Phase[Any], results: Mapping[Phase[Any], int] | None = None) 
     }
 
 
-async def test_a_later_workflow_s_function_of_the_same_name_gives_no_other_phase_s_result() -> None:
+async def test_a_later_workflows_function_of_the_same_name_gives_no_other_phases_result() -> None:
     fees, gas = Workflow("fees"), Workflow("gas")
 
     @fees.coordination(**COMMON, reduce=median)
@@ -94,7 +94,7 @@ class HexBytes(bytes):
     """As signing libraries give signatures."""
 
 
-async def test_a_watch_may_give_any_bytes_and_is_told_what_else_it_gives() -> None:
+async def test_watch_accepts_any_bytes_and_rejects_other_types() -> None:
     workflow, seen = Workflow("w"), [[HexBytes(b"first"), b"second"], HexBytes(b"data"), None, True, [5]]
 
     async def look(ctx: Context) -> Any:

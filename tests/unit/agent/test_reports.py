@@ -263,7 +263,7 @@ async def test_a_report_is_signed_after_an_outage() -> None:
     assert unsigned.began <= LATEST_TIME, "remote signers accept it"
 
 
-async def test_what_was_signed_before_is_said_again() -> None:
+async def test_repeated_request_republishes_the_signature() -> None:
     earlier = samples.attestation(0, b"report", REQUEST.slot.in_round(samples.SLOT.round))
     scene = Scene(before=SigningHistory(None, (earlier,)))
     await scene.hears(REQUEST)
@@ -271,7 +271,7 @@ async def test_what_was_signed_before_is_said_again() -> None:
     assert not scene.asked
 
 
-async def test_who_is_not_asked_or_is_at_it_does_nothing() -> None:
+async def test_unaddressed_or_duplicate_request_causes_no_second_signature() -> None:
     scene = Scene()
     await scene.hears(replace(REQUEST, wanted=(samples.OPERATORS[1],)), REQUEST, REQUEST)
     assert len(scene.signed) == 1
@@ -342,7 +342,7 @@ async def test_who_is_not_in_the_table_signs_nothing() -> None:
     assert [rejection.reason for rejection in scene.reported] == [Reason.NOT_A_MEMBER]
 
 
-async def test_a_refusal_tells_the_bus_no_secret_and_the_operator_everything() -> None:
+async def test_a_rejection_tells_the_bus_no_secret_and_the_operator_everything() -> None:
     detail = "It could not reach https://user:hunter2@node.example/v2?key=hunter2 for the block."
     scene = Scene(ChainError(Reason.ENDPOINT_REFUSED, detail))
     await scene.hears(REQUEST)

@@ -60,7 +60,7 @@ async def test_who_counts_in_no_set_is_not_ready_and_who_counts_in_one_is() -> N
     assert cause.reason is Reason.NOT_A_MEMBER
 
 
-async def test_who_refuses_three_phases_in_a_row_is_not_ready_until_it_signs() -> None:
+async def test_who_rejects_three_phases_in_a_row_is_not_ready_until_it_signs() -> None:
     missed = MissedPhases(Logged())
     missed.record_response(signature(1))
     for number in (2, 3, 2, 3):
@@ -83,7 +83,7 @@ async def test_who_refuses_three_phases_in_a_row_is_not_ready_until_it_signs() -
         Reason.NOT_A_MEMBER,
     ],
 )
-async def test_what_the_operator_need_not_mend_does_not_count(reason: Reason) -> None:
+async def test_problems_outside_the_operators_control_are_not_counted(reason: Reason) -> None:
     missed = MissedPhases(Logged())
     for number in range(9):
         missed.record_response(refusal(number, reason))
@@ -99,7 +99,7 @@ async def test_what_the_operator_need_not_mend_does_not_count(reason: Reason) ->
         (Reason.SECRET_MISSING, True),
     ],
 )
-async def test_refusals_of_a_release_count_only_if_the_operator_must_act(
+async def test_rejections_of_a_release_count_only_if_the_operator_must_act(
     reason: Reason, counts: bool
 ) -> None:
     missed = MissedPhases(Logged())

@@ -204,7 +204,7 @@ def test_the_next_tick_is_observed_unasked_when_it_is_due() -> None:
 
 
 @pytest.mark.parametrize("after_s", [samples.INTERVAL_S // 2, 3 * samples.INTERVAL_S, samples.TIMEOUT_S + 1])
-def test_nobody_is_told_of_a_tick_that_nobody_asked_for_and_that_is_not_due(after_s: int) -> None:
+def test_unrequested_tick_is_not_published_before_it_is_due(after_s: int) -> None:
     operator = duty(2, after_s)
     MessageHandling(operator.duty.begin_tick(samples.request(slot=operator.duty.slot)))
     assert operator.published == operator.reported == []
@@ -240,7 +240,7 @@ def test_a_proposal_for_the_series_slot_is_no_proposal_of_observations() -> None
     assert operator.reason is Reason.WRONG_ROUND
 
 
-def test_what_was_proposed_for_another_slot_is_worthless_for_a_tick() -> None:
+def test_proposal_for_another_slot_is_invalid_for_a_tick() -> None:
     operator = duty(2, samples.INTERVAL_S + 1)
     proposal = samples.proposal(whose(0), {0: 1, 1: 2, 2: 3})
     operator.receive(replace(proposal, slot=operator.duty.slot.in_round(Round(0))))
@@ -260,7 +260,7 @@ def test_a_whole_series_is_verified_at_once_and_signed() -> None:
     assert not series.stopped
 
 
-def test_what_is_proposed_twice_is_answered_twice_and_signed_once() -> None:
+def test_duplicate_proposal_gets_two_responses_and_one_signature() -> None:
     operator = duty()
     proposed(operator, whole())
     proposed(operator, whole())
@@ -283,7 +283,7 @@ def test_a_tick_that_was_seen_certified_is_not_verified_again() -> None:
     assert operator.did("verify_tick_signatures")[-1][1] == (whole()[-1],)
 
 
-def test_series_proposal_that_omits_a_certified_tick_is_refused() -> None:
+def test_series_proposal_that_omits_a_certified_tick_is_rejected() -> None:
     operator = duty()
     shown(operator, samples.certified_tick(4, 104))
     proposed(operator, whole(missing=(4,)))
@@ -337,7 +337,7 @@ def test_a_series_is_not_signed_if_the_phase_ends_during_the_wait() -> None:
     assert (operator.did("attest"), operator.reason) == ([], Reason.PHASE_NOT_OPEN)
 
 
-def test_a_proposer_cannot_end_the_wait_with_a_series_that_is_refused() -> None:
+def test_a_proposer_cannot_end_the_wait_with_a_series_that_is_rejected() -> None:
     operator = duty(read_signed_history=SIGNED, wait_for_leader=WAITS)
     shown(operator, whole()[OWN - 1])
     held = proposed(operator, whole(missing=(OWN, OTHERS)))
@@ -382,7 +382,7 @@ def test_a_series_waits_neither_for_its_proposers_tick_nor_for_an_unsigned_one(
     assert signed(operator).missed == (missing,)
 
 
-def test_a_refusal_forwards_the_omitted_ticks_and_later_certificates_do_not_defeat_the_next_round() -> None:
+def test_a_rejection_forwards_the_omitted_ticks_and_later_certificates_do_not_defeat_the_next_round() -> None:
     operator, hidden = duty(), samples.certified_tick(4, 104)
     shown(operator, hidden)
     proposed(operator, whole(missing=(4, 6)))
@@ -438,7 +438,7 @@ def test_a_tick_that_is_seen_certified_while_a_series_is_verified_cannot_be_left
     assert not operator.did("attest")
 
 
-def test_a_certificate_that_outruns_this_agent_s_endpoint_is_kept_all_the_same() -> None:
+def test_a_certificate_that_outruns_this_agents_endpoint_is_kept_all_the_same() -> None:
     operator = duty(after_s=3 * samples.INTERVAL_S - 1)
     shown(operator, samples.certified_tick(4, 4))
     operator.outcomes["read_snapshot"] = evidence()
@@ -471,7 +471,7 @@ def test_it_knows_whether_operators_have_ended_the_series() -> None:
     assert operator.duty.has_stopped
 
 
-def test_what_was_certified_before_a_reorg_under_another_table_neither_counts_nor_binds() -> None:
+def test_tick_certified_under_a_reorged_table_neither_counts_nor_binds() -> None:
     operator, old = duty(), samples.certified_tick(4, 4)
     shown(operator, old)
     later = ReferenceTimestamp(samples.TIMESTAMP + 60)
@@ -504,7 +504,7 @@ def test_a_series_that_was_held_during_a_reorg_does_not_close_the_restarted_atte
     assert operator.published[-1].omitted == (whole()[OWN - 1],)
 
 
-def test_a_quorum_s_wish_to_stop_ends_the_series_at_once() -> None:
+def test_a_quorums_wish_to_stop_ends_the_series_at_once() -> None:
     operator = duty(after_s=samples.INTERVAL_S + 1)
     proposed(operator, [samples.certified_tick(1, 101), samples.certified_tick(2, 102, stop=True)], 2)
     assert signed(operator).stopped
@@ -528,7 +528,7 @@ def test_a_quorum_s_wish_to_stop_ends_the_series_at_once() -> None:
         ([replace(samples.certified_tick(1, 1), value=b"\x02")], 12, OVER_S, Reason.WRONG_SERIES),
     ],
 )
-def test_a_series_that_its_ticks_do_not_make_is_refused_with_its_own_reason(
+def test_a_series_that_its_ticks_do_not_make_is_rejected_with_its_own_reason(
     certified: list[CertifiedTick], ticks: int, after_s: int, reason: Reason
 ) -> None:
     operator = duty(after_s=after_s)
@@ -558,14 +558,14 @@ def test_a_tick_too_large_for_the_series_is_not_believed_and_no_series_with_it_i
     assert operator.reason is Reason.WRONG_SERIES
 
 
-def test_a_series_from_another_aggregator_than_the_round_s_is_refused() -> None:
+def test_a_series_from_another_aggregator_than_the_rounds_is_rejected() -> None:
     operator = duty()
     other = next(aggregator for aggregator in samples.AGGREGATORS if aggregator != whose(0))
     operator.receive(samples.series_proposal(other, whole(), 12))
     assert operator.reason is Reason.WRONG_PROPOSER
 
 
-def test_a_second_series_in_one_round_is_refused_and_the_first_stands() -> None:
+def test_a_second_series_in_one_round_is_rejected_and_the_first_stands() -> None:
     operator = duty(attest=WAITS)
     proposed(operator, whole(missing=(5,)))
     proposed(operator, whole())
@@ -581,7 +581,7 @@ def test_rejected_release_gets_no_series_signature() -> None:
 
 
 @pytest.mark.parametrize(("signers", "fits"), [(230, True), (250, False)])
-def test_an_alarm_with_too_many_ecdsa_signatures_is_refused(signers: int, fits: bool) -> None:
+def test_an_alarm_with_too_many_ecdsa_signatures_is_rejected(signers: int, fits: bool) -> None:
     metadata = encode_continuous_metadata(1, 0, "majority", keeps_latest=True, until=True)
     snapshot = ChainSnapshot(evidence(1).view, samples.TABLE, samples.streaming(metadata=metadata))
     value = StreamValue(samples.STARTED_AT, 1, b"\1" * MAX_STREAM_VALUE_BYTES).encode()

@@ -240,7 +240,7 @@ def test_a_mark_that_a_crash_left_behind_is_raised_before_anything_is_said_again
     assert "an older copy" in reason_of(path)
 
 
-def test_a_damaged_journal_is_refused(tmp_path: Path) -> None:
+def test_a_damaged_journal_is_rejected(tmp_path: Path) -> None:
     path = tmp_path / "j"
     with Journal.open(path) as journal:
         attest(signer_on(journal), b"a")
@@ -252,7 +252,7 @@ def test_a_damaged_journal_is_refused(tmp_path: Path) -> None:
     reason_of(path)
 
 
-def test_a_journal_that_is_refused_is_not_left_open(tmp_path: Path) -> None:
+def test_a_journal_that_is_rejected_is_not_left_open(tmp_path: Path) -> None:
     path = tmp_path / "j"
     path.write_bytes(b"not a database at all, but long enough to be looked at" * 100)
     # While the error is kept, so is whatever the frames of its traceback still hold.
@@ -262,7 +262,7 @@ def test_a_journal_that_is_refused_is_not_left_open(tmp_path: Path) -> None:
     assert not is_open(path)
 
 
-def test_a_journal_of_a_later_release_is_refused(tmp_path: Path) -> None:
+def test_a_journal_of_a_later_release_is_rejected(tmp_path: Path) -> None:
     path = tmp_path / "j"
     with Journal.open(path):
         pass

@@ -84,14 +84,14 @@ def test_no_question_carries_a_digest() -> None:
     assert refused.value.reason is Reason.UNKNOWN_MESSAGE
 
 
-def test_a_frame_that_would_be_too_long_is_refused_before_it_is_read() -> None:
+def test_a_frame_that_would_be_too_long_is_rejected_before_it_is_read() -> None:
     assert frame_length(MAX_FRAME_BYTES.to_bytes(LENGTH_BYTES, "big")) == MAX_FRAME_BYTES
     with pytest.raises(DecodeError) as refused:
         frame_length((MAX_FRAME_BYTES + 1).to_bytes(LENGTH_BYTES, "big"))
     assert refused.value.reason is Reason.OVERSIZED
 
 
-def test_a_newer_version_is_refused_as_such() -> None:
+def test_a_newer_version_is_rejected_as_such() -> None:
     with pytest.raises(DecodeError) as refused:
         decode_request(msgpack.packb({"v": 2, "t": "who", "b": {}}))
     assert refused.value.reason is Reason.UNSUPPORTED_VERSION
@@ -121,7 +121,7 @@ def test_of_many_rounds_the_latest_that_fit_are_recalled() -> None:
     flips=st.lists(st.tuples(st.integers(0, 10_000), st.integers(1, 255)), max_size=4),
     cut=st.integers(0, 40),
 )
-def test_a_damaged_frame_is_read_or_refused_with_a_reason(
+def test_a_damaged_frame_is_read_or_rejected_with_a_reason(
     frame: bytes, flips: list[tuple[int, int]], cut: int
 ) -> None:
     data = bytearray(frame[LENGTH_BYTES : len(frame) - cut])
@@ -142,7 +142,7 @@ def test_a_damaged_frame_is_read_or_refused_with_a_reason(
 
 @settings(max_examples=200)
 @given(st.binary(max_size=200))
-def test_any_bytes_are_read_or_refused_with_a_reason(data: bytes) -> None:
+def test_any_bytes_are_read_or_rejected_with_a_reason(data: bytes) -> None:
     for decode in (decode_request, decode_response):
         try:
             decode(data)

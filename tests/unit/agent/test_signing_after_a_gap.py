@@ -131,7 +131,7 @@ def test_a_series_round_is_signed_either_before_or_after_a_lost_journal(ahead: i
     assert (before, after) == ((None, Reason.BELOW_WATERMARK) if ahead <= 5 else (Reason.WRONG_ROUND, None))
 
 
-def test_the_current_round_stays_refused_if_a_reorg_moves_the_start_by_a_minute() -> None:
+def test_the_current_round_stays_rejected_if_a_reorg_moves_the_start_by_a_minute() -> None:
     round = (DUE - START) // MAX_ROUND_TIMEOUT_S
     assert propose_series(restart(DUE), DUE + 600, round, START + 60) is Reason.BELOW_WATERMARK
 

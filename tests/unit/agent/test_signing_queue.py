@@ -42,7 +42,7 @@ async def attest_all(signer: Signer) -> list[Attestation | BaseException]:
     )
 
 
-async def test_what_is_signed_at_once_takes_one_commit(journal: Journal) -> None:
+async def test_concurrent_signatures_share_one_commit(journal: Journal) -> None:
     signer = Signer(journal, samples.operator_keys(0))
     before = journal._generation
     made = await attest_all(signer)
@@ -71,7 +71,7 @@ def test_it_waits_a_moment_for_phases_that_are_at_work_and_for_nothing_else(jour
     assert last < first < BATCH_WINDOW_S, "the last one of them is waited for, and no longer"
 
 
-async def test_a_refusal_takes_no_other_signature_along(journal: Journal) -> None:
+async def test_a_rejection_takes_no_other_signature_along(journal: Journal) -> None:
     signer, queue = Signer(journal, samples.operator_keys(0)), SigningQueue()
     await attest(queue, signer, 0)
     second, other = await asyncio.gather(

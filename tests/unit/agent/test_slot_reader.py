@@ -50,7 +50,7 @@ class Endpoint:
         )
 
 
-async def test_what_a_trigger_has_fixed_is_worked_once_enough_blocks_stand_on_that() -> None:
+async def test_triggered_phase_runs_once_its_trigger_has_enough_confirmations() -> None:
     """A reorg may bring the same attempt another trigger's data, for which nothing could be signed any more."""
     chain = Endpoint(samples.view(PhaseType.CONDITIONAL, started_block=BlockNumber(10)))
     reader = SlotReader(cast("Any", chain), None)

@@ -53,14 +53,14 @@ def proposed(one: Operator, certified: list[CertifiedTick], ticks: int = TICKS) 
     one.receive(samples.series_proposal(proposer_of_the_end(), certified, ticks))
 
 
-def test_it_remembers_one_certificate_however_many_it_has_seen() -> None:
+def test_only_one_certificate_is_retained() -> None:
     one = operator()
     sees(one, *(samples.streamed_tick(tick, tick) for tick in (1, 2, 5, 4)))
     assert list(one.duty._ticks) == [5]
     assert one.counted == 5
 
 
-def test_what_is_no_newer_is_not_even_verified() -> None:
+def test_older_certificate_is_not_verified() -> None:
     one = operator()
     sees(one, samples.streamed_tick(5, 5), samples.streamed_tick(5, 5, signers=range(4)))
     assert len(one.did("verify_tick_signatures")) == 1
@@ -100,7 +100,7 @@ def test_a_later_value_than_it_has_seen_will_do() -> None:
         ([samples.streamed_tick(1, 1, signers=[0])], LENGTH_S, Reason.TICK_NOT_CERTIFIED),
     ],
 )
-def test_an_end_that_is_none_is_refused(certified: Any, after_s: int, reason: Reason) -> None:
+def test_an_end_that_is_none_is_rejected(certified: Any, after_s: int, reason: Reason) -> None:
     one = operator(after_s)
     proposed(one, certified)
     assert one.refusals == [reason.code]
@@ -113,7 +113,7 @@ def seen(*counts: tuple[int, int]) -> Any:
     return [(StreamValue(ChainTime(1), count, b"").encode(), StakeWeight(stake)) for count, stake in counts]
 
 
-def test_stake_counts_the_values_and_not_whoever_says_most() -> None:
+def test_value_count_follows_stake_not_the_highest_claim() -> None:
     assert (
         value_count_after_tick(decode_stream_observations(seen((7, 40), (7, 30), (4_000, 30))), Tick(100))
         == 8
@@ -137,7 +137,7 @@ def test_an_observation_that_is_none_does_not_count() -> None:
     assert failed.value.reason is Reason.REDUCER_FAILED
 
 
-def test_a_stream_can_t_be_stopped_and_has_room_for_small_values() -> None:
+def test_a_stream_cannot_be_stopped_and_has_room_for_small_values() -> None:
     due = ChainTime(1)
     assert StreamValue.decode(encode_stream_observation(b"x", False, due, 4)) == StreamValue(due, 4, b"x")
     for value, stop, reason in (

@@ -58,7 +58,9 @@ def test_a_task_is_checked_worked_signed_and_answered_in_that_order() -> None:
         ({"reference_timestamp": samples.TIMESTAMP + 1}, Reason.WRONG_REFERENCE_TIMESTAMP),
     ],
 )
-def test_what_the_mailbox_says_otherwise_is_not_worked(changes: dict[str, Any], reason: Reason) -> None:
+def test_request_that_contradicts_the_mailbox_is_not_executed(
+    changes: dict[str, Any], reason: Reason
+) -> None:
     operator = duty(**changes)
     operator.receive(REQUEST)
     assert operator.reason is reason
@@ -97,7 +99,7 @@ def test_nobody_proposes_for_a_task() -> None:
     assert operator.reason is Reason.WRONG_ROUND
 
 
-def test_the_signature_is_over_the_mailbox_s_message_hash_and_stands_in_the_journal(tmp_path: Path) -> None:
+def test_the_signature_is_over_the_mailboxs_message_hash_and_stands_in_the_journal(tmp_path: Path) -> None:
     with Journal.open(tmp_path / "journal") as journal:
         signer = Signer(journal, samples.operator_keys(0))
         answer = signer.attest(TO_SIGN)

@@ -63,7 +63,7 @@ def test_stake_rises_with_each_signature_and_falls_never() -> None:
     assert agreed[-1].until == 1.0
 
 
-def test_each_row_tells_what_its_operator_said() -> None:
+def test_each_row_shows_its_operators_response() -> None:
     north, *_, last = _drawn(_phase({0: (b"a", 1.0)})).rows
     assert (north.name, [answer.text for answer in north.answers]) == ("north", ["signed result A after 1 s"])
     assert last.reason == "The handler raised an exception."

@@ -23,7 +23,7 @@ def test_an_answer_that_is_said_again_keeps_its_time() -> None:
     assert [row["about"] for row in told[1:]] == [short_hash(b"five"), "handler_failed"]
 
 
-def test_what_is_observed_ahead_of_the_start_is_about_the_whole_phase() -> None:
+def test_speculative_observation_is_recorded_for_the_whole_phase() -> None:
     times = ResponseTimes(samples.TABLE)
     slot = samples.OBSERVATION_SLOT.at_tick(SPECULATIVE_OBSERVATION_TICK)
     times.record(ObservationReceived(samples.observation_message(1, 5, slot=slot)), 1.0)
@@ -37,7 +37,7 @@ def test_who_is_no_member_is_not_remembered() -> None:
     assert times.to_json(0.0) == []
 
 
-def test_whoever_says_ever_new_things_crowds_out_only_its_own() -> None:
+def test_flooding_operator_evicts_only_its_own_entries() -> None:
     table = samples.TABLE
     times = ResponseTimes(table)
     times.record(AttestationReceived(samples.attestation(1, b"five")), 1.0)

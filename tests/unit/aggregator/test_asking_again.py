@@ -25,7 +25,7 @@ from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, BlockNumber, WorkflowId
 
 
-def test_whoever_waits_for_the_chain_says_why_and_ever_more_seldom() -> None:
+def test_wait_for_the_chain_is_logged_with_its_cause_and_backoff() -> None:
     asked = 0
 
     async def table() -> str:

@@ -143,19 +143,19 @@ def test_a_creator_answers_for_trusted_accounts_and_their_schedules(
         (STRANGER, TransactionCause.STRANGER),
     ],
 )
-def test_a_stranger_who_has_a_schedule_start_for_an_event_stays_one(
+def test_a_third_party_who_has_a_schedule_start_for_an_event_stays_one(
     starter: Address, cause: TransactionCause
 ) -> None:
     assert cause_of(Scene(CREATORS_SCHEDULE, encode_event_payload(EVENT), starter=starter)) is cause
 
 
-def test_an_execution_s_fee_pays_for_no_delivery_but_the_creator_may() -> None:
+def test_an_executions_fee_pays_for_no_delivery_but_the_creator_may() -> None:
     assert cause_of(Scene(CREATOR), DELIVERY) is TransactionCause.CREATOR
     assert cause_of(Scene(STRANGER, has_paid_fee=True), DELIVERY) is TransactionCause.STRANGER
     assert cause_of(Scene(STRANGER, pays_deliveries=True), DELIVERY) is TransactionCause.PAYING_STRANGER
 
 
-def test_a_start_is_its_schedule_s() -> None:
+def test_a_start_is_its_schedules() -> None:
     def known(schedule: Address) -> ScheduleOverview | None:
         owner = OWNERS.get(schedule)
         if schedule == NAMES_ITS_OWNER:
@@ -176,7 +176,7 @@ def test_a_start_is_its_schedule_s() -> None:
     assert run_simulated(main, 0) == [TransactionCause.CREATOR, TransactionCause.CREATOR, *strangers]
 
 
-def test_a_creator_s_own_executions_take_no_request_and_a_stranger_s_one_look_for_all_phases() -> None:
+def test_a_creators_own_executions_take_no_request_and_a_third_party_one_look_for_all_phases() -> None:
     async def main() -> None:
         for initiator in (CREATOR, STRANGER):
             scene: Any = Scene(initiator)
@@ -193,7 +193,7 @@ def test_a_creator_s_own_executions_take_no_request_and_a_stranger_s_one_look_fo
 
 
 @pytest.mark.parametrize("trouble", [{"is_down": True}, {"answers_after_s": 60.0}])
-def test_a_chain_that_does_not_say_holds_nothing_up_and_is_asked_again(trouble: dict[str, Any]) -> None:
+def test_unresponsive_chain_blocks_nothing_and_is_queried_again(trouble: dict[str, Any]) -> None:
     async def main() -> None:
         scene: Any = Scene(CREATOR, **trouble)
         causes = SponsorshipResolver(PhaseSource(scene, LeaderRotation(AGGREGATOR)), scene)
@@ -220,7 +220,7 @@ def test_a_chain_that_does_not_say_holds_nothing_up_and_is_asked_again(trouble: 
         (STRANGERS_SCHEDULE, False),
     ],
 )
-def test_the_creator_answers_for_their_own_streams_and_no_fee_for_a_stranger_s(
+def test_the_creator_answers_for_their_own_streams_and_no_fee_for_a_third_party(
     initiator: Address, is_own: bool
 ) -> None:
     scene: Any = Scene(initiator, has_paid_fee=True)

@@ -6,7 +6,7 @@ from hourglass.workflow.identifiers import ExecutionId
 ONE, OTHER = ExecutionId(b"\x01" * 32), ExecutionId(b"\x02" * 32)
 
 
-async def test_watchers_of_one_execution_hear_of_it_and_of_the_chain_alone() -> None:
+async def test_execution_watchers_wake_only_for_that_execution_and_the_chain() -> None:
     changes = ChangeSignal()
     with changes.watch(ONE) as one, changes.watch(None) as anything:
         changes.notify(OTHER)

@@ -30,11 +30,11 @@ def test_a_made_up_session_is_none(cookie: str) -> None:
 
 @pytest.mark.parametrize("headers", [{}, {"Authorization": f"Bearer {NO_TEXT}"}])
 @pytest.mark.parametrize("cookie", ["", NO_TEXT, f"9999999999.{NO_TEXT}", f"{NO_TEXT}.00"])
-def test_what_is_no_text_is_no_token_and_no_failure_of_ours(headers: dict[str, str], cookie: str) -> None:
+def test_non_text_token_is_rejected_without_a_server_error(headers: dict[str, str], cookie: str) -> None:
     assert ConsoleAccess(TOKEN).authorize(headers, cookie, None) is AccessDecision.NEEDS_TOKEN
 
 
-def test_a_token_that_could_be_guessed_is_refused(tmp_path: Path) -> None:
+def test_a_token_that_could_be_guessed_is_rejected(tmp_path: Path) -> None:
     file = tmp_path / "token"
     file.write_text("x" * (MIN_TOKEN_LENGTH - 1))
     with pytest.raises(ConfigError) as refused:
@@ -45,7 +45,7 @@ def test_a_token_that_could_be_guessed_is_refused(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("said_by_a_proxy", ["X-Forwarded-For", "X-Real-IP", "Forwarded", "Via"])
-def test_who_comes_through_a_proxy_on_this_machine_is_not_this_machine(said_by_a_proxy: str) -> None:
+def test_request_through_a_local_proxy_is_not_treated_as_local(said_by_a_proxy: str) -> None:
     """It asks under this machine's own name, whoever asks it."""
     own = CIMultiDict({"Host": "127.0.0.1:9000"})
     assert ConsoleAccess().authorize(own, "", "127.0.0.1") is AccessDecision.ALLOWED

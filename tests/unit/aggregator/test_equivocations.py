@@ -84,7 +84,7 @@ def test_also_when_the_slot_is_decided_already() -> None:
     assert not accused(attest(made, 4, b"another")), "late and outvoted is no misbehaviour"
 
 
-def test_the_same_answer_again_and_another_round_s_are_nobody_s_misbehaviour() -> None:
+def test_the_same_answer_again_and_another_rounds_are_nobodys_misbehaviour() -> None:
     made = session(PhaseType.COORDINATION)
     attest(made, 0, b"one")
     assert not accused(attest(made, 0, b"one"))
@@ -92,7 +92,7 @@ def test_the_same_answer_again_and_another_round_s_are_nobody_s_misbehaviour() -
     assert not accused(attest(made, 0, b"other", slot=later))
 
 
-def test_a_flood_in_somebody_s_name_takes_few_pairings() -> None:
+def test_flood_under_an_operators_name_costs_few_pairings() -> None:
     made = session()
     found = [accusation for number in range(50) for accusation in accused(attest(made, 3, bytes([number])))]
     assert 1 <= len(found) <= MAX_ACCUSATIONS
@@ -167,7 +167,7 @@ def test_more_by_an_operator_that_was_found_out_in_a_slot_is_no_news(monkeypatch
     assert accusations.found_at == 20
 
 
-def test_however_often_somebody_looks_each_piece_is_made_readable_once(
+def test_evidence_is_formatted_once_despite_repeated_reads(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """256 of them take a fifth of a second, and an open page looks every half."""

@@ -42,7 +42,7 @@ def _found(history: History, **asked: str) -> list[ExecutionId]:
     ]
 
 
-def test_the_newest_come_first_a_page_at_a_time(history: History) -> None:
+def test_the_latest_come_first_a_page_at_a_time(history: History) -> None:
     assert _found(history) == [_id(number) for number in range(COUNT - 1, COUNT - 1 - PAGE_SIZE, -1)]
     assert _found(history, page="3") == [_id(number) for number in range(COUNT - 1 - 2 * PAGE_SIZE, -1, -1)]
 

@@ -36,7 +36,7 @@ def test_without_a_past_nothing_is_foretold() -> None:
     assert not is_quorum_unlikely(samples.TABLE, HALF, frozenset(), 1_000.0, slowest_signing_times(PAST[1:]))
 
 
-def test_an_operator_s_time_is_that_of_its_first_signature() -> None:
+def test_an_operators_time_is_that_of_its_first_signature() -> None:
     times = ResponseTimes(samples.TABLE)
     times.record(AttestationReceived(samples.attestation(0, b"five")), 12.0)
     times.record(AttestationReceived(samples.attestation(0, b"six")), 14.0)

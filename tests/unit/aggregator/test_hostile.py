@@ -134,7 +134,7 @@ def signed(effect: SignProposal | SignSeries) -> ProposalSigned:
 # ── Series ────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def test_a_series_is_over_in_time_when_the_execution_s_deadline_cuts_its_schedule_short() -> None:
+def test_a_series_is_over_in_time_when_the_executions_deadline_cuts_its_schedule_short() -> None:
     made = session(length_s=120)
     for tick in (1, 2, 3):
         clock(made, (tick - 1) * samples.INTERVAL_S, now=float(tick))
@@ -169,7 +169,7 @@ def over_without_tick_2() -> PhaseSession:
 LEFT_OUT = Reason.TICK_LEFT_OUT.code
 
 
-def test_a_tick_that_was_certified_elsewhere_is_recalled_when_somebody_says_that_it_is_left_out() -> None:
+def test_tick_certified_elsewhere_is_recalled_when_reported_as_omitted() -> None:
     made = over_without_tick_2()
     effects = made.receive(RefusalReceived(samples.refusal(0, LEFT_OUT)), 130.0)
     asked = [
@@ -243,7 +243,7 @@ def test_a_recalled_tick_gets_no_second_proposal_that_would_implicate_this_node(
     assert [proposal.slot.round for proposal in proposals(range(4), 25)] == []
 
 
-def test_before_a_series_is_proposed_nobody_can_have_its_missed_ticks_asked_for_again() -> None:
+def test_missed_ticks_are_not_requested_again_before_a_series_proposal() -> None:
     made = session()
     for tick in range(1, 8):
         clock(made, (tick - 1) * samples.INTERVAL_S, 10.0 * tick)
@@ -255,7 +255,7 @@ def test_before_a_series_is_proposed_nobody_can_have_its_missed_ticks_asked_for_
     assert not of(PublishRequest, effects)
 
 
-def test_a_stranger_recalls_nothing() -> None:
+def test_a_third_party_recalls_nothing() -> None:
     made = over_without_tick_2()
     stranger = replace(samples.refusal(0, LEFT_OUT), operator=Address(b"\x77" * 20))
     made.receive(RefusalReceived(stranger), 130.0)
@@ -279,7 +279,7 @@ def test_either_of_two_aggregators_gets_its_turn_where_a_block_is_two_rounds_lon
     assert proposals
 
 
-def test_a_proposal_goes_on_being_sent_when_its_round_is_past_and_the_next_one_s_proposer_is_down() -> None:
+def test_a_proposal_goes_on_being_sent_when_its_round_is_past_and_the_next_ones_proposer_is_down() -> None:
     made = session(FIRST, continuous=False, length_s=TIMEOUT_S)
     effects = clock(made, 0, now=0.0)
     for number in range(5):
@@ -344,7 +344,7 @@ def test_flood_from_one_operator_does_not_drop_other_operators_messages() -> Non
     assert (made.dropped, len(made._inbox)) == (1, flooding + 1)
 
 
-def test_strangers_share_one_operator_s_room() -> None:
+def test_strangers_share_one_operators_room() -> None:
     made = driver(session())
     for number in range(10_000):
         stranger = Address(number.to_bytes(20, "big"))
@@ -357,7 +357,7 @@ def test_strangers_share_one_operator_s_room() -> None:
     )
 
 
-def test_after_a_restart_every_tick_s_answers_fit_at_once() -> None:
+def test_after_a_restart_every_ticks_answers_fit_at_once() -> None:
     made = driver(session())
     for tick in range(1, 169):
         slot = samples.OBSERVATION_SLOT.at_tick(Tick(tick))

@@ -153,7 +153,7 @@ def test_places_go_round_and_creators_find_one_always() -> None:
     assert len(alone.begun) == ErrandWork.max_concurrency / 2, "half of what is free, should others come"
 
 
-def test_what_fails_is_tried_ever_later_and_stops_nothing_else() -> None:
+def test_failing_item_is_retried_with_backoff_and_blocks_no_other() -> None:
     for error in (ChainError(Reason.CHAIN_UNREACHABLE, "gone"), ZeroDivisionError()):
         with capture_logs() as logs:
             tried = [at for at, _ in worked([Errand("creator")], 3_600.0, error).begun]
@@ -163,7 +163,7 @@ def test_what_fails_is_tried_ever_later_and_stops_nothing_else() -> None:
         assert logs
 
 
-def test_what_others_refuse_is_given_up_after_a_day() -> None:
+def test_rejected_item_is_abandoned_after_a_day() -> None:
     progress, now = RetryState(0.0, DELIVERY_RETRY_POLICY), 0.0
     while progress.state is not WorkState.GIVEN_UP:
         now = max(now, progress.next_try)

@@ -102,7 +102,7 @@ def test_the_grace_ends_by_itself() -> None:
     assert len(wish.signatures) == 3
 
 
-def test_nobody_waits_for_those_who_have_said_that_they_will_not_sign() -> None:
+def test_quorum_does_not_wait_for_operators_that_declined_to_sign() -> None:
     made = session()
     attest(made, 3, result=b"another")
     made.receive(RefusalReceived(samples.refusal(4, Reason.HANDLER_FAILED.code)), LATER)
@@ -314,7 +314,7 @@ def test_who_was_missing_in_a_certificate_is_proven_under_its_table_alone() -> N
     assert known.proven_non_signers(tomorrow) == frozenset()
 
 
-def test_what_is_known_of_old_tables_is_forgotten() -> None:
+def test_proofs_of_old_tables_are_evicted() -> None:
     known, first = NonSignerProofs(), terms()
     for later in range(MAX_TABLES + 1):
         timestamp = ReferenceTimestamp(first.started.reference_timestamp + later)

@@ -111,7 +111,7 @@ def test_who_has_left_its_set_is_not_called_silent() -> None:
     assert leaver not in told([*[before] * MIN_PHASE_SAMPLES, after])["operator_participation_ratio"]
 
 
-def test_who_can_t_sign_ahead_of_a_phase_s_start_is_not_called_silent() -> None:
+def test_operator_that_cannot_speculate_is_not_counted_as_silent() -> None:
     shown = told([worked(table(), (0, 1, 2), unable=(3,))] * MIN_PHASE_SAMPLES)
     ratios = shown["operator_participation_ratio"]
     assert str(samples.OPERATORS[3]) not in ratios
@@ -119,7 +119,7 @@ def test_who_can_t_sign_ahead_of_a_phase_s_start_is_not_called_silent() -> None:
     assert shown["participating_stake_ratio"][str(BUSY)] == 800 / 880
 
 
-def test_one_phase_that_an_operator_has_missed_since_the_node_s_start_says_nothing_about_it() -> None:
+def test_single_missed_phase_since_startup_does_not_rate_an_operator() -> None:
     missed, other = worked(table(), (0, 1, 2, 3)), worked(table(), EVERYBODY)
     for few in ([missed], [missed, other]):
         assert not any(told(few).values())
@@ -213,7 +213,7 @@ def test_an_endpoint_that_never_answers_keeps_no_number_back() -> None:
     assert run_simulated(main, 0) <= CHECK_TIMEOUT_S
 
 
-def test_a_hundred_open_phases_that_are_alike_take_one_look_at_the_past() -> None:
+def test_hundred_similar_open_phases_read_the_history_once() -> None:
     """With two hundred operators it was three seconds, each time that anybody looked."""
     over, looks = [worked(table(), EVERYBODY) for _ in range(MIN_PHASE_SAMPLES)], Counter[int]()
 

@@ -78,7 +78,7 @@ def concluded_at(happens: Callable[[AccountModel], None], until_s: int) -> list[
     return run_simulated(follow, 0)
 
 
-def test_what_merely_waits_in_the_pool_while_fees_are_high_is_no_event_that_was_left_out() -> None:
+def test_transaction_pending_during_high_fees_is_not_a_missed_event() -> None:
     def happens(model: AccountModel) -> None:
         model.pending_from_others.add(CLOSE)
         model.base_fee_wei = 2 * CAP_GWEI * GWEI

@@ -44,7 +44,7 @@ def data_of(chain: SlowChain) -> ConsoleData:
     return ConsoleData(cast(ConsoleNode, None), source, ChangeSignal(), Approvals(source))
 
 
-def test_what_comes_too_late_for_one_page_is_there_for_the_next() -> None:
+def test_data_that_is_too_late_for_one_page_appears_in_the_next() -> None:
     async def main() -> None:
         chain = SlowChain()
         data = data_of(chain)
@@ -59,7 +59,7 @@ def test_what_comes_too_late_for_one_page_is_there_for_the_next() -> None:
     run_simulated(main, 0)
 
 
-def test_a_time_that_is_told_after_a_reorg_is_not_taken_for_the_new_block_s() -> None:
+def test_a_time_that_is_told_after_a_reorg_is_not_taken_for_the_new_blocks() -> None:
     async def main() -> None:
         chain = SlowChain()
         data = data_of(chain)

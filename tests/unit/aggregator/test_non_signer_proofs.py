@@ -85,7 +85,7 @@ async def unproven_after(known: NonSignerProofs, refusal: ChainError | None = No
     return unproven
 
 
-async def test_only_whom_the_verifier_has_stored_is_left_unproven_and_it_is_asked_once() -> None:
+async def test_only_cached_non_signers_omit_proofs_and_the_verifier_is_queried_once() -> None:
     verifier = Verifier(3, 4)
     known = NonSignerProofs(read_stored=verifier.among)
     assert await unproven_after(known) == set(), "nobody was proven before"
@@ -94,7 +94,7 @@ async def test_only_whom_the_verifier_has_stored_is_left_unproven_and_it_is_aske
     assert verifier.asked == [ABSENT]
 
 
-async def test_whom_it_has_not_stored_yet_is_proven_and_asked_about_again() -> None:
+async def test_uncached_non_signer_is_proven_and_queried_again() -> None:
     verifier = Verifier(3)
     known = NonSignerProofs(read_stored=verifier.among)
     await unproven_after(known)
@@ -104,7 +104,7 @@ async def test_whom_it_has_not_stored_yet_is_proven_and_asked_about_again() -> N
     assert verifier.asked == [ABSENT, {4}]
 
 
-async def test_after_a_refusal_it_is_asked_again_since_a_reorg_may_have_taken_everything_back() -> None:
+async def test_verifier_is_queried_again_after_a_revert() -> None:
     verifier = Verifier(3, 4)
     known = NonSignerProofs(read_stored=verifier.among)
     await unproven_after(known)

@@ -39,7 +39,7 @@ def test_one_that_holds_up_the_others_is_ignored_for_a_while() -> None:
     )
 
 
-def test_one_that_goes_on_is_ignored_longer_each_time() -> None:
+def test_persistent_flooder_is_throttled_longer_each_time() -> None:
     intake, now, lengths = OperatorIntake(), 0.0, []
     for _ in range(4):
         for _ in range(MANY):
@@ -75,7 +75,7 @@ def test_nobody_else_is_ignored(senders: list[str], members: list[str], waiting:
     assert heard(*senders).throttled_operators(members, waiting, 1.0) == frozenset()
 
 
-def test_what_is_sent_is_forgotten_after_a_while() -> None:
+def test_message_counts_expire() -> None:
     intake = heard(LOUD, times=MANY - 2)
     intake.count_message(f"attest.0-1.00.0.{LOUD}", 1, 11.0)
     assert intake.throttled_operators(MEMBERS, BACKLOG_THRESHOLD + 1, 11.0) == frozenset()

@@ -59,7 +59,7 @@ def test_each_attempt_has_a_bar_from_its_start_to_its_end() -> None:
     assert drawn.length == "2 min"
 
 
-def test_within_a_few_blocks_the_aggregator_s_own_clock_tells() -> None:
+def test_within_a_few_blocks_the_aggregators_own_clock_tells() -> None:
     events = _events((0, _started(0)), (0, _started(1)), (0, _completed(0)), (0, _completed(1)))
     shapes, seen = [Icon.DONE] * 2, [_seen(0, 50.0, 0.4), _seen(1, 50.1, 0.1)]
     drawn = build_gantt_chart(events, TIMES, TIMES[BlockNumber(0)], seen, shapes)

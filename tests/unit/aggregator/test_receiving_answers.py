@@ -21,7 +21,7 @@ SUBJECT = f"attest.{'11' * 20}-1.{'00' * 32}.0.{OPERATOR.hex()}"
 
 
 @on_virtual_time
-async def test_an_answer_that_is_too_long_is_not_read_and_each_operator_s_are_counted() -> None:
+async def test_an_answer_that_is_too_long_is_not_read_and_each_operators_are_counted() -> None:
     bus = MemoryBus(MemoryHub())
     await bus.ensure_streams(STREAMS)
     phases: Any = SimpleNamespace(failover=FailoverTracker())

@@ -83,7 +83,7 @@ def test_the_same_number_all_the_time_is_a_line_in_the_middle() -> None:
     assert 'points="0.00,50.00 100.00,50.00"' in shown(*numbers([7, 7]))
 
 
-def test_the_latest_are_listed_newest_first() -> None:
+def test_the_latest_are_listed_latest_first() -> None:
     page = shown(*(TEXT.encode(f"value {number}") for number in range(MAX_TABLE_ROWS + 5)))
     assert page.index(f"value {MAX_TABLE_ROWS + 4}") < page.index("value 6")
     assert "value 4<" not in page

@@ -86,7 +86,7 @@ def test_a_flood_of_strangers_waits_for_all_others_and_comes_a_few_at_a_time() -
     assert most == MAX_UNSPONSORED_IN_FLIGHT
 
 
-def test_those_that_wait_go_in_the_order_in_which_they_came() -> None:
+def test_waiting_calls_are_sent_in_arrival_order() -> None:
     """A consumer written for CRE refuses a result that is older than its latest."""
 
     async def main() -> list[bytes]:

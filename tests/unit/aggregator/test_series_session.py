@@ -118,7 +118,7 @@ def answer(
     return certified(made, wish, now)
 
 
-def test_each_tick_is_asked_for_when_it_is_due_and_not_before() -> None:
+def test_each_tick_is_requested_when_due_and_not_before() -> None:
     made = session()
     made.receive(SessionOpened(), 0.0)
     assert [request.slot.tick for request in sent(PhaseRequest, clock(made, 0))] == [1]
@@ -126,7 +126,7 @@ def test_each_tick_is_asked_for_when_it_is_due_and_not_before() -> None:
     assert [request.slot.tick for request in sent(PhaseRequest, clock(made, samples.INTERVAL_S))] == [2]
 
 
-def test_a_tick_between_two_blocks_is_asked_for_when_this_node_s_clock_says_so() -> None:
+def test_tick_between_two_blocks_is_requested_by_the_local_clock() -> None:
     made, due = session(), samples.STARTED_AT + samples.INTERVAL_S
     made.receive(ChainTimeAdvanced(samples.STARTED_AT, samples.STARTED_AT + 1.5), 10.0)
     answer(made, 1, value_of(1), now=10.2)
@@ -136,7 +136,7 @@ def test_a_tick_between_two_blocks_is_asked_for_when_this_node_s_clock_says_so()
     assert [request.slot.tick for request in sent(PhaseRequest, effects)] == [2]
 
 
-def test_a_tick_that_operators_observe_a_moment_before_this_node_s_clock_is_open_at_once() -> None:
+def test_a_tick_that_operators_observe_a_moment_before_this_nodes_clock_is_open_at_once() -> None:
     made, due = session(), samples.STARTED_AT + samples.INTERVAL_S
     clock(made, 0)
     answer(made, 1, value_of(1))
@@ -164,7 +164,7 @@ def test_a_later_round_of_a_tick_proposes_what_operators_have_signed_before() ->
     assert (second.slot.round, second.observations) == (1, first.observations)
 
 
-def test_operators_that_wait_for_a_block_are_asked_again_with_it() -> None:
+def test_operators_that_wait_for_a_block_get_a_new_request_with_it() -> None:
     """Those of earlier releases take no tick before."""
     made, due = session(), samples.STARTED_AT + samples.INTERVAL_S
     clock(made, 0)
@@ -270,7 +270,7 @@ def test_an_early_stop_ends_the_series_with_its_tick() -> None:
     assert not sent(PhaseRequest, clock(made, 2 * samples.INTERVAL_S, 0.1))
 
 
-def test_made_anew_in_the_middle_it_asks_for_every_tick_again_and_goes_on_at_the_right_one() -> None:
+def test_restarted_session_requests_every_tick_and_resumes_at_the_right_one() -> None:
     made = session()
     effects = clock(made, 4 * samples.INTERVAL_S + 3, now=50.0)
     assert [request.slot.tick for request in sent(PhaseRequest, effects)] == [1, 2, 3, 4, 5]
@@ -325,7 +325,7 @@ def test_bad_signers_of_a_tick_are_dropped_and_the_tick_goes_on_without_them() -
     assert sent(TickCertificate, certified(made, of(Certify, effects)[0]))
 
 
-def test_bytes_that_are_no_tick_s_value_never_count() -> None:
+def test_bytes_that_are_no_ticks_value_never_count() -> None:
     made = session()
     clock(made, 0)
     effects = made.receive(AttestationReceived(attestation(0, 1, b"\x07rubbish")), 0.0)
@@ -361,7 +361,7 @@ def test_a_phase_that_waits_for_its_trigger_asks_nobody_and_ends_at_its_deadline
 # ── Who missed a tick ─────────────────────────────────────────────────────────────────────────────────
 
 
-def test_what_was_heard_about_a_tick_is_kept_when_its_time_is_over() -> None:
+def test_responses_for_a_tick_are_kept_after_it_ends() -> None:
     made = session()
     clock(made, 0)
     observe(made, 0, 1, 100)
@@ -377,7 +377,7 @@ def test_what_was_heard_about_a_tick_is_kept_when_its_time_is_over() -> None:
     }, "that it was too late since says not why it had failed"
 
 
-def test_of_ticks_that_were_over_before_a_node_asked_it_says_nothing_about_anybody() -> None:
+def test_ticks_that_ended_before_any_request_rate_no_operator() -> None:
     made = session()
     clock(made, 2 * samples.INTERVAL_S, now=50.0)
     answer(made, 1, value_of(1), now=50.5)

@@ -189,7 +189,7 @@ def test_competing_digests_are_kept_apart_and_the_loser_is_named() -> None:
     assert len(whole(made).tally.digests) == 2
 
 
-def test_what_comes_after_the_decision_is_late_or_outvoted_and_changes_nothing() -> None:
+def test_response_after_the_decision_is_late_or_outvoted_and_changes_nothing() -> None:
     made = session()
     decided(made)
     before = made.decision
@@ -215,7 +215,7 @@ def test_what_comes_after_the_decision_is_late_or_outvoted_and_changes_nothing()
         ({"result": b"x" * 20_000}, Reason.RESULT_TOO_LARGE),
     ],
 )
-def test_a_bad_attestation_is_refused_with_its_own_reason_and_stops_nothing(
+def test_a_bad_attestation_is_rejected_with_its_own_reason_and_stops_nothing(
     changes: dict[str, Any], reason: Reason
 ) -> None:
     made = session()
@@ -248,7 +248,7 @@ def test_digests_stored_per_operator_are_bounded() -> None:
     assert len(whole(made).tally.digests) == 2
 
 
-def test_refusals_are_remembered_until_an_answer_comes() -> None:
+def test_rejections_are_remembered_until_an_answer_comes() -> None:
     made = session()
     (note,) = made.receive(RefusalReceived(samples.refusal(3, "handler_failed")), 0.0)
     assert note == RecordProblem(samples.OPERATORS[3], Reason.HANDLER_FAILED)
@@ -271,20 +271,20 @@ def test_why_an_operator_failed_is_not_forgotten_when_something_else_happens_to_
     assert whole(made).rejections[samples.OPERATORS[3]] is Reason.HANDLER_FAILED
 
 
-def test_of_two_failures_of_the_author_s_code_the_latest_counts_and_one_more_than_what_kept_it_back() -> None:
+def test_of_two_failures_of_the_authors_code_the_latest_counts_and_one_more_than_what_kept_it_back() -> None:
     made = session()
     for code in ("handler_timed_out", "handler_failed", "handler_wrong_type"):
         made.receive(RefusalReceived(samples.refusal(3, code)), 0.0)
         assert whole(made).rejections[samples.OPERATORS[3]].code == code
 
 
-def test_a_refusal_for_a_reason_of_a_later_release_is_not_lost() -> None:
+def test_a_rejection_for_a_reason_of_a_later_release_is_not_lost() -> None:
     made = session()
     (note,) = made.receive(RefusalReceived(samples.refusal(3, "moon_phase", detail="waxing")), 0.0)
     assert note == RecordProblem(samples.OPERATORS[3], Reason.UNKNOWN_MESSAGE, "waxing")
 
 
-def test_those_who_are_missing_are_asked_again_and_nobody_else() -> None:
+def test_only_missing_operators_are_requested_again() -> None:
     made = session()
     attest(made, 0)
     (wake,) = of(WakeAfter, session(opened=False).receive(SessionOpened(), 0.0))
@@ -338,7 +338,7 @@ def test_a_result_is_contested_once_another_aggregator_may_have_submitted_it(
 
 
 @pytest.mark.parametrize(("left_s", "turn_s"), [(600, 24.0), (60, 15.0), (10, PACE.turn_s)])
-def test_a_turn_lasts_until_its_transaction_is_mined_if_there_is_time_for_everybody_s(
+def test_a_turn_lasts_until_its_transaction_is_mined_if_there_is_time_for_everybodys(
     left_s: int, turn_s: float
 ) -> None:
     """Of two aggregators on a chain with a block every 12 s."""
@@ -357,7 +357,7 @@ def test_a_submission_that_failed_is_repeated_after_a_while() -> None:
     assert of(Submit, made.receive(TimerFired(), 1.0 + PACE.resubmit_s))
 
 
-def test_what_reverts_again_and_again_though_a_simulation_takes_it_is_paid_for_ever_more_seldom() -> None:
+def test_repeated_reverts_despite_successful_simulation_back_off() -> None:
     made, sent = session(), 0
     effects = decided(made)
     for second in range(1, 3_600):
@@ -387,7 +387,9 @@ def test_a_certificate_that_costs_too_much_is_made_anew_with_those_who_have_sign
 
 
 @pytest.mark.parametrize("reason", [Reason.TOO_MUCH_GAS, Reason.FEE_CAPPED])
-def test_while_a_certificate_takes_too_much_gas_absent_operators_are_asked_again(reason: Reason) -> None:
+def test_absent_operators_are_requested_again_while_the_certificate_needs_too_much_gas(
+    reason: Reason,
+) -> None:
     """Each one that signs after all need not be proven absent."""
     made = session()
     decided(made)
@@ -509,7 +511,7 @@ def proposing_session(**changes: Any) -> PhaseSession:
     return session(PhaseType.COORDINATION, me=whose, **changes)
 
 
-def test_a_quorum_of_observations_is_proposed_by_the_round_s_own_aggregator() -> None:
+def test_a_quorum_of_observations_is_proposed_by_the_rounds_own_aggregator() -> None:
     made = proposing_session()
     for number in (0, 1):
         assert not of(SignProposal, observe(made, number, 100 + number))
@@ -592,7 +594,7 @@ def test_a_phase_that_is_proposed_anew_for_days_remembers_its_latest_proposal_al
         ),
     ],
 )
-def test_a_bad_observation_is_refused_with_its_own_reason(changes: dict[str, Any], reason: Reason) -> None:
+def test_a_bad_observation_is_rejected_with_its_own_reason(changes: dict[str, Any], reason: Reason) -> None:
     made = proposing_session()
     effects = observe(made, 3, 5, **changes)
     assert of(RecordProblem, effects)[0].reason is reason
@@ -607,7 +609,7 @@ def test_two_different_observations_by_one_operator_are_a_conflict_and_the_first
     assert whole(made).observations[samples.OPERATORS[0]].value == (1).to_bytes(32, "big")
 
 
-def test_a_liar_s_attestation_does_not_keep_an_honest_aggregator_from_proposing() -> None:
+def test_a_byzantine_nodes_attestation_does_not_keep_an_honest_aggregator_from_proposing() -> None:
     made = proposing_session()
     attest(made, 4, b"anything")
     for number in range(4):
@@ -623,7 +625,7 @@ def test_where_half_of_the_stake_suffices_two_fifths_that_lie_keep_nobody_from_p
     assert of(SignProposal, made.receive(TimerFired(), PACE.gather_s))
 
 
-def test_an_attestation_of_a_far_round_is_refused() -> None:
+def test_an_attestation_of_a_far_round_is_rejected() -> None:
     made = proposing_session()
     far = samples.OBSERVATION_SLOT.in_round(Round(9))
     assert of(RecordProblem, attest(made, 0, b"v", slot=far))[0].reason is Reason.WRONG_ROUND

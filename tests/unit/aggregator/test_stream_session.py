@@ -190,13 +190,13 @@ def test_it_steps_in_within_the_tick_if_the_proposer_is_down() -> None:
     assert not woken(made, tick - 0.5)
 
 
-def test_it_does_not_step_in_once_operators_sign_the_proposer_s_value() -> None:
+def test_it_does_not_step_in_once_operators_sign_the_proposers_value() -> None:
     made, tick = observed_in_the_other_s_turn()
     attested(made, tick, tick - 0.9, signers=1)
     assert not woken(made, tick - 0.6)
 
 
-def test_one_small_operator_can_t_keep_it_from_stepping_in() -> None:
+def test_one_small_operator_cannot_keep_it_from_stepping_in() -> None:
     made, tick = observed_in_the_other_s_turn()
     slot = samples.OBSERVATION_SLOT.at_tick(Tick(tick)).in_round(Round(0))
     invented = StreamValue(samples.STARTED_AT, 1, bytes(32)).encode()
@@ -204,7 +204,7 @@ def test_one_small_operator_can_t_keep_it_from_stepping_in() -> None:
     assert woken(made, tick - 0.6)
 
 
-def test_one_operators_refusal_does_not_delay_the_takeover() -> None:
+def test_one_operators_rejection_does_not_delay_the_takeover() -> None:
     made, tick = observed_in_the_other_s_turn()
     slot = samples.OBSERVATION_SLOT.at_tick(tick)
     made.receive(RefusalReceived(samples.refusal(4, Reason.RESULT_SIGNED.code, slot=slot)), tick - 0.9)

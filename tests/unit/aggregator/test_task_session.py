@@ -81,7 +81,7 @@ def decided(made: PhaseSession) -> tuple[Any, ...]:
     return made.receive(CertificateVerified(wish.slot, wish.digest, certificate, tuple(wish.signatures)), 0.0)
 
 
-def test_everybody_is_asked_with_the_payload_as_it_is() -> None:
+def test_every_operator_is_requested_with_the_unchanged_payload() -> None:
     (publish,) = of(PublishRequest, session().receive(SessionOpened(), 0.0))
     assert publish.message.slot.kind is ContractKind.TASK
     assert publish.message.payload == task_samples.PAYLOAD
@@ -182,7 +182,7 @@ def test_an_expired_task_is_reported_with_who_was_silent_and_nothing_is_sent() -
     assert made.receive(TimerFired(), 100.0) == ()
 
 
-async def test_what_is_said_as_a_session_closes_is_heard() -> None:
+async def test_response_that_arrives_as_the_session_closes_is_received() -> None:
     bus: Any = SilentBus()
     nothing: Any = None
     driver = SessionDriver(

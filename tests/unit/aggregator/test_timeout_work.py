@@ -64,5 +64,5 @@ def test_the_deadline_itself_still_counts() -> None:
     assert told(FIRST, 0, 60.0) == []
 
 
-def test_what_reverts_again_and_again_is_paid_for_ever_more_seldom() -> None:
+def test_repeated_reverts_back_off() -> None:
     assert 5 < len(told(FIRST, 1, 3_600.0, reverts=True)) < 12

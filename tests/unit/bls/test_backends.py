@@ -106,7 +106,7 @@ def test_a_sum_of_signatures_verifies_under_the_sum_of_keys(values: list[int], d
 
 
 @given(st.binary(max_size=80))
-def test_any_bytes_are_refused_as_a_point_with_a_point_error(data: bytes) -> None:
+def test_any_bytes_are_rejected_as_a_point_with_a_point_error(data: bytes) -> None:
     with pytest.raises(PointError):
         G1Point.from_bytes(data)
 
@@ -205,5 +205,5 @@ def test_a_secret_never_shows_and_is_in_range() -> None:
 
 
 @given(digests)
-def test_a_digest_s_point_is_on_the_curve(digest: bytes) -> None:
+def test_a_digests_point_is_on_the_curve(digest: bytes) -> None:
     hash_to_g1(digest).check()

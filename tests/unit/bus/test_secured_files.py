@@ -28,7 +28,7 @@ def own_key(tmp_path: Path, name: str = "mine.nk") -> str:
     return public_key(tmp_path / name)
 
 
-def test_secrets_are_the_owner_s_alone(tmp_path: Path) -> None:
+def test_secrets_are_the_owners_alone(tmp_path: Path) -> None:
     write(tmp_path / "bus", agent(ALICE), aggregator())
     secret = {".nk", ".key"}
     files = [path for path in (tmp_path / "bus").rglob("*") if path.is_file()]
@@ -70,7 +70,7 @@ def test_servers_are_started_anew_for_accounts_that_they_have_not_had_and_not_fo
     assert write(tmp_path, agent(ALICE), aggregator(), place=with_sites("a", "b")).needs_restart
 
 
-def test_a_key_of_the_node_s_own_is_taken_and_remembered_and_no_seed_of_it_is_here(tmp_path: Path) -> None:
+def test_a_key_of_the_nodes_own_is_taken_and_remembered_and_no_seed_of_it_is_here(tmp_path: Path) -> None:
     mine, folder = own_key(tmp_path), tmp_path / "bus"
     write(folder, agent(ALICE))
     assert write(folder, agent(ALICE, mine)).rekeyed == (agent(ALICE).name,)
@@ -85,14 +85,14 @@ def test_a_seed_that_its_node_has_taken_away_is_not_made_anew(tmp_path: Path) ->
     assert write(tmp_path, agent(ALICE)).kept == (agent(ALICE).name,)
 
 
-def test_two_nodes_with_one_key_are_refused_before_the_server_refuses_everybody(tmp_path: Path) -> None:
+def test_two_nodes_with_one_key_are_rejected_before_the_server_rejects_everybody(tmp_path: Path) -> None:
     mine = own_key(tmp_path)
     with pytest.raises(ConfigError, match="have the same key"):
         write(tmp_path / "bus", agent(ALICE, mine), agent(BOB, mine))
     assert not (tmp_path / "bus" / "users.conf").exists()
 
 
-def test_the_server_s_own_settings_are_written_once(tmp_path: Path) -> None:
+def test_the_servers_own_settings_are_written_once(tmp_path: Path) -> None:
     write(tmp_path, agent(ALICE))
     (tmp_path / "nats.conf").write_text("mine")
     write(tmp_path, agent(ALICE), agent(BOB))
@@ -116,7 +116,7 @@ def test_a_server_certificate_is_renewed_before_its_end_and_for_other_hosts(tmp_
     assert (tmp_path / "authority.pem").read_bytes() == authority
 
 
-def test_a_certificate_of_the_user_s_own_is_left_alone(tmp_path: Path) -> None:
+def test_a_certificate_of_the_users_own_is_left_alone(tmp_path: Path) -> None:
     (tmp_path / "server.pem").write_text("mine")
     write(tmp_path, agent(ALICE))
     assert (tmp_path / "server.pem").read_text() == "mine"
@@ -124,7 +124,7 @@ def test_a_certificate_of_the_user_s_own_is_left_alone(tmp_path: Path) -> None:
     assert "ca_file" not in (tmp_path / "nodes" / agent(ALICE).name / "bus.yaml").read_text()
 
 
-def test_an_authority_s_key_that_is_kept_elsewhere_is_asked_for_when_it_is_needed(tmp_path: Path) -> None:
+def test_offline_authority_key_is_requested_when_needed(tmp_path: Path) -> None:
     write(tmp_path, agent(ALICE))
     key = tmp_path / "authority.key"
     kept = key.read_bytes()
@@ -154,7 +154,7 @@ def test_a_certificate_that_cannot_be_made_anew_is_not_passed_over_in_silence(
         write(tmp_path, agent(ALICE), place=place, now=NOW + timedelta(days=366 if has_ended else 0))
 
 
-def test_who_has_to_leave_at_once_does_not_wait_for_the_authority_s_key(tmp_path: Path) -> None:
+def test_who_has_to_leave_at_once_does_not_wait_for_the_authoritys_key(tmp_path: Path) -> None:
     write(tmp_path, agent(ALICE), agent(BOB))
     (tmp_path / "authority.key").unlink()
     assert write(tmp_path, agent(ALICE), agent(BOB)).expiring_certificates == ()
@@ -184,7 +184,7 @@ def test_tls_files_that_cannot_be_read_are_named(tmp_path: Path) -> None:
     assert BusTlsConfig().build_ssl_context().verify_mode is ssl.CERT_REQUIRED
 
 
-def test_nodes_keys_are_readable_by_whoever_reads_the_server_s_own_key(tmp_path: Path) -> None:
+def test_nodes_keys_are_readable_by_whoever_reads_the_servers_own_key(tmp_path: Path) -> None:
     """They are part of the subjects on which nodes receive."""
     write(tmp_path, agent(ALICE))
     users, nodes, key = (tmp_path / name for name in ("users.conf", "nodes.yaml", "server.key"))

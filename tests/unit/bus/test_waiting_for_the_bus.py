@@ -28,7 +28,7 @@ def test_a_bus_that_comes_up_an_hour_later_is_waited_for() -> None:
     assert "PHASES" in hub.streams
 
 
-def test_a_bus_that_refuses_us_is_not_asked_again() -> None:
+def test_a_bus_that_rejects_us_is_not_asked_again() -> None:
     asked = 0
 
     class Refusing(MemoryBus):

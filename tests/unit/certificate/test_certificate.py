@@ -79,9 +79,7 @@ def test_inputs_hash_commits_to_payload_order_and_every_result(
 
 
 @given(st.binary(min_size=32, max_size=32), st.integers(0, 64), st.integers(0, 7))
-def test_an_altered_signature_recovers_to_somebody_else_or_to_nobody(
-    raw: bytes, place: int, bit: int
-) -> None:
+def test_altered_signature_recovers_to_another_address_or_none(raw: bytes, place: int, bit: int) -> None:
     digest = Digest(raw)
     signature = bytearray(sign_digest(samples.SECRETS[0], digest))
     assert recover_signer(digest, bytes(signature)) == samples.OPERATORS[0]
@@ -94,7 +92,7 @@ def test_any_bytes_as_a_signature_are_survived(signature: bytes) -> None:
     assert recover_signer(Digest(bytes(32)), signature) is None or len(signature) == 65
 
 
-def test_an_observation_s_digest_covers_its_fields() -> None:
+def test_an_observations_digest_covers_its_fields() -> None:
     assert observation_digest(
         samples.OBSERVATION_SLOT, samples.SET, samples.INPUTS, b"a"
     ) != observation_digest(samples.OBSERVATION_SLOT, samples.SET, samples.INPUTS, b"b")
@@ -109,7 +107,7 @@ def test_every_proof_of_every_tree_leads_to_its_root(leaves: list[bytes]) -> Non
 
 
 @given(weights, st.integers(0, 10_000).map(BasisPoints), st.data())
-def test_our_threshold_is_never_laxer_than_the_verifier_s(
+def test_our_threshold_is_never_laxer_than_the_verifiers(
     total: list[StakeWeight], threshold: BasisPoints, data: st.DataObject
 ) -> None:
     signed = [StakeWeight(data.draw(st.integers(0, whole))) for whole in total]
@@ -160,7 +158,7 @@ def test_stake_is_counted_once_per_operator_and_digest(given_: list[tuple[int, i
         assert tally.stake_of(digest) == (sum(samples.WEIGHTS[signer_index] for signer_index in signers),)
 
 
-def test_an_operator_s_latest_rounds_are_kept_so_that_a_lost_round_never_blocks_a_later_one() -> None:
+def test_an_operators_latest_rounds_are_kept_so_that_a_lost_round_never_blocks_a_later_one() -> None:
     tally = Tally(samples.TABLE, samples.THRESHOLD)
     rounds = [Digest(bytes([n]) * 32) for n in range(12)]
     for number, digest in enumerate(rounds):

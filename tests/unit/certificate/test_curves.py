@@ -79,7 +79,7 @@ def test_any_members_make_a_certificate_of_their_stake(
 
 @pytest.mark.parametrize(("table", "by"), CURVES)
 @given(chosen=signers, data=st.data())
-def test_those_who_signed_something_else_are_named(
+def test_signers_of_another_message_are_identified(
     table: AnyTable, by: Callable[[int], bytes], chosen: set[int], data: st.DataObject
 ) -> None:
     bad = data.draw(st.sets(st.sampled_from(sorted(chosen)), min_size=1))
@@ -95,7 +95,7 @@ def test_those_who_signed_something_else_are_named(
         assert table.curve is CurveType.BN254
 
 
-def test_a_signature_of_the_other_curve_s_length_is_none() -> None:
+def test_a_signature_of_the_other_curves_length_is_none() -> None:
     with pytest.raises(PointError):
         read_signature(ECDSA, by_bls(0))
     with pytest.raises(ValueError):
@@ -111,7 +111,7 @@ def test_a_certificate_of_one_curve_is_for_no_table_of_the_other() -> None:
         verify_certificate_for_curve(made, samples.TABLE, samples.BACKEND)
 
 
-def test_a_malleated_signature_and_a_repeated_one_are_refused() -> None:
+def test_a_malleated_signature_and_a_repeated_one_are_rejected() -> None:
     raw = by_ecdsa(0)
     order = 0xFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFEBAAEDCE6AF48A03BBFD25E8CD0364141
     s = order - int.from_bytes(raw[32:64], "big")
@@ -134,7 +134,7 @@ def test_a_key_stands_for_its_operator_and_no_other() -> None:
         EcdsaOperatorTable(samples.SET, samples.TIMESTAMP, 0, (ECDSA.operators[0], twice), bytes(32))
 
 
-def test_the_verifier_s_address_is_in_what_is_signed() -> None:
+def test_the_verifiers_address_is_in_what_is_signed() -> None:
     other = EcdsaOperatorTable(
         samples.SET, samples.TIMESTAMP, 0, ECDSA.operators, ecdsa_domain_separator(Address(b"\xed" * 20))
     )

@@ -45,7 +45,7 @@ def test_any_word_of_one_and_any_end(
 
 
 @both
-def test_a_length_beyond_all_memory_is_refused(
+def test_a_length_beyond_all_memory_is_rejected(
     kind: type[Certificate] | type[EcdsaCertificate],
 ) -> None:
     encoded = ENCODED[kind]

@@ -47,7 +47,7 @@ def test_the_same_result_signed_twice_is_no_misbehaviour(table: AnyTable) -> Non
 
 
 @pytest.mark.parametrize("table", TABLES.values(), ids=TABLES)
-def test_an_operator_is_not_framed_with_another_s_signature(table: AnyTable) -> None:
+def test_an_operator_is_not_framed_with_anothers_signature(table: AnyTable) -> None:
     evidence = equivocation(0, table=table)
     foreign = signed_statement(1, b"other", table=table)
     assert is_void(replace(evidence, second=replace(evidence.second, signature=foreign.signature)))
@@ -130,7 +130,7 @@ def test_evidence_forged_from_one_honest_signature_is_invalid(forged: Statement)
 
 @settings(max_examples=150)
 @given(st.binary(max_size=400) | st.just(encode_evidence(equivocation())), st.data())
-def test_any_bytes_are_evidence_or_refused_by_name(file: bytes, data: st.DataObject) -> None:
+def test_any_bytes_are_evidence_or_rejected_by_name(file: bytes, data: st.DataObject) -> None:
     spoilt = bytearray(file)
     if spoilt:
         place = data.draw(st.integers(0, len(spoilt) - 1))
@@ -151,6 +151,6 @@ def test_a_file_that_is_too_large_is_not_read() -> None:
     assert caught.value.reason is Reason.OVERSIZED
 
 
-def test_a_later_version_is_refused() -> None:
+def test_a_later_version_is_rejected() -> None:
     with pytest.raises(DecodeError, match="version"):
         decode_evidence(encode_evidence(equivocation()).replace(b'"version": 1', b'"version": 2'))

@@ -11,7 +11,7 @@ from hourglass.certificate.digests import HashedDigest
 
 
 @given(st.binary(max_size=80))
-def test_it_is_the_hash_and_stays_it(preimage: bytes) -> None:
+def test_digest_equals_its_hash_and_survives_copying(preimage: bytes) -> None:
     digest, plain = HashedDigest(preimage), bytes(keccak(preimage))
     for other_digest in (
         digest,

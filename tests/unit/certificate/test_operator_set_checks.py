@@ -207,13 +207,13 @@ def test_a_fallback_does_not_start_at_once() -> None:
 # ── What is worth knowing ─────────────────────────────────────────────────────────────────────────────
 
 
-def test_one_operator_that_decides_alone_is_pointed_out_unless_any_stake_is_what_was_asked_for() -> None:
+def test_single_deciding_operator_is_reported_unless_any_stake_is_allowed() -> None:
     mighty = state(((90,), (10,)))
     assert ("warning", 0, "one_decides") in said(phase("only", threshold=9_000), of=mighty)
     assert said(phase("only", kind=PhaseType.CONDITIONAL, threshold=0), of=mighty) == []
 
 
-def test_whoever_can_stop_a_phase_is_named() -> None:
+def test_operator_that_can_block_a_phase_is_named() -> None:
     assert f"without {'0x' + '01' * 20}." in text("one_can_stop_it", phase("only"), state(((90,), (10,))))
     assert "any of" in text("one_can_stop_it", phase("only", threshold=10_000))
 

@@ -31,13 +31,13 @@ def operator(number: int) -> Operator:
         ((FIRST, replace(SECOND, weights=(StakeWeight(1), StakeWeight(2)))), "same number of weights"),
     ],
 )
-def test_what_cannot_be_a_table_is_none(operators: tuple[Operator, ...], why: str) -> None:
+def test_invalid_operators_raise_value_error(operators: tuple[Operator, ...], why: str) -> None:
     with pytest.raises(ValueError, match=why):
         OperatorTable(samples.SET, samples.TIMESTAMP, 0, operators)
 
 
 @given(st.integers(1, 64))
-def test_every_member_s_proof_leads_to_the_root_and_no_other_s_does(size: int) -> None:
+def test_every_members_proof_leads_to_the_root_and_no_others_does(size: int) -> None:
     table = OperatorTable(
         samples.SET, samples.TIMESTAMP, 0, tuple(operator(number) for number in range(1, size + 1))
     )
@@ -50,7 +50,7 @@ def test_every_member_s_proof_leads_to_the_root_and_no_other_s_does(size: int) -
             assert root_from_proof(member.info.leaf(), index ^ 1, table.proof(index)) != table.root
 
 
-def test_strangers_have_no_place_and_no_weight() -> None:
+def test_third_parties_have_no_place_and_no_weight() -> None:
     stranger = Address(b"\x99" * 20)
     assert TABLE.index_of(stranger) is None
     assert TABLE.weight_of([stranger, samples.OPERATORS[0]]) == (samples.WEIGHTS[0],)

@@ -39,6 +39,6 @@ def test_both_sign_and_recover_alike(plain: ModuleType, number: int) -> None:
 @pytest.mark.parametrize("r", [0, 1, 5, ORDER - 1, ORDER, ORDER + 1, 2**256 - 1])
 @pytest.mark.parametrize("s", [0, 1, ORDER - 1, ORDER, 2**256 - 1])
 @pytest.mark.parametrize("v", [0, 1])
-def test_both_refuse_alike(plain: ModuleType, r: int, s: int, v: int) -> None:
+def test_both_reject_alike(plain: ModuleType, r: int, s: int, v: int) -> None:
     signature = r.to_bytes(32, "big") + s.to_bytes(32, "big") + bytes([v])
     assert plain.recovered_key(signature, DIGESTS[1]) == ecdsa.recovered_key(signature, DIGESTS[1])

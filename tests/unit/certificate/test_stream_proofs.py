@@ -43,7 +43,7 @@ def check(proof: StreamProof, source: StreamSource = SOURCE, threshold: int = 6_
     proof.check(source, samples.TABLE, BasisPoints(threshold), samples.BACKEND)
 
 
-def test_what_a_quorum_has_signed_holds_also_after_its_journey() -> None:
+def test_quorum_proof_verifies_after_an_encoding_round_trip() -> None:
     proof = signed()
     assert StreamProof.decode(proof.encode()) == proof
     check(proof)
@@ -81,7 +81,7 @@ def test_nothing_in_it_can_be_changed(changes: dict[str, Any]) -> None:
         {"payload": b"BTC"},
     ],
 )
-def test_another_stream_s_value_is_none_of_this_one(changes: dict[str, Any]) -> None:
+def test_another_streams_value_is_none_of_this_one(changes: dict[str, Any]) -> None:
     with pytest.raises(RefusedError, match="does not sign this stream value"):
         check(signed(source=replace(SOURCE, **changes)))
 
@@ -91,6 +91,6 @@ def test_too_little_stake_proves_nothing() -> None:
         check(signed(signers=[4]))
 
 
-def test_a_phase_s_result_is_no_value() -> None:
+def test_a_phases_result_is_no_value() -> None:
     with pytest.raises(RefusedError, match="does not sign this stream value"):
         check(signed(replace(VALUE, tick=Tick(0))))

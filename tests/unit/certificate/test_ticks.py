@@ -85,7 +85,7 @@ def test_a_bitmap_gives_its_indices_back_and_names_nobody_beyond_the_table(
 
 
 @pytest.mark.parametrize("signers", [(0, 1, 2, 3, 4), (0, 1, 2), (0, 2, 4)])
-def test_the_on_chain_verifier_s_rules_accept_a_tick_s_certificate(signers: tuple[int, ...]) -> None:
+def test_the_on_chain_verifiers_rules_accept_a_ticks_certificate(signers: tuple[int, ...]) -> None:
     tick = samples.certified_tick(5, 7, signers=signers)
     made = tick_to_certificate(tick, samples.SCOPE, samples.BACKEND)
     weights = verify_certificate(bn254.certificate_of(made), samples.TABLE, samples.BACKEND)

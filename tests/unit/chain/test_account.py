@@ -67,7 +67,7 @@ async def test_each_form_is_the_same_account(tmp_path: Path, text: str, password
         (json.dumps({"crypto": {"kdf": {}}, "pubkey": ""}), None, "not a keystore of an Ethereum account"),
     ],
 )
-def test_what_is_no_key_is_refused_by_the_file_s_name_only(
+def test_invalid_key_file_is_rejected_by_name_only(
     tmp_path: Path, text: str, password: str | None, said: str
 ) -> None:
     with pytest.raises(ConfigError, match=said) as caught:
@@ -78,7 +78,7 @@ def test_what_is_no_key_is_refused_by_the_file_s_name_only(
         assert not secret or secret not in str(caught.value)
 
 
-def test_a_keystore_that_asks_for_a_terabyte_is_refused_at_once(tmp_path: Path) -> None:
+def test_a_keystore_that_asks_for_a_terabyte_is_rejected_at_once(tmp_path: Path) -> None:
     bomb = json.loads(json.dumps(KEYSTORE))
     bomb["crypto"]["kdfparams"]["n"] = 2**40
     started = time.process_time()
@@ -112,7 +112,7 @@ def test_a_password_comes_by_the_environment_and_no_child_inherits_it(
     assert load_account(config).address == address_of(SECRET)
 
 
-def test_one_password_opens_by_whichever_way_it_comes(
+def test_password_opens_the_keystore_from_every_source(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "key").write_text(json.dumps(KEYSTORE))

@@ -40,7 +40,7 @@ async def test_every_block_is_read_once_and_in_order(
     assert endpoint.asked <= 2 * count // min(most, MAX_RANGE) + 16, "it learns the limit once"
 
 
-async def test_who_is_too_slow_for_very_many_blocks_is_asked_for_fewer_at_once() -> None:
+async def test_slow_endpoint_gets_smaller_block_ranges() -> None:
     """It does not answer in time, and would not the next time either."""
     endpoint = Endpoint(1_000, Reason.CHAIN_UNREACHABLE)
     ranges = [chunk async for chunk in read_in_ranges(endpoint.read, BlockNumber(0), BlockNumber(29_999))]
@@ -48,7 +48,7 @@ async def test_who_is_too_slow_for_very_many_blocks_is_asked_for_fewer_at_once()
 
 
 @pytest.mark.parametrize(("reason", "asked"), [(Reason.ENDPOINT_REFUSED, 6), (Reason.CHAIN_UNREACHABLE, 2)])
-async def test_who_gives_nothing_at_all_is_not_asked_for_ever(reason: Reason, asked: int) -> None:
+async def test_endpoint_that_always_fails_is_not_retried_forever(reason: Reason, asked: int) -> None:
     endpoint = Endpoint(0, reason)
     with pytest.raises(ChainError):
         _ = [chunk async for chunk in read_in_ranges(endpoint.read, BlockNumber(0), BlockNumber(1_023))]

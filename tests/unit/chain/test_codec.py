@@ -196,7 +196,7 @@ def test_a_log_becomes_its_event_and_its_place() -> None:
         ("PhaseGivenUp(bytes32,uint32)", [], [], PhaseGivenUp(RUN, PhaseIndex(7))),
     ],
 )
-def test_what_follows_a_failure_is_an_event_of_its_own(
+def test_failure_policy_events_are_decoded(
     signature: str, kinds: list[str], fields: list[object], event: WorkflowEvent
 ) -> None:
     logged = decoding.decode_event(MACHINE, log_of(signature, [WORD, (7).to_bytes(32, "big")], kinds, fields))
@@ -260,7 +260,7 @@ def test_a_custom_error_is_named_with_its_fields() -> None:
     assert MACHINE.decode_error(b"") == ("", ())
 
 
-def test_what_a_contract_says_need_be_no_text() -> None:
+def test_contract_text_may_be_arbitrary_bytes() -> None:
     """Solidity's strings are bytes: a contract that is called may say anything as it refuses."""
     said = keccak(b"Error(string)")[:4] + encode(["bytes"], [b"no \xff"])
     assert MACHINE.decode_error(said) == ("Error", ("no \N{REPLACEMENT CHARACTER}",))
@@ -297,7 +297,7 @@ all_events = st.sampled_from(get_args(WorkflowEvent)).flatmap(
 
 @settings(max_examples=300)
 @given(all_events)
-def test_an_event_s_raw_form_is_read_back_as_the_event(event: WorkflowEvent) -> None:
+def test_an_events_raw_form_is_read_back_as_the_event(event: WorkflowEvent) -> None:
     topics, data = raw_event(MACHINE, event)
     place = {"blockNumber": "0x1", "blockHash": "0x", "logIndex": "0x0", "transactionHash": "0x"}
     raw = {"topics": ["0x" + topic.hex() for topic in topics], "data": "0x" + data.hex(), **place}

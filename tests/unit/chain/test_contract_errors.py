@@ -121,12 +121,12 @@ CREATORS_ONLY = {
 """Of the task mailbox: what creating, configuring and refunding meets. No node does."""
 
 
-def test_every_error_that_submitting_a_task_s_result_may_end_in_is_mapped_too() -> None:
+def test_every_error_that_submitting_a_tasks_result_may_end_in_is_mapped_too() -> None:
     own = all_errors("TaskMailbox") - all_errors("OperatorTable") - all_errors("EcdsaOperatorTable")
     assert own - all_errors() - CREATORS_ONLY - REASONS.keys() == {"InvalidTaskStatus"}
 
 
-def test_a_task_of_a_set_with_several_kinds_of_stake_is_refused_for_its_certificate() -> None:
+def test_a_task_of_a_set_with_several_kinds_of_stake_is_rejected_for_its_certificate() -> None:
     """TaskMailbox names the verifier one threshold, and the verifier wants one for each kind."""
     assert reason_for_contract_error("ArrayLengthMismatch") is Reason.CERTIFICATE_REJECTED
 
@@ -188,5 +188,5 @@ def test_a_completed_execution_has_decided_and_a_failed_one_is_closed() -> None:
     )
 
 
-def test_an_unknown_error_is_a_refusal_all_the_same() -> None:
+def test_an_unknown_error_is_a_rejection_all_the_same() -> None:
     assert reason_for_contract_error("") is Reason.CALL_REFUSED

@@ -168,7 +168,7 @@ def test_a_simulation_is_voted_on_at_one_block_and_one_timestamp() -> None:
     among(three, 2, scenario)
 
 
-def test_a_simulation_that_too_few_endpoints_offer_is_refused() -> None:
+def test_a_simulation_that_too_few_endpoints_offer_is_rejected() -> None:
     three = nodes(3)
     three[1].answer = three[2].answer = "unsupported"
 
@@ -303,7 +303,7 @@ def test_one_endpoint_does_not_decide_what_a_transaction_cost(name: str, lie: st
     among(three, 2, scenario)
 
 
-def test_a_liar_does_not_get_an_honest_endpoint_set_aside_while_the_other_rests() -> None:
+def test_byzantine_endpoint_cannot_mark_an_honest_one_unhealthy_while_another_backs_off() -> None:
     three = nodes(3)
     three[2].head = 10_000
 
@@ -315,7 +315,7 @@ def test_a_liar_does_not_get_an_honest_endpoint_set_aside_while_the_other_rests(
     among(three, 2, scenario)
 
 
-def test_two_liars_of_five_get_no_honest_endpoint_set_aside() -> None:
+def test_two_byzantine_endpoints_of_five_cannot_mark_an_honest_one_unhealthy() -> None:
     five = nodes(5)
     five[3].head = five[4].head = 10_000
 
@@ -414,7 +414,7 @@ def test_a_head_that_nobody_else_has_stops_nobody() -> None:
     among(three, 2, scenario)
 
 
-def test_who_takes_far_longer_than_a_quorum_is_not_waited_for_again_and_again() -> None:
+def test_endpoint_far_slower_than_the_quorum_is_not_awaited_repeatedly() -> None:
     three = nodes(3)
     three[0].takes_s = 60.0
 
@@ -468,7 +468,7 @@ def test_a_transaction_that_one_endpoint_takes_is_sent_whatever_the_others_say()
     among(three, 1, scenario)
 
 
-def test_a_transaction_that_one_may_have_taken_is_not_refused_whatever_the_others_say() -> None:
+def test_a_transaction_that_one_may_have_taken_is_not_rejected_whatever_the_others_say() -> None:
     three = nodes(3)
     three[0].fails, three[1].answer, three[2].answer = True, "busy", "busy"
 
@@ -537,7 +537,7 @@ def test_a_block_that_the_one_in_use_has_let_go_of_is_had_from_another() -> None
     among([young, old], 1, scenario)
 
 
-def test_when_a_contract_refuses_no_other_endpoint_is_asked() -> None:
+def test_when_a_contract_rejects_no_other_endpoint_is_asked() -> None:
     two = nodes(2)
     two[0].answer = "revert"
 
@@ -549,7 +549,7 @@ def test_when_a_contract_refuses_no_other_endpoint_is_asked() -> None:
     among(two, 1, scenario)
 
 
-def test_a_refusal_by_the_contract_is_an_answer_that_is_voted_on_too() -> None:
+def test_a_rejection_by_the_contract_is_an_answer_that_is_voted_on_too() -> None:
     three = nodes(3)
     three[0].answer = three[2].answer = "revert"
 
@@ -587,9 +587,7 @@ def test_pool_returns_only_the_majority_response(says: list[str]) -> None:
     among(found, quorum, scenario)
 
 
-def test_an_endpoint_that_goes_on_failing_is_asked_ever_more_rarely_and_one_that_answers_again_is_back() -> (
-    None
-):
+def test_failing_endpoint_backs_off_and_a_recovered_one_returns() -> None:
     two = nodes(2)
     two[0].fails = True
 
@@ -678,7 +676,7 @@ def test_allowed_lag_follows_the_block_time(
     among([first, second], 2, scenario)
 
 
-def test_who_serves_another_chain_by_now_is_set_aside_and_what_it_has_just_said_does_not_count() -> None:
+def test_endpoint_that_switches_chain_is_marked_unhealthy_and_its_response_discarded() -> None:
     two = nodes(2)
 
     async def scenario(endpoints: EndpointPool) -> None:
@@ -717,7 +715,7 @@ def test_of_three_one_that_claims_to_be_far_ahead_unseats_nobody() -> None:
         (("http://a",), 1, "duplicate endpoint"),
     ],
 )
-def test_a_quorum_that_cannot_be_is_refused(fallbacks: tuple[str, ...], quorum: int, wrong: str) -> None:
+def test_a_quorum_that_cannot_be_is_rejected(fallbacks: tuple[str, ...], quorum: int, wrong: str) -> None:
     with pytest.raises(ValueError, match=wrong):
         ChainConfig(
             rpc_url="http://a",
@@ -739,7 +737,7 @@ def test_a_quorum_that_cannot_be_is_refused(fallbacks: tuple[str, ...], quorum: 
     ],
 )
 @pytest.mark.parametrize("setting", ["rpc_url", "fallback_rpc_urls", "eigenlayer"])
-def test_what_is_no_endpoint_s_url_is_refused_before_anything_runs(setting: str, url: str) -> None:
+def test_invalid_endpoint_url_is_rejected_at_startup(setting: str, url: str) -> None:
     """Out of reach for ever, it would have a node started again and again. It may hold a key, and is not shown."""
     wrong = {"rpc_url": url, "fallback_rpc_urls": ("http://b", url), "eigenlayer": {"rpc_url": url}}[setting]
     settings = {"rpc_url": "http://a", "chain_id": 1, "state_machine": "0x" + "aa" * 20, setting: wrong}

@@ -81,7 +81,7 @@ async def everything(world: ChainUnderTest, ledger: LongLedger, execution: Execu
         (everything, 10_000, 45),
     ],
 )
-async def test_what_is_found_is_all_that_happened(happens: Act, most_blocks: int, most_requests: int) -> None:
+async def test_search_finds_every_event(happens: Act, most_blocks: int, most_requests: int) -> None:
     async with open_memory_chain(LongLedger) as world:
         assert isinstance(world.chain, MemoryChain)
         ledger = world.chain.ledger

@@ -35,9 +35,7 @@ def log(emitter: Address, token: str, account: Address, amount: int) -> dict[str
         ([], 0),
     ],
 )
-async def test_what_the_vault_credits_the_sender_with_in_ether_counts(
-    logs: list[dict[str, Any]], credited: int
-) -> None:
+async def test_ether_credit_from_the_vault_is_counted(logs: list[dict[str, Any]], credited: int) -> None:
     async def find_vault() -> Address:
         return VAULT
 
@@ -45,7 +43,7 @@ async def test_what_the_vault_credits_the_sender_with_in_ether_counts(
     assert await credited_wei(receipt, set(), find_vault) == credited
 
 
-async def test_a_log_like_the_vault_s_does_no_harm_where_the_state_machine_has_no_vault() -> None:
+async def test_a_log_like_the_vaults_does_no_harm_where_the_state_machine_has_no_vault() -> None:
     class HasNoVault:
         url = "http://node"
 

@@ -99,7 +99,7 @@ def test_unconfirmed_blocks_are_not_taken() -> None:
     assert trail_to(20).next_step(block(23), BlockNumber(20)) == WaitForBlock()
 
 
-def test_another_block_in_the_place_of_a_delivered_one_makes_it_look_back() -> None:
+def test_replaced_block_triggers_a_reorg_search() -> None:
     assert trail_to(20).next_step(block(20, fork=1), BlockNumber(20)) == FindCommonAncestor()
     assert trail_to(20).next_step(block(18, fork=1), BlockNumber(18)) == FindCommonAncestor()
 
@@ -108,7 +108,7 @@ def test_an_endpoint_that_lags_is_no_reorg() -> None:
     assert trail_to(20).next_step(block(17), BlockNumber(17)) == WaitForBlock()
 
 
-def test_only_a_child_of_the_newest_delivered_block_follows() -> None:
+def test_only_a_child_of_the_latest_delivered_block_follows() -> None:
     assert trail_to(20).extends_tip(block(21))
     assert not trail_to(20).extends_tip(block(21, fork=1))
     assert trail_to(20).extends_tip(block(21, fork=1, parent_fork=0))
@@ -141,7 +141,7 @@ def test_how_long_a_block_takes_is_known_also_after_the_chain_has_stood_still() 
 
 
 @pytest.mark.parametrize("most", [10, 500, 2_000])
-def test_what_an_endpoint_gives_at_once_is_learnt_and_seldom_tried_again(most: int) -> None:
+def test_endpoints_range_limit_is_learnt_and_rarely_probed(most: int) -> None:
     """A year of Ethereum, read by an aggregator that starts."""
     size, blocks, asked, refused = RangeSize(), 0, 0, 0
     while asked < 1_000:

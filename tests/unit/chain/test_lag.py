@@ -62,7 +62,7 @@ async def lags(node: Node, late: BlockDelayTracker | None = None, now: float = N
     ids=str,
 )
 @pytest.mark.parametrize("client", ["Geth/v1.17", ""])
-async def test_an_old_block_is_the_newest_where_others_should_have_come(
+async def test_an_old_block_is_the_latest_where_others_should_have_come(
     pace_s: float, age_s: float, expected: bool, client: str
 ) -> None:
     assert await lags(Node(block(10**6, NOW - age_s), pace_s, client)) is expected

@@ -74,7 +74,7 @@ async def test_headers_are_believed_once_they_have_held_an_event_and_until_they_
     assert await asks(5, NOT_OURS)
 
 
-async def test_a_chain_whose_headers_hold_no_events_is_always_asked() -> None:
+async def test_chain_without_log_blooms_is_always_queried() -> None:
     endpoint = Endpoint()
     reader = reader_of(endpoint)
     endpoint.logs = [log_in(1)]

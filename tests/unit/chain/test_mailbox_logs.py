@@ -85,12 +85,12 @@ def another_event(log: dict[str, Any]) -> dict[str, Any]:
     [without_topics, one_topic_less, one_topic_more, without_data, half_of_the_data, another_event],
     ids=lambda spoil: spoil.__name__,
 )
-def test_what_is_no_log_of_a_task_is_no_task(spoil: Callable[[dict[str, Any]], dict[str, Any]]) -> None:
+def test_unrelated_log_is_not_a_task(spoil: Callable[[dict[str, Any]], dict[str, Any]]) -> None:
     with suppress(*DECODING_ERRORS):
         assert read(spoil(log_of(1))) is None
 
 
 @given(st.binary(max_size=400))
-def test_any_bytes_as_a_task_s_log_are_survived(data: bytes) -> None:
+def test_any_bytes_as_a_tasks_log_are_survived(data: bytes) -> None:
     with suppress(*DECODING_ERRORS):
         assert isinstance(read(log_of(1) | {"data": "0x" + data.hex()}), TaskCreated)

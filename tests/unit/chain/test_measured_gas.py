@@ -56,7 +56,7 @@ def test_where_storage_is_dear_each_new_slot_costs_the_difference() -> None:
 @pytest.mark.parametrize(
     ("keys", "measured"), [(4, 164_198), (16, 702_973), (64, 4_383_981), (100, 9_202_490)]
 )
-def test_ecdsa_keys_cost_what_eigenlayer_s_verifier_takes(keys: int, measured: int) -> None:
+def test_ecdsa_keys_cost_what_eigenlayers_verifier_takes(keys: int, measured: int) -> None:
     """Of its `verifyCertificate`, by so many keys of as many members (eigenlayer-contracts f84a5151)."""
     verified = submission_gas(STANDARD_PRICES, 0, False, keys) - ECDSA_SUBMIT.gas
     assert verified == pytest.approx(measured, rel=0.1)

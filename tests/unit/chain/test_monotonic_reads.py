@@ -56,7 +56,7 @@ class Provider:
 @pytest.mark.parametrize(
     "method", ["eth_call", "eth_getBalance", "eth_getCode", "eth_estimateGas", "eth_createAccessList"]
 )
-def test_nothing_is_read_from_before_one_s_own_transaction(method: str) -> None:
+def test_nothing_is_read_from_before_ones_own_transaction(method: str) -> None:
     async def main() -> None:
         reads = MonotonicReads(Provider([9, 7, 12]))
         while await reads.request("eth_getTransactionReceipt", hex(11)) is None:
@@ -139,7 +139,7 @@ def test_nodes_say_in_many_ways_that_they_lack_a_block(message: str) -> None:
         "BlockOutOfRangeError: block height is 7200 but requested was 90",  # anvil, for a deleted state
     ],
 )
-def test_other_refusals_are_not_about_a_block(message: str) -> None:
+def test_other_rejections_are_not_about_a_block(message: str) -> None:
     assert not is_missing_block_error(message)
 
 

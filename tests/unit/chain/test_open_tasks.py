@@ -78,7 +78,7 @@ def test_an_answer_that_a_reorg_removes_opens_the_task_again() -> None:
     assert open_in(book) == []
 
 
-def test_what_is_over_is_forgotten_once_no_reorg_can_bring_it_back() -> None:
+def test_ended_task_is_pruned_once_no_reorg_can_restore_it() -> None:
     book = TaskIndex()
     for number in (1, 2, 3):
         book.add(BlockNumber(number), created(number, ChainTime(10_000 if number == 3 else 1_000)))
@@ -175,7 +175,7 @@ def test_tasks_without_consensus_take_any_positive_stake() -> None:
     assert task_to_phase_view(replace(VIEW, threshold=None)).consensus_threshold == 0
 
 
-def test_what_is_signed_for_a_task_is_the_mailbox_s_message_hash_whatever_the_inputs() -> None:
+def test_task_signature_covers_the_mailboxs_message_hash_for_any_inputs() -> None:
     slot = task_signing_slot(samples.CHAIN_ID, MAILBOX, created(1)).in_round(Round(0))
     assert slot.kind is ContractKind.TASK
     assert slot.state_machine == MAILBOX

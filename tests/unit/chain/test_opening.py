@@ -38,7 +38,7 @@ def test_only_who_has_a_websocket_or_a_socket_waits_for_web3(url: str, is_loaded
     assert ran.stdout.strip() == str(is_loaded)
 
 
-async def test_without_web3_it_says_what_to_install(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_missing_web3_error_names_the_package_to_install(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "hourglass.chain.endpoints.web3_provider", None)
     with pytest.raises(ConfigError) as missing:
         async with open_endpoint(EndpointConfig("wss://rpc.example.org/s3cr3t"), 1.0):

@@ -87,7 +87,7 @@ def test_budget_caps_third_parties_at_half_payers_in_full_and_exempts_creators()
     played(scenario, 2 * OFFERED)
 
 
-def test_a_refused_flood_takes_no_requests() -> None:
+def test_a_rejected_flood_takes_no_requests() -> None:
     async def scenario(model: AccountModel, sender: TransactionSender) -> None:
         await refused(sender, closing(1))
         model.failing = 1
@@ -101,7 +101,7 @@ def test_a_refused_flood_takes_no_requests() -> None:
     played(scenario, OFFERED)
 
 
-def test_what_a_schedule_pays_back_costs_nothing_and_a_start_that_reverts_does() -> None:
+def test_reimbursed_start_is_free_and_a_reverted_start_is_charged() -> None:
     class OwnerIsFaster(AccountModel):
         def _include(self, sent: Sent) -> None:
             super()._include(sent)
@@ -123,7 +123,7 @@ def test_what_a_schedule_pays_back_costs_nothing_and_a_start_that_reverts_does()
     played(scenario, 10 * OFFERED, kind=OwnerIsFaster)
 
 
-def test_a_free_transaction_that_gets_too_dear_is_cancelled_for_those_behind_it() -> None:
+def test_unpaid_transaction_that_gets_too_expensive_is_cancelled_for_later_calls() -> None:
     async def scenario(model: AccountModel, sender: TransactionSender) -> None:
         free = asyncio.create_task(refused(sender, closing(1)))
         await asyncio.sleep(0.5)
@@ -171,7 +171,7 @@ def test_a_reorg_counts_nothing_twice(sent: list[TransactionCause], depth: int) 
     ),
     st.integers(1, 6),
 )
-def test_whatever_happens_strangers_cost_no_more_than_their_half_and_all_others_are_served(
+def test_whatever_happens_third_parties_cost_no_more_than_their_half_and_all_others_are_served(
     happenings: list[tuple[float, str | int]], affordable: int
 ) -> None:
     free, own = [closing(number) for number in range(8)], [closing(number) for number in range(8, 11)]

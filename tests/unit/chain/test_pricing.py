@@ -111,7 +111,7 @@ def test_a_day_of_many_transactions_is_counted_whole_in_little_memory() -> None:
 
 
 @given(st.integers(0, 10**12), st.integers(0, 10**12))
-def test_what_can_wait_offers_no_more_of_a_tip_than_contracts_refund(base: int, priority: int) -> None:
+def test_non_urgent_call_tips_no_more_than_contracts_reimburse(base: int, priority: int) -> None:
     offered = cap_tip_to_refund(FeeQuote(base, priority)).priority_fee_wei
     assert offered == min(priority, refunded_tip(base))
     assert 10**8 <= refunded_tip(base) <= 2 * 10**9

@@ -55,7 +55,7 @@ from hourglass.testing.chain_under_test import THIRD_PARTY
         ("", Reason.TRANSACTION_FAILED),
     ],
 )
-def test_each_client_s_words_have_a_reason(words: str, reason: Reason) -> None:
+def test_each_clients_words_have_a_reason(words: str, reason: Reason) -> None:
     assert mempool_rejection_reason(words) is reason
     assert not is_already_known(words)
 
@@ -83,11 +83,11 @@ def test_the_least_tip_is_read_where_it_is_named(words: str, least: int) -> None
         "existing tx with same hash",
     ],
 )
-def test_a_transaction_that_the_pool_has_is_no_refusal(words: str) -> None:
+def test_a_transaction_that_the_pool_has_is_no_rejection(words: str) -> None:
     assert is_already_known(words)
 
 
-async def test_a_transaction_is_not_refused_while_nobody_can_say_whether_it_is_mined() -> None:
+async def test_transaction_is_not_rejected_while_its_status_is_unknown() -> None:
     """Handed over twice, since a connection broke, its own nonce is used by itself."""
 
     class HasJustMined:

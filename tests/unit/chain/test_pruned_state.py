@@ -273,7 +273,7 @@ async def test_a_release_is_ready_only_once_its_chain_has_passed_the_probe(depth
         probing.cancel()
 
 
-async def test_a_rehearsal_s_full_node_has_neither_old_state_nor_a_table_s_reference_block() -> None:
+async def test_a_rehearsals_full_node_has_neither_old_state_nor_a_tables_reference_block() -> None:
     async with serve_full_node(ARCHIVE, str(ACCOUNT)) as url, open_rpc(url, 60) as rpc:
         assert await keeps_state(client(rpc), 12 * KEPT_STATES)
         assert not await keeps_state(client(rpc), 12 * (KEPT_STATES + 1))

@@ -283,7 +283,7 @@ def test_many_that_became_pointless_in_a_lost_pool_are_cancelled_at_once() -> No
     assert played(scenario).succeeded()[PAY] == 1
 
 
-def test_one_that_nobody_waits_behind_is_left_alone_and_costs_no_cancellation() -> None:
+def test_abandoned_transaction_that_blocks_no_other_is_not_cancelled() -> None:
     async def scenario(model: AccountModel, sender: TransactionSender) -> None:
         await become_pointless(model, sender)
         assert model.mempool[0].call == ONCE
@@ -346,7 +346,7 @@ def test_daily_budget_is_enforced_and_resets_the_next_day() -> None:
     played(scenario, budget=cost)
 
 
-def test_what_a_rollup_charges_for_data_counts_towards_the_day_s_budget() -> None:
+def test_rollup_data_fee_counts_towards_the_daily_budget() -> None:
     class Rollup(AccountModel):
         async def receipt(self, tx_hash: TxHash) -> Receipt | None:
             found = await AccountModel.receipt(self, tx_hash)
@@ -375,7 +375,7 @@ def test_what_a_rollup_charges_for_data_counts_towards_the_day_s_budget() -> Non
     played(scenario, Rollup, budget=GWEI * GWEI)
 
 
-def test_what_an_earlier_run_left_is_waited_for_before_the_same_is_sent() -> None:
+def test_pending_transaction_of_an_earlier_run_is_awaited_before_resending() -> None:
     async def scenario(model: AccountModel, sender: TransactionSender) -> None:
         crashed = asyncio.create_task(sender.send(ONCE))
         await asyncio.sleep(0.5)
@@ -392,7 +392,7 @@ def test_what_an_earlier_run_left_is_waited_for_before_the_same_is_sent() -> Non
     assert offers_of(played(scenario), ONCE) == [0]
 
 
-def test_what_an_earlier_run_left_stuck_is_cancelled_by_outbidding_it() -> None:
+def test_stuck_transaction_of_an_earlier_run_is_cancelled_by_replacement() -> None:
     async def scenario(model: AccountModel, sender: TransactionSender) -> None:
         for _ in range(3):
             model.add_foreign_transaction()
@@ -437,7 +437,7 @@ def test_a_call_that_was_given_up_is_taken_up_again_not_sent_again() -> None:
     assert set(offers_of(played(scenario), CALLS[0])) == {0}
 
 
-def test_what_was_mined_after_its_caller_gave_up_is_told_when_it_asks_again() -> None:
+def test_call_mined_after_a_timeout_returns_its_receipt_on_retry() -> None:
     async def scenario(model: AccountModel, sender: TransactionSender) -> None:
         with pytest.raises(ChainError):
             await sender.send(CALLS[0])
@@ -448,7 +448,7 @@ def test_what_was_mined_after_its_caller_gave_up_is_told_when_it_asks_again() ->
     assert set(offers_of(played(scenario), CALLS[0])) == {0}
 
 
-def test_who_asks_twice_at_once_for_what_can_be_done_twice_gets_it_twice() -> None:
+def test_concurrent_repeatable_calls_are_both_sent() -> None:
     async def scenario(model: AccountModel, sender: TransactionSender) -> None:
         both = [asyncio.create_task(sender.send(call)) for call in (PAY, PAY, ONCE, ONCE)]
         await asyncio.sleep(1.0)
@@ -460,7 +460,7 @@ def test_who_asks_twice_at_once_for_what_can_be_done_twice_gets_it_twice() -> No
     played(scenario)
 
 
-def test_a_nonce_that_somebody_else_used_is_seen_and_the_call_goes_out_with_the_next() -> None:
+def test_externally_used_nonce_is_detected_and_the_call_uses_the_next() -> None:
     async def scenario(model: AccountModel, sender: TransactionSender) -> None:
         sending = asyncio.create_task(sender.send(CALLS[0]))
         await asyncio.sleep(0.5)
@@ -489,7 +489,7 @@ def test_a_gap_that_a_reorg_left_before_a_waiting_transaction_is_filled_with_wha
     played(scenario)
 
 
-def test_what_is_mined_between_two_looks_is_not_called_pointless_though_it_refuses_itself() -> None:
+def test_call_mined_between_two_polls_is_not_treated_as_obsolete() -> None:
     class MinesAtOnce(AccountModel):
         async def estimate_gas(self, call: Call, sender: Address, after_pool: bool = False) -> int:
             if self.mempool:
@@ -502,7 +502,7 @@ def test_what_is_mined_between_two_looks_is_not_called_pointless_though_it_refus
     assert played(scenario, MinesAtOnce).succeeded()[ONCE] == 1
 
 
-def test_at_the_cap_it_goes_on_offering_what_it_may() -> None:
+def test_sender_keeps_bidding_at_the_fee_cap() -> None:
     async def scenario(model: AccountModel, sender: TransactionSender) -> None:
         model.base_fee_wei = (CAP_GWEI - 1) * GWEI
         model.drops_transactions = True
@@ -518,7 +518,7 @@ def test_at_the_cap_it_goes_on_offering_what_it_may() -> None:
     played(scenario)
 
 
-def test_who_gave_up_is_told_of_what_others_saw_mined_meanwhile() -> None:
+def test_timed_out_call_mined_during_other_sends_is_not_resent() -> None:
     async def scenario(model: AccountModel, sender: TransactionSender) -> None:
         async def impatient() -> None:
             async with asyncio.timeout(0.5):
@@ -610,7 +610,7 @@ def test_no_nonce_that_one_node_calls_mined_is_taken_because_another_is_a_block_
     assert offers_of(played(scenario, IsBehind), CALLS[2]) == [1]
 
 
-def test_what_another_aggregator_has_in_the_pool_is_not_sent_again_unless_it_is_never_mined() -> None:
+def test_call_pending_from_another_aggregator_is_resent_only_if_never_mined() -> None:
     async def scenario(model: AccountModel, sender: TransactionSender) -> None:
         model.pending_from_others.add(ONCE)
         for _ in range(2):
@@ -649,7 +649,7 @@ def test_many_that_wait_at_once_look_as_often_as_one() -> None:
     played(scenario, Counts)
 
 
-def test_many_that_wait_for_a_block_leave_an_endpoint_s_rate_limit_to_others() -> None:
+def test_many_that_wait_for_a_block_leave_an_endpoints_rate_limit_to_others() -> None:
     class Counts(AccountModel):
         asked = 0
 
@@ -693,7 +693,7 @@ def test_no_receipt_is_requested_at_once_if_the_previous_transaction_took_a_bloc
     played(scenario, Counts)
 
 
-def test_many_that_wait_for_what_an_earlier_run_left_look_as_often_as_one() -> None:
+def test_calls_behind_an_earlier_runs_transaction_share_one_poll() -> None:
     class Counts(AccountModel):
         looks = 0
 
@@ -736,7 +736,7 @@ def test_a_call_that_was_given_up_while_it_was_handed_over_is_found_and_not_sent
     assert offers_of(played(scenario, AnswersLate), CALLS[0]) == [0]
 
 
-def test_what_is_wanted_once_more_is_done_once_more_though_the_endpoint_is_a_block_behind() -> None:
+def test_repeated_call_is_sent_again_although_the_endpoint_lags() -> None:
     class IsBehind(AccountModel):
         async def mined_nonce(self, address: Address) -> int:
             mined = await AccountModel.mined_nonce(self, address)
@@ -778,7 +778,7 @@ def test_a_certificate_that_was_just_taken_is_not_paid_for_again_because_one_nod
     assert set(offers_of(played(scenario), submission)) == {0}
 
 
-def test_what_was_spent_is_counted_once_though_an_endpoint_is_now_and_then_a_block_behind() -> None:
+def test_spending_is_counted_once_although_an_endpoint_sometimes_lags() -> None:
     class IsBehind(AccountModel):
         async def mined_nonce(self, address: Address) -> int:
             mined = await AccountModel.mined_nonce(self, address)
@@ -802,7 +802,7 @@ def test_what_was_spent_is_counted_once_though_an_endpoint_is_now_and_then_a_blo
     played(scenario, IsBehind)
 
 
-def test_what_was_pointless_and_mined_all_the_same_takes_no_budget_for_ever() -> None:
+def test_obsolete_but_mined_call_releases_its_budget() -> None:
     cost = GAS * 5 // 4 * 2_100_000_000
 
     async def scenario(model: AccountModel, sender: TransactionSender) -> None:
@@ -819,7 +819,7 @@ def test_what_was_pointless_and_mined_all_the_same_takes_no_budget_for_ever() ->
     played(scenario, budget=cost)
 
 
-def test_a_receipt_that_cannot_be_asked_for_does_not_make_it_somebody_else_s_nonce() -> None:
+def test_unreadable_receipt_does_not_mark_the_nonce_as_externally_used() -> None:
     class TellsNoReceipts(AccountModel):
         async def receipt(self, tx_hash: TxHash) -> Receipt | None:
             if self.blocks and asyncio.get_running_loop().time() < 3 * SETTLE_S:
@@ -835,7 +835,7 @@ def test_a_receipt_that_cannot_be_asked_for_does_not_make_it_somebody_else_s_non
     assert offers_of(played(scenario, TellsNoReceipts), PAY) == [0]
 
 
-def test_what_reverted_while_nobody_waited_is_no_answer_to_who_asks_when_it_is_possible_again() -> None:
+def test_unobserved_revert_does_not_fail_a_later_retry() -> None:
     async def scenario(model: AccountModel, sender: TransactionSender) -> None:
         await become_pointless(model, sender)
         model.mine()
@@ -917,7 +917,7 @@ def test_a_node_that_knows_of_no_nonces_yet_has_nothing_done_twice_and_nothing_c
     assert offers_of(played(scenario, IsNewForAMoment), CALLS[0]) == [earlier]
 
 
-def test_what_nobody_waits_for_any_longer_and_no_pool_has_takes_no_budget_for_ever() -> None:
+def test_abandoned_and_dropped_transaction_releases_its_budget() -> None:
     cost = GAS * 5 // 4 * 2_100_000_000
 
     async def scenario(model: AccountModel, sender: TransactionSender) -> None:

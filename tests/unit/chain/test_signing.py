@@ -33,7 +33,7 @@ DATA = (
     ),
     st.binary(min_size=31, max_size=31).map(lambda secret: b"\x01" + secret),
 )
-def test_it_signs_what_eth_account_signs(transaction: Transaction, secret: bytes) -> None:
+def test_signatures_match_eth_account(transaction: Transaction, secret: bytes) -> None:
     fields = transaction_fields(transaction)
     assert (
         signed_transaction(transaction, secret) == EthAccount.sign_transaction(fields, secret).raw_transaction

@@ -43,7 +43,7 @@ def test_the_signers_are_those_of_the_certificate_also_where_another_contract_pa
 
 
 @pytest.mark.parametrize("one", CASES, ids=["BN254", "ECDSA"])
-def test_what_does_not_verify_or_is_about_something_else_is_no_certificate(one: Case | EcdsaCase) -> None:
+def test_invalid_or_unrelated_certificate_is_ignored(one: Case | EcdsaCase) -> None:
     def found(data: bytes, about: MessageHash = ABOUT) -> object:
         return extract_certificate(data, COMPLETED, about, one.table, BACKEND)
 

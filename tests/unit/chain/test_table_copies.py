@@ -298,7 +298,7 @@ async def test_the_cache_survives_a_failover() -> None:
     assert await chain.operator_table(SET, TIME) == TABLE
 
 
-async def test_the_cache_covers_an_archive_s_internal_errors(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_the_cache_covers_an_archives_internal_errors(monkeypatch: pytest.MonkeyPatch) -> None:
     async def refuse(method: str, *_: Any) -> str:
         if method == "eth_chainId":
             return hex(MAINNET)
@@ -324,6 +324,6 @@ def test_a_failed_save_is_logged_once(tmp_path: Path, monkeypatch: pytest.Monkey
 
 
 @pytest.mark.parametrize("node", ["agent", "agent@", "aggregator"])
-def test_a_node_s_unit_has_a_writable_cache(node: str) -> None:
+def test_a_nodes_unit_has_a_writable_cache(node: str) -> None:
     unit = Path(__file__).parents[3] / f"deploy/systemd/hourglass-{node}.service"
     assert {"CacheDirectory=%N", "Environment=XDG_CACHE_HOME=%C/%N"} <= set(unit.read_text().splitlines())

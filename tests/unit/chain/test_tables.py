@@ -137,7 +137,7 @@ LIES: dict[str, Callable[[list[Entry]], list[Entry]]] = {
 
 
 @pytest.mark.parametrize("lie", LIES.values(), ids=LIES.keys())
-async def test_a_table_that_is_not_the_verifiers_is_refused(
+async def test_a_table_that_is_not_the_verifiers_is_rejected(
     lie: Callable[[list[Entry]], list[Entry]],
 ) -> None:
     with pytest.raises(ChainError) as refused:
@@ -206,7 +206,7 @@ class Rationed:
         )
 
 
-def test_a_large_set_s_keys_are_read_also_where_an_endpoint_answers_few_requests_in_a_second() -> None:
+def test_a_large_sets_keys_are_read_also_where_an_endpoint_answers_few_requests_in_a_second() -> None:
     async def main() -> None:
         chain = Rationed()
         contracts = CoreContracts(chain.members[0], chain.members[0])
@@ -261,7 +261,7 @@ async def transported(
     )
 
 
-async def test_whom_an_avs_s_own_calculator_lists_without_weight_is_in_the_table() -> None:
+async def test_operator_listed_without_weight_by_a_custom_calculator_is_in_the_table() -> None:
     """EigenLayer's calculators list nobody without weight; the table has whoever is listed and has a key."""
     table = table_of([(0,), (20,), (0,)])
     key = table.aggregate_g1

@@ -42,7 +42,7 @@ def test_ether_is_shown_in_whole_ones(amount: int, shown: str) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "x", "-1", "0.0000000000000000001", "nan", "inf", "1 ETH"])
-def test_what_is_no_amount_is_refused(text: str) -> None:
+def test_invalid_amount_is_rejected(text: str) -> None:
     with pytest.raises(ConfigError, match="is not an amount"):
         ETHER.parse_amount(text)
 
@@ -71,7 +71,7 @@ def endpoint(**how: Any) -> EvmChain:
 
 
 @pytest.mark.parametrize(("allowed", "steps"), [(0, [50]), (49, [0, 50]), (50, []), (51, [])])
-async def test_a_vault_is_allowed_exactly_what_it_will_take_and_what_stood_before_is_taken_back_first(
+async def test_vault_gets_an_exact_allowance_after_the_old_one_is_reset(
     allowed: int, steps: list[int]
 ) -> None:
     found = await build_approval_calls(endpoint(allowed=allowed), TOKEN, OWNER, VAULT, 50)
@@ -80,7 +80,7 @@ async def test_a_vault_is_allowed_exactly_what_it_will_take_and_what_stood_befor
     )
 
 
-async def test_a_token_says_what_it_is_called_or_is_called_by_its_address() -> None:
+async def test_token_is_named_by_itself_or_by_its_address() -> None:
     assert await read_currency(endpoint(), TOKEN) == Currency(TOKEN, "TOK", 6)
     silent = await read_currency(endpoint(silent=True), TOKEN)
     assert silent.decimals == 0

@@ -18,7 +18,7 @@ def test_no_kind_comes_again_before_all_others_have(seed: int) -> None:
         assert {fault.kind for fault in faults[start : start + len(ALL)]} == ALL
 
 
-def test_what_is_done_at_once_lasts_no_time_and_all_else_no_longer_than_told() -> None:
+def test_instant_faults_have_no_duration_and_others_respect_the_limit() -> None:
     for fault in schedule(Plan(3, 2_000.0, longest_s=12.0)):
         assert (fault.lasts_s == 0.0) == (fault.kind in MOMENTARY)
         assert fault.lasts_s <= 12.0

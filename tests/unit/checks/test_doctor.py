@@ -84,7 +84,7 @@ def test_a_remedy_is_told_whole_on_a_narrow_terminal(monkeypatch: pytest.MonkeyP
     assert remedy.replace(" ", "") in "".join(told.split())
 
 
-def test_every_row_has_a_name_of_its_own_and_says_what_it_looks_at() -> None:
+def test_every_check_has_a_unique_name_and_a_description() -> None:
     assert len({check.name for check in CHECKS}) == len(CHECKS)
     assert [check.name for check in CHECKS if not check.run.__doc__] == []
 
@@ -139,7 +139,7 @@ async def test_a_token_that_would_keep_a_node_from_starting_is_told(tmp_path: Pa
         (-600, 0, WARNS, "600 s old"),
     ],
 )
-def test_a_clock_is_compared_with_the_chain_s_and_the_server_s(
+def test_a_clock_is_compared_with_the_chains_and_the_servers(
     block_s: float, server_s: float | None, verdict: CheckStatus, words: str
 ) -> None:
     found = clock.evaluate_clock(NOW, NOW + block_s, None if server_s is None else NOW + server_s)
@@ -168,7 +168,7 @@ def test_a_certificate_is_to_be_renewed_before_it_ends(monkeypatch: pytest.Monke
         (HOUR_S, HOUR_S - 60, WARNS),
     ],
 )
-def test_a_table_that_goes_stale_is_told_in_time(
+def test_expiring_table_is_reported_in_time(
     staleness_s: int, age_s: int, verdict: CheckStatus | None
 ) -> None:
     state = OperatorSetState(MAIN_SET_ID, ReferenceTimestamp(int(NOW)), staleness_s, (), None)
@@ -207,7 +207,7 @@ def test_an_operator_hears_of_the_end_of_its_keys(left_s: int | None, words: str
         (ETHER, 10, 0.001, Reason.SPEND_CAPPED),
     ],
 )
-def test_an_account_has_to_pay_for_results_at_today_s_fee(
+def test_an_account_has_to_pay_for_results_at_todays_fee(
     balance: int, base_gwei: int, budget: float | None, reason: Reason | None
 ) -> None:
     settings = ChainConfig(
@@ -217,7 +217,7 @@ def test_an_account_has_to_pay_for_results_at_today_s_fee(
     assert (found.verdict is PASSES, found.reason) == (reason is None, reason)
 
 
-def test_a_limit_for_strangers_that_suffices_for_no_result_is_told() -> None:
+def test_a_limit_for_third_parties_that_suffices_for_no_result_is_told() -> None:
     quote = FeeQuote(9 * GWEI, GWEI)
     assert account.check_third_party_budget(quote, 300_000, 0.006) is None
     assert account.check_third_party_budget(quote, 300_000, None) is None
@@ -270,7 +270,7 @@ def used(folder: Path, hours_ago: int = 0) -> Path:
     return folder / "journal"
 
 
-async def test_a_journal_is_well_if_it_is_the_newest_one(tmp_path: Path) -> None:
+async def test_a_journal_is_well_if_it_is_the_latest_one(tmp_path: Path) -> None:
     (before,) = (result for about, result in (await journal_of(tmp_path)).items() if about != "disk")
     assert (before.verdict, "If the node has run before" in before.remedy) == (WARNS, True)
     used(tmp_path)

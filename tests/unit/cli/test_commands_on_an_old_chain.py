@@ -85,7 +85,7 @@ async def timed_out(old: OldChain, **options: Any) -> tuple[list[ExecutionId], b
     return [execution.started.execution_id for execution in found], looked_back_to is not None
 
 
-async def test_debug_looks_back_until_it_has_enough_timeouts() -> None:
+async def test_debug_searches_back_until_it_has_enough_timeouts() -> None:
     async with old_chain() as old:
         found, may_be_more = await timed_out(old, limit=2)
         assert found == old.executed[-2:]
@@ -93,7 +93,7 @@ async def test_debug_looks_back_until_it_has_enough_timeouts() -> None:
         assert old.endpoint.request_counts["events"] <= 2 * A_TENTH + FEW
 
 
-async def test_debug_looks_back_by_itself_for_a_million_blocks_and_further_if_told() -> None:
+async def test_debug_searches_a_million_blocks_by_default_and_further_on_request() -> None:
     async with old_chain() as old:
         found, may_be_more = await timed_out(old, limit=100)
         assert found[-9:] == old.executed[-9:]

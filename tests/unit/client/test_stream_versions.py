@@ -31,7 +31,7 @@ async def test_overlapping_versions_give_each_second_once_and_never_switch_back(
     assert await accepted((1, 10), (2, 10), (1, 11), (2, 11), (1, 12)) == [(1, 10), (2, 11)]
 
 
-async def test_new_version_waits_for_the_old_one_s_late_tick() -> None:
+async def test_new_version_waits_for_the_old_ones_late_tick() -> None:
     assert await accepted((1, 10), (2, 12), (1, 11)) == [(1, 10), (1, 11), (2, 12)]
 
 

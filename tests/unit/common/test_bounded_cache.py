@@ -22,7 +22,7 @@ def test_reading_and_overwriting_keep_position() -> None:
     assert "a" not in cache
 
 
-def test_put_newest_moves_existing_key_without_evicting() -> None:
+def test_put_latest_moves_existing_key_without_evicting() -> None:
     cache = filled("abc")
     cache.put_most_recent("a", 10)
     assert list(cache.items()) == [("b", 1), ("c", 2), ("a", 10)]

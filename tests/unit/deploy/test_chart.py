@@ -153,7 +153,7 @@ def test_a_node_takes_its_settings_and_finds_every_file_that_they_name(helm: Hel
     assert {path for path in named if not any(mount in path.parents for mount in mounts)} == set()
 
 
-def test_a_chain_s_number_and_an_address_arrive_as_they_were_written(helm: Helm) -> None:
+def test_a_chains_number_and_an_address_arrive_as_they_were_written(helm: Helm) -> None:
     """YAML knows several ways to read both: without quotes, an address is a number to Python."""
     unquoted = "0x9fE46736679d2D9a65F0992F2272dE9f3c7fa6e0"
     read = settings(helm.render("agent", "--set", f"config.chain.state_machine={unquoted}"))
@@ -188,12 +188,12 @@ async def test_a_pod_that_has_an_ipv6_address_alone_answers_its_probes(
     assert families == {socket.AF_INET, socket.AF_INET6}
 
 
-def test_the_command_s_image_changes_no_node_s_settings() -> None:
+def test_the_commands_image_changes_no_nodes_settings() -> None:
     """There `hourglass doctor` and `config explain` look at the settings of a node that runs elsewhere."""
     assert not [name for name in variables_of_image("cli") if name.startswith(PREFIX)]
 
 
-def test_a_misspelt_setting_is_refused_by_name_before_anything_runs(helm: Helm) -> None:
+def test_a_misspelt_setting_is_rejected_by_name_before_anything_runs(helm: Helm) -> None:
     assert "'/config/chain'" in (said := helm.render_error("agent", "--set", "config.chain.rpc_ulr=http://x"))
     assert "'rpc_ulr' not allowed" in said
     assert "'replicas' not allowed" in helm.render_error("agent", "--set", "replicas=2")
@@ -206,7 +206,7 @@ def test_a_misspelt_setting_is_refused_by_name_before_anything_runs(helm: Helm) 
         ("operator_sets", ["0x" + "aB" * 20 + "/1"], ["1"]),
     ],
 )
-def test_malformed_release_policy_is_refused_because_no_restart_would_reveal_it(
+def test_malformed_release_policy_is_rejected_because_no_restart_would_reveal_it(
     helm: Helm, setting: str, valid: object, invalid: object
 ) -> None:
     def arguments(value: object) -> tuple[str, str]:
@@ -217,7 +217,7 @@ def test_malformed_release_policy_is_refused_because_no_restart_would_reveal_it(
     assert "does not match pattern" in helm.render_error("agent", *arguments(invalid))
 
 
-def test_without_settings_it_says_what_to_do(helm: Helm) -> None:
+def test_missing_settings_get_an_error_with_a_remedy(helm: Helm) -> None:
     done = helm.run("template", RELEASE, str(CHART))
     assert done.returncode != 0
     assert "docs/operators/kubernetes.md" in done.stderr
@@ -274,7 +274,7 @@ def test_file_mounted_beside_the_settings_keeps_working_with_restarts(
 
 
 @pytest.mark.parametrize("example", ["agent", "signer"])
-def test_a_journal_is_one_pod_s_and_stays_when_the_release_goes(helm: Helm, example: str) -> None:
+def test_a_journal_is_one_pods_and_stays_when_the_release_goes(helm: Helm, example: str) -> None:
     manifests = helm.render(example)
     spec = manifests["StatefulSet"]["spec"]
     (claim,) = spec["volumeClaimTemplates"]
@@ -321,7 +321,7 @@ def test_an_agent_with_a_signer_keeps_no_journal(helm: Helm) -> None:
     assert "volumeClaimTemplates" not in helm.render("agent-with-signer")["StatefulSet"]["spec"]
 
 
-def test_an_operator_s_key_is_never_given_to_several_pods(helm: Helm) -> None:
+def test_an_operators_key_is_never_given_to_several_pods(helm: Helm) -> None:
     assert "never be used by two pods" in helm.render_error("agent", "--set", "accounts.secrets={a,b}")
 
 
@@ -344,7 +344,7 @@ def test_an_aggregator_can_write_its_cache_of_attendance(helm: Helm) -> None:
     assert "cache" in {volume["name"] for volume in pod(manifests)["volumes"] if "emptyDir" in volume}
 
 
-def test_two_aggregators_with_one_account_are_refused(helm: Helm) -> None:
+def test_two_aggregators_with_one_account_are_rejected(helm: Helm) -> None:
     assert "/accounts/secrets" in helm.render_error("aggregator", "--set", "accounts.secrets={same,same}")
 
 
@@ -372,7 +372,7 @@ def test_a_pod_has_the_time_that_its_node_takes_to_stop(helm: Helm, example: str
 
 
 @each_example
-def test_whoever_looks_for_the_pod_finds_it(helm: Helm, example: str) -> None:
+def test_selectors_and_ports_match_the_pod(helm: Helm, example: str) -> None:
     manifests = helm.render(example)
     labels = manifests["StatefulSet"]["spec"]["template"]["metadata"]["labels"]
     service = manifests["Service"]["spec"]
@@ -429,7 +429,7 @@ def test_nobody_is_let_in_unless_named(helm: Helm) -> None:
     assert "ingress" not in policy
 
 
-def test_a_signer_is_asked_where_it_listens(helm: Helm) -> None:
+def test_signer_is_probed_at_its_listening_address(helm: Helm) -> None:
     manifests = helm.render("signer", "--set", "config.listen.address=0.0.0.0:7001")
     assert node(manifests)["ports"] == [{"name": "main", "containerPort": 7001}]
     assert node(manifests)["command"][-2:] == ["--config", node(manifests)["volumeMounts"][0]["mountPath"]]

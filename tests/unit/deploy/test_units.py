@@ -112,7 +112,7 @@ def test_a_unit_runs_a_command_that_there_is(unit: str) -> None:
 
 
 @each_unit
-def test_what_no_restart_mends_is_not_restarted_and_all_else_is(unit: str) -> None:
+def test_only_permanent_failures_prevent_a_restart(unit: str) -> None:
     settings = service(unit)
     assert settings["Restart"] == "always"
     assert settings["RestartPreventExitStatus"].split() == [str(int(Exit.USAGE))]

@@ -83,7 +83,7 @@ def test_its_processes_end_also_when_it_is_killed(before: str) -> None:
     assert many.returncode == -signal.SIGKILL
 
 
-def test_a_file_that_could_not_be_written_is_refused_before_the_work(tmp_path: Path) -> None:
+def test_a_file_that_could_not_be_written_is_rejected_before_the_work(tmp_path: Path) -> None:
     for option in ("--trace", "--report"):
         result = CliRunner().invoke(app, ["sim", option, str(tmp_path / "none" / "file")])
         assert "the folder does not exist" in str(result.exception)

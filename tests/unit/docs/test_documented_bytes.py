@@ -67,7 +67,7 @@ def unspaced(title: str) -> str:
     return re.sub(r"\s+", "", block(title))
 
 
-def test_what_is_signed_is_what_the_example_says() -> None:
+def test_signed_bytes_match_the_documented_example() -> None:
     text = re.sub(r"\s+", "", EXAMPLE)
     assert f"operatorSetKey{samples.SET.key.hex()}" in text
     assert f"inputsHash{samples.INPUTS.hex()}" in text

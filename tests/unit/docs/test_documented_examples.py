@@ -104,7 +104,7 @@ def test_the_python_of_a_page_runs_as_it_stands_there(
 
 
 @with_blocks("python", "python compile-only")
-def test_what_a_page_marks_as_python_is_python(page: Path) -> None:
+def test_python_code_blocks_are_valid_python(page: Path) -> None:
     for block in blocks(page, "python", "python compile-only"):
         compile(block.text, str(block), "exec", ast.PyCF_ALLOW_TOP_LEVEL_AWAIT)
 

@@ -65,7 +65,7 @@ def test_the_errors_page_reads_each_error_as_the_compiler_does(generator: Any) -
     assert compiled.items() - read.items() == set()
 
 
-def test_every_error_on_the_page_says_what_it_means_in_a_sentence(generator: Any) -> None:
+def test_every_documented_error_has_a_one_sentence_explanation(generator: Any) -> None:
     documented = list(generator.errors.documented())
     assert len(documented) > 100
     wordless = [
@@ -81,7 +81,7 @@ def test_an_error_of_whose_meaning_nobody_speaks_stops_the_writing(generator: An
         list(generator.errors.Section("Silent", "", (str(path),)).errors())
 
 
-def test_whatever_python_refuses_by_a_rule_of_the_contract_the_contract_has(generator: Any) -> None:
+def test_whatever_python_rejects_by_a_rule_of_the_contract_the_contract_has(generator: Any) -> None:
     rules = generator.errors.python_rules()
     assert len(rules) > 30
     names = {signature.partition("(")[0] for signature in dict(compiled_errors())}

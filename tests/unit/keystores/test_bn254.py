@@ -48,7 +48,7 @@ LEGACY = KEYSTORES[Bn254Keystore.LEGACY]
     st.binary(min_size=16, max_size=16),
     st.sampled_from(KINDS),
 )
-def test_what_is_written_is_read_again(
+def test_keystore_round_trips(
     scalar: int, password: str, salt: bytes, iv: bytes, kind: Bn254Keystore
 ) -> None:
     data = write_keystore(SecretKey(scalar), password, salt, iv, MCL, QUICK, kind)
@@ -56,7 +56,7 @@ def test_what_is_written_is_read_again(
     assert read_keystore(data, password, MCL).scalar == scalar
 
 
-def test_it_says_what_it_is_and_nothing_of_the_secret() -> None:
+def test_keystore_names_its_kind_and_reveals_no_secret() -> None:
     secret = SecretKey(0x1234_5678_9ABC_DEF0_1234_5678)
     data = write_keystore(secret, "pw", SALT, IV, MCL, scrypt_n=QUICK)
     keystore = json.loads(data)
@@ -163,7 +163,7 @@ def test_whatever_byte_is_changed_it_opens_the_same_key_or_none(
         b" " * 2**20,
     ],
 )
-def test_what_is_no_keystore_is_refused(data: bytes) -> None:
+def test_invalid_keystore_is_rejected(data: bytes) -> None:
     with pytest.raises(ConfigError, match=r"not a keystore|not a BLS keystore|at most 65536 bytes") as caught:
         read_keystore(data, "pw", MCL)
     assert caught.value.reason is Reason.KEY_UNUSABLE
@@ -185,7 +185,7 @@ def test_what_is_no_keystore_is_refused(data: bytes) -> None:
     ],
 )
 @pytest.mark.parametrize("kind", KINDS)
-def test_parameters_that_would_cost_too_much_are_refused_at_once(
+def test_parameters_that_would_cost_too_much_are_rejected_at_once(
     kind: Bn254Keystore, parameters: dict[str, Any], said: str
 ) -> None:
     altered = copy.deepcopy(KEYSTORES[kind])
@@ -221,7 +221,7 @@ def test_pbkdf2_is_read_within_its_bound() -> None:
         read_keystore(pbkdf2(10, "hmac-sha512"), "pw", MCL)
 
 
-def test_another_key_derivation_is_refused_by_its_name() -> None:
+def test_another_key_derivation_is_rejected_by_its_name() -> None:
     altered = copy.deepcopy(KEYSTORE)
     altered["crypto"]["kdf"]["function"] = "argon2"
     with pytest.raises(ConfigError, match="argon2"):
@@ -239,7 +239,7 @@ def test_another_key_derivation_is_refused_by_its_name() -> None:
     ],
     ids=["by name", "by its other name", "by a key in G1", "by a key in G2"],
 )
-def test_a_key_of_another_curve_is_refused_before_its_password_is_asked(
+def test_a_key_of_another_curve_is_rejected_before_its_password_is_asked(
     kind: Bn254Keystore, alter: dict[str, Any]
 ) -> None:
     with pytest.raises(ConfigError, match=r"on the curve 'bls|on BLS12-381"):
@@ -277,7 +277,7 @@ def test_a_wrong_password_is_said_to_be_wrong(kind: Bn254Keystore) -> None:
         read_keystore(json.dumps(KEYSTORES[kind]).encode(), "PW", MCL)
 
 
-def test_another_cipher_is_refused_by_its_name() -> None:
+def test_another_cipher_is_rejected_by_its_name() -> None:
     altered = copy.deepcopy(KEYSTORE)
     altered["crypto"]["cipher"]["function"] = "aes-256-gcm"
     with pytest.raises(ConfigError, match="aes-256-gcm"):
@@ -287,7 +287,7 @@ def test_another_cipher_is_refused_by_its_name() -> None:
 @pytest.mark.parametrize(
     ("kind", "name"), [(Bn254Keystore.EIP2335, "pubkey"), (Bn254Keystore.LEGACY, "publicKey")]
 )
-def test_another_public_key_beside_it_is_refused_naming_both(kind: Bn254Keystore, name: str) -> None:
+def test_another_public_key_beside_it_is_rejected_naming_both(kind: Bn254Keystore, name: str) -> None:
     other = SecretKey(78).public_key(MCL)
     for said in (other.g2.to_bytes(), other.g1.to_bytes(), other.key_data, compress_point(other.g1)):
         with pytest.raises(ConfigError) as caught:
@@ -308,7 +308,7 @@ def test_its_own_public_key_is_known_in_every_form(kind: Bn254Keystore, name: st
 @pytest.mark.parametrize(
     ("kind", "name"), [(Bn254Keystore.EIP2335, "pubkey"), (Bn254Keystore.LEGACY, "publicKey")]
 )
-def test_a_keystore_that_names_no_public_key_is_refused(kind: Bn254Keystore, name: str) -> None:
+def test_a_keystore_that_names_no_public_key_is_rejected(kind: Bn254Keystore, name: str) -> None:
     """Its iv is under no checksum: damaged, it would open as another key, and nobody would notice."""
     for said in ("", None, 7):
         assert opened(KEYSTORES[kind] | {name: said}) is None

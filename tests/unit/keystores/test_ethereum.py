@@ -28,7 +28,7 @@ KEYSTORE: dict[str, Any] = json.loads(write_ethereum_keystore(SECRET, "pw", SALT
 
 @settings(max_examples=50)
 @given(st.binary(min_size=32, max_size=32).filter(any), st.text(max_size=20))
-def test_what_is_written_is_read_again(secret: bytes, password: str) -> None:
+def test_keystore_round_trips(secret: bytes, password: str) -> None:
     if int.from_bytes(secret, "big") >= 2**255:
         secret = secret[::-1][:31].rjust(32, b"\1")
     data = write_ethereum_keystore(secret, password, SALT, IV, QUICK)
@@ -57,7 +57,7 @@ def test_a_keystore_without_an_address_and_of_the_oldest_spelling_is_read() -> N
         {"N": 16},
     ],
 )
-def test_what_older_writers_spell_otherwise_is_read(alter: dict[str, Any]) -> None:
+def test_older_spellings_are_accepted(alter: dict[str, Any]) -> None:
     kdfparams = {
         name: value for name, value in KEYSTORE["crypto"]["kdfparams"].items() if name.upper() not in alter
     }
@@ -89,7 +89,7 @@ def test_a_key_that_was_sealed_without_its_zeros_in_front_is_read() -> None:
     assert read_ethereum_keystore(json.dumps(theirs).encode(), "pw") == b"\0" + SECRET[1:]
 
 
-def test_geth_s_first_version_is_read() -> None:
+def test_geths_first_version_is_read() -> None:
     key = hashlib.scrypt(b"pw", salt=SALT, n=16, r=8, p=1, dklen=32)
     ciphertext = AES.new(keccak(key[:16])[:16], AES.MODE_CBC, IV).encrypt(pad(SECRET, 16))
     crypto = {
@@ -110,7 +110,7 @@ def test_geth_s_first_version_is_read() -> None:
     assert read_ethereum_keystore(json.dumps(theirs).encode(), "pw") == SECRET
 
 
-def test_another_address_beside_it_is_refused_naming_both() -> None:
+def test_another_address_beside_it_is_rejected_naming_both() -> None:
     other = address_of(b"\2" * 32)
     with pytest.raises(ConfigError) as caught:
         read_ethereum_keystore(json.dumps(KEYSTORE | {"address": bytes(other).hex()}).encode(), "pw")
@@ -134,7 +134,7 @@ def test_another_address_beside_it_is_refused_naming_both() -> None:
         ({"crypto": KEYSTORE["crypto"] | {"ciphertext": ""}}, "damaged"),
     ],
 )
-def test_what_it_does_not_read_it_names(alter: dict[str, Any], said: str) -> None:
+def test_unsupported_keystore_feature_is_named(alter: dict[str, Any], said: str) -> None:
     with pytest.raises(ConfigError, match=said) as caught:
         read_ethereum_keystore(json.dumps(KEYSTORE | alter).encode(), "pw")
     assert caught.value.reason is Reason.KEY_UNUSABLE

@@ -56,7 +56,7 @@ def test_each_message_is_as_described_and_no_other_is(kind: str) -> None:
 
 
 @pytest.mark.parametrize("kind", MESSAGE_CODECS)
-def test_each_message_s_subject_is_its_channel_s_address(kind: str) -> None:
+def test_each_messages_subject_is_its_channels_address(kind: str) -> None:
     subject = GOLDEN[kind]["subject"]
     channel = DESCRIPTION["channels"][Subject.parse(subject).verb]
     assert kind in channel["messages"]

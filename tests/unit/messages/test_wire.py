@@ -246,7 +246,7 @@ def test_a_claimed_length_allocates_nothing() -> None:
     assert reason_of(b"\xdf\xff\xff\xff\xff") is Reason.MALFORMED
 
 
-def test_an_oversized_message_is_refused_before_it_is_read() -> None:
+def test_an_oversized_message_is_rejected_before_it_is_read() -> None:
     assert reason_of(b"\xc0" * (MAX_MESSAGE_BYTES + 1)) is Reason.OVERSIZED
 
 
@@ -320,7 +320,7 @@ def test_the_bytes_of_each_kind_are_what_they_always_were(kind: str) -> None:
 
 
 @pytest.mark.parametrize("kind", SAMPLES)
-def test_a_message_on_another_s_subject_is_refused(kind: str) -> None:
+def test_a_message_on_anothers_subject_is_rejected(kind: str) -> None:
     message = SAMPLES[kind]
     tokens = str(subject_of(message)).split(".")
     for place in range(1, len(tokens)):
@@ -342,7 +342,7 @@ def test_any_text_is_a_subject_or_a_mismatch(text: str) -> None:
 TASK = task_slot(samples.SLOT.chain_id, samples.SLOT.state_machine, b"\x07" * 32)
 
 
-def test_a_task_is_asked_for_by_its_hash_and_answered_like_an_execution_s_first_phase() -> None:
+def test_a_task_is_asked_for_by_its_hash_and_answered_like_an_executions_first_phase() -> None:
     request = replace(samples.request(), slot=TASK, dependency_results=())
     set_ = f"{'a5' * 20}-1"
     assert str(subject_of(request)) == f"task.{set_}.{'07' * 32}"
@@ -384,7 +384,7 @@ def test_slots_of_rounds_and_observations_belong_together() -> None:
     assert samples.SLOT.observation_slot == samples.OBSERVATION_SLOT
 
 
-def test_a_message_of_an_earlier_release_lacks_what_came_later_and_says_nothing_by_it() -> None:
+def test_message_of_an_earlier_release_decodes_without_later_fields() -> None:
     request = samples.request()
     assert "trigger_data" not in msgpack.unpackb(encode(request))["b"]
     assert decode(encode(request)) == request

@@ -77,7 +77,7 @@ def names(alerts: object) -> list[str]:
     return sorted(dict(labels)["what"] for labels in alerts)
 
 
-def test_an_alert_is_told_once_it_has_held_and_again_when_it_is_over() -> None:
+def test_alert_is_sent_after_its_hold_time_and_again_when_resolved() -> None:
     story = Story()
     for _ in range(10):
         story.look(["pump"])
@@ -89,7 +89,7 @@ def test_an_alert_is_told_once_it_has_held_and_again_when_it_is_over() -> None:
     assert (pump.since, pump.fired_at, pump.last_true_at, pump.resolved_at) == (5, 25, 50, 70)
 
 
-def test_what_holds_for_a_moment_is_not_told() -> None:
+def test_transient_condition_sends_no_alert() -> None:
     story = Story()
     for turn in range(100):
         story.look(["pump"] if turn % 5 else [])
@@ -97,7 +97,7 @@ def test_what_holds_for_a_moment_is_not_told() -> None:
     assert len(story.group.alerts) <= 1
 
 
-def test_what_comes_and_goes_once_it_fires_is_told_once() -> None:
+def test_flapping_alert_is_sent_once() -> None:
     story = Story()
     for _ in range(5):
         story.look(["pump"])
@@ -106,14 +106,14 @@ def test_what_comes_and_goes_once_it_fires_is_told_once() -> None:
     assert story.told() == [(25, ["pump"], [])]
 
 
-def test_what_still_fires_is_told_again_after_hours() -> None:
+def test_firing_alert_is_repeated_after_hours() -> None:
     story = Story()
     for _ in range(2 * REPEAT_INTERVAL_S // LOOK_S + 10):
         story.look(["pump"])
     assert story.told() == [(25 + REPEAT_INTERVAL_S * number, ["pump"], []) for number in range(3)]
 
 
-def test_who_could_not_be_reached_hears_the_present_and_what_has_ended() -> None:
+def test_recovered_webhook_receives_current_and_resolved_alerts() -> None:
     story = Story()
     for _ in range(20):
         story.look(["pump", "valve"], Answer.NONE)
@@ -131,7 +131,7 @@ Turns = st.lists(
 
 
 @given(Turns, st.sampled_from([None, 1, 2]))
-def test_whatever_arrives_or_is_lost_nobody_is_left_with_an_alert_that_is_over_nor_told_too_often(
+def test_lost_notifications_leave_no_stale_alert_and_cause_no_excess_repeats(
     turns: list[tuple[set[str], Answer, int]], max_alerts: int | None
 ) -> None:
     story = Story(replace(RULE, max_alerts=max_alerts))

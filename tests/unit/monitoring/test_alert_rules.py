@@ -53,7 +53,7 @@ def unexplained(_label: str, _value: str) -> HourglassError | None:
 
 
 @pytest.mark.parametrize("test", promtool_tests(), ids=lambda test: str(test["name"]))
-def test_what_promtool_is_told_to_expect_fires_here_too_with_the_same_words(test: dict[str, Any]) -> None:
+def test_promtool_test_cases_fire_the_same_alerts_in_process(test: dict[str, Any]) -> None:
     groups = {rule.name: AlertGroup(rule, {}) for rule in RULES}
     lines = {series["series"]: list(values(series["values"])) for series in test["input_series"]}
     asked = {(seconds(case["eval_time"]), case["alertname"]): case for case in test["alert_rule_test"]}

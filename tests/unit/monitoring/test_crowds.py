@@ -82,7 +82,7 @@ async def test_a_crowd_that_sends_much_fills_no_memory() -> None:
                 assert answer.status == status
 
 
-async def test_what_visitors_get_wrong_fills_no_log_and_shows_no_secret_there(
+async def test_bad_requests_neither_flood_the_log_nor_leak_secrets(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     async with status_server.serve_status_api(Node(), NOTHING, ApiConfig(port=0)) as port:

@@ -19,7 +19,7 @@ from hourglass.monitoring.status_server import is_dns_rebinding
         "me.lan:80",
     ],
 )
-def test_this_machine_s_names_are_no_website(host):
+def test_this_machines_names_are_no_website(host):
     assert not is_dns_rebinding(host, "127.0.0.1", "me.lan")
 
 

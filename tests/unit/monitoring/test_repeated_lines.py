@@ -3,7 +3,7 @@
 from hourglass.common.logger import MAX_KINDS, PERIOD_S, LogRateLimiter
 
 
-def test_what_repeats_is_told_ever_more_seldom_and_again_after_a_while():
+def test_repeated_lines_are_logged_with_backoff_that_resets():
     now = 0.0
     lines = LogRateLimiter(lambda: now)
     assert [told for _ in range(109_000) if (told := lines.count_if_due("garbage"))] == [

@@ -50,7 +50,7 @@ def test_whatever_a_label_says_and_whatever_the_value_is_it_is_read_as_it_was(
     } | {("gauge", HEAD.meaning, HEAD.name): head}
 
 
-def test_it_says_what_the_official_client_says() -> None:
+def test_output_matches_the_official_client() -> None:
     steps = Metric("node_step_seconds", MetricType.HISTOGRAM, "Steps.", ("step",)).histogram()
     for seconds in (0.001, 0.3, 2_000):
         steps.labels("sign").observe(seconds)
@@ -69,7 +69,7 @@ def test_it_says_what_the_official_client_says() -> None:
     assert sum("bucket" in str(key) for key in ours) == len(BUCKETS_S) + 1
 
 
-def test_what_is_no_number_is_read_as_none() -> None:
+def test_non_numeric_value_is_read_as_none() -> None:
     (value,) = read(render_metrics([HEAD.with_value(math.nan)]).decode()).values()
     assert math.isnan(value)
 

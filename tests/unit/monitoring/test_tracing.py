@@ -24,7 +24,7 @@ EXECUTION = ExecutionId(bytes(range(1, 33)))
 TRACE = EXECUTION.hex()[:32]
 
 
-def test_a_step_s_place_is_understood_by_whoever_works_the_same_execution() -> None:
+def test_a_steps_place_is_understood_by_whoever_works_the_same_execution() -> None:
     context = SpanContext.new(EXECUTION)
     assert context.traceparent == f"00-{TRACE}-{context.span_id:016x}-01"
     assert SpanContext.from_traceparent(context.traceparent, EXECUTION) == context
@@ -46,7 +46,7 @@ def test_a_step_s_place_is_understood_by_whoever_works_the_same_execution() -> N
     ],
     ids=lambda said: "nothing" if said is None else said[-24:].strip() or "empty",
 )
-def test_what_a_peer_says_of_no_or_another_trace_is_ignored(said: str | None) -> None:
+def test_missing_or_foreign_trace_context_is_ignored(said: str | None) -> None:
     assert SpanContext.from_traceparent(said, EXECUTION) is None
 
 
@@ -54,7 +54,7 @@ def tell(tracer: Tracer, name: str) -> None:
     tracer.export(Span(name, SpanContext.new(EXECUTION), None, {}))
 
 
-async def test_a_collector_hears_who_speaks_and_by_what_right(tmp_path: Path) -> None:
+async def test_collector_receives_the_service_name_and_credentials(tmp_path: Path) -> None:
     file = tmp_path / "headers"
     file.write_text("Authorization: Bearer of:news\n\nX-Tenant: ours\n")
     async with collecting() as collector:
@@ -67,7 +67,7 @@ async def test_a_collector_hears_who_speaks_and_by_what_right(tmp_path: Path) ->
         assert (headers["authorization"], headers["x-tenant"]) == ("Bearer of:news", "ours")
 
 
-async def test_headers_that_are_none_are_refused_without_being_shown(tmp_path: Path) -> None:
+async def test_headers_that_are_none_are_rejected_without_being_shown(tmp_path: Path) -> None:
     file = tmp_path / "headers"
     file.write_text("s3cret")
     with pytest.raises(ConfigError) as caught:
@@ -77,7 +77,7 @@ async def test_headers_that_are_none_are_refused_without_being_shown(tmp_path: P
 
 
 @on_virtual_time_with_http
-async def test_a_collector_that_refuses_is_named_once_with_its_answer_and_once_when_it_is_back(
+async def test_a_collector_that_rejects_is_named_once_with_its_answer_and_once_when_it_is_back(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(otlp, "EXPORT_INTERVAL_S", 0.005)
@@ -97,7 +97,7 @@ async def test_a_collector_that_refuses_is_named_once_with_its_answer_and_once_w
         assert relief["log_level"] == "info"
 
 
-async def test_what_a_collector_could_not_take_waits_and_of_too_much_the_oldest_is_lost(
+async def test_failed_exports_are_queued_and_the_oldest_dropped_on_overflow(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     for name, value in {"EXPORT_INTERVAL_S": 0.005, "BATCH_SIZE": 3, "MAX_QUEUED_SPANS": 8}.items():

@@ -42,7 +42,7 @@ def test_a_change_that_gives_no_feed_other_values_passes(earlier, proposed):
     [(["A"], "B", 0), (["AB"], "BA", 0), (["CA", "C"], "CB", 1), (["A", "c"], "B", 0)],
     ids=["renamed", "swapped", "after a removal", "after a result"],
 )
-def test_another_stream_at_an_earlier_streams_number_is_refused(earlier, proposed, number):
+def test_another_stream_at_an_earlier_streams_number_is_rejected(earlier, proposed, number):
     objection = describe_changed_meaning([definition(each) for each in earlier], definition(proposed))
     assert f"number {number}, which was 'stream_a' and would be 'stream_b'" in objection
 

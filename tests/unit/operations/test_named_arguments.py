@@ -121,7 +121,7 @@ def integer_argument(folder: Path, name: str, text: str) -> int:
         ("leastToPropose_", "10000 ether", 10_000 * ETHER),
     ],
 )
-def test_a_unit_is_converted_if_the_name_or_the_value_says_what_it_counts(
+def test_unit_is_converted_if_the_name_or_value_identifies_it(
     tmp_path: Path, name: str, text: str, value: int
 ) -> None:
     assert integer_argument(tmp_path, name, text) == value

@@ -42,7 +42,7 @@ def compiled(
         ("[profile.default]\nout = 'a'\n[profile.ci]\nsrc = 'x'\n", "a"),
     ],
 )
-def test_contracts_are_where_foundry_s_settings_say(
+def test_contracts_are_where_foundrys_settings_say(
     settings: str, out: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("FOUNDRY_PROFILE", "ci")
@@ -51,7 +51,7 @@ def test_contracts_are_where_foundry_s_settings_say(
     assert compiled_contract(tmp_path, "Till").contract.bytecode == b"\x01"
 
 
-def test_foundry_s_project_may_be_a_folder_of_this_one(tmp_path: Path) -> None:
+def test_foundrys_project_may_be_a_folder_of_this_one(tmp_path: Path) -> None:
     (tmp_path / "contracts").mkdir()
     (tmp_path / "contracts" / "foundry.toml").write_text("[profile.default]\n")
     compiled(tmp_path / "contracts" / "out", "src/Till.sol", "Till", "01")
@@ -155,7 +155,7 @@ def test_an_argument_is_what_its_author_wrote(kind: str, written: str, value: An
         ("bytes32", "0x12", "has 1 bytes instead of 32"),
     ],
 )
-def test_an_argument_that_can_t_be_meant_is_explained(
+def test_an_argument_that_cannot_be_meant_is_explained(
     kind: str, written: str, said: str, tmp_path: Path
 ) -> None:
     compiled(tmp_path / "out", "src/Till.sol", "Till", "01", takes=(kind,))

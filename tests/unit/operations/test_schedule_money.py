@@ -19,7 +19,7 @@ def told(starts: float, per_day: int, deposit: int = ETHER, most_for_gas: int = 
     )
 
 
-def test_what_suffices_is_not_spoken_of() -> None:
+def test_sufficient_funds_cause_no_warning() -> None:
     assert told(288, 288 * START) == ""
     assert told(1, START, START) == ""
 

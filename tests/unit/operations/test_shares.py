@@ -26,7 +26,7 @@ def claims(reason: Reason) -> PhaseShares:
     return PhaseShares(cast(Any, Vault(reason)), samples.SLOT.execution_id, samples.OPERATORS[0])
 
 
-async def test_a_phase_whose_table_is_gone_says_so_and_the_next_one_is_looked_at() -> None:
+async def test_phase_with_a_missing_table_is_reported_and_the_next_is_processed() -> None:
     about = claims(Reason.TABLE_UNAVAILABLE)
     first, second = await about.read(PhaseIndex(0)), await about.read(PhaseIndex(1))
     assert (first.call, first.is_declined) == (None, True)

@@ -64,7 +64,7 @@ def test_addresses_are_read_as_notepad_and_powershell_save_them(encoding: str, p
     assert read_addresses(project, LOCAL_CHAIN) == {"PriceFeed": FEED}
 
 
-def test_what_was_loaded_for_one_chain_is_not_sent_to_another(
+def test_addresses_loaded_for_one_chain_are_not_sent_to_another(
     project: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv(CHAIN, "17000")
@@ -79,14 +79,14 @@ def test_what_was_loaded_for_one_chain_is_not_sent_to_another(
     check_addresses_match_chain(sent, 1)
 
 
-def test_an_address_with_a_typo_is_refused(project: Path) -> None:
+def test_an_address_with_a_typo_is_rejected(project: Path) -> None:
     typo = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAee"
     (project / "addresses.json").write_text(f'{{"{LOCAL_CHAIN}": {{"PriceFeed": "{typo}"}}}}')
     with pytest.raises(DefinitionError, match="invalid checksum"):
         feed_of(project)
 
 
-def test_a_constructor_s_arguments_are_checked(tmp_path: Path) -> None:
+def test_a_constructors_arguments_are_checked(tmp_path: Path) -> None:
     named = {"deliveries": FEED, "creator": OTHER}
     good = ["$deliveries", "$creator", "oracle", 2, "ETH / USD"]
     assert bytes(FEED) in creation_code(tmp_path, "PriceFeed", good, named)

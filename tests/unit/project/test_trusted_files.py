@@ -124,7 +124,7 @@ def test_a_file_is_allowed_as_it_is_and_a_folder_with_all_that_comes(below: Path
     assert is_trusted(other)
 
 
-def test_the_list_of_what_is_allowed_is_the_user_s_own(below: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_list_of_what_is_allowed_is_the_users_own(below: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Neither one in the folder in question counts, nor one that another user wrote."""
     listed = trust(below)
     assert listed.stat().st_mode & 0o777 == 0o600

@@ -67,7 +67,7 @@ def test_of_several_workflows_one_is_to_be_named(tmp_path: Path) -> None:
         ("import os\nkey = os.environ['NOT_SET_ANYWHERE']\n", "line 3: KeyError: 'NOT_SET_ANYWHERE'"),
     ],
 )
-def test_the_author_s_mistake_is_named_with_its_line(tmp_path: Path, text: str, complaint: str) -> None:
+def test_the_authors_mistake_is_named_with_its_line(tmp_path: Path, text: str, complaint: str) -> None:
     path = module(tmp_path, text)
     with pytest.raises(ConfigError) as refused:
         load_workflow(f"{path}:w")
@@ -92,7 +92,7 @@ def test_a_dataclass_whose_annotations_are_texts_loads_as_it_does_in_an_agent(tm
     assert load_workflow(str(path)).name == "w"
 
 
-def test_the_author_s_modules_may_be_named_like_this_project_s(tmp_path: Path) -> None:
+def test_the_authors_modules_may_be_named_like_this_projects(tmp_path: Path) -> None:
     (tmp_path / "agent").mkdir()
     (tmp_path / "agent" / "__init__.py").write_text("from agent.words import WHO")
     (tmp_path / "agent" / "words.py").write_text("WHO = 'the author'")

@@ -58,7 +58,7 @@ def test_each_attempt_has_the_events_that_opened_and_ended_it() -> None:
     assert all(attempt.is_timed_out(EARLY) for attempt in both)
 
 
-def test_a_deadline_that_has_passed_counts_though_nobody_told_the_contract() -> None:
+def test_passed_deadline_counts_without_an_on_chain_timeout() -> None:
     (one,) = found(STARTED)
     assert one.last is None
     assert one.is_timed_out(LATE)

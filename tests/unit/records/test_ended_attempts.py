@@ -99,7 +99,7 @@ def test_a_phase_counts_by_its_end_however_long_ago_it_began(since: int, counted
 
 
 @pytest.mark.parametrize("reason", [Reason.TABLE_DISABLED, Reason.TABLE_UNAVAILABLE, Reason.TABLE_MISMATCH])
-def test_a_table_that_cannot_be_had_takes_no_other_s_score_along(reason: Reason) -> None:
+def test_a_table_that_cannot_be_had_takes_no_others_score_along(reason: Reason) -> None:
     asked = reader(reason)
     found = asyncio.run(asked.read_task_attempts(cast(Any, Mailbox())))
     assert [attempt.table for attempt in found] == [samples.TABLE]

@@ -58,7 +58,7 @@ async def test_an_aggregator_that_is_away_is_asked_about_one_execution_and_not_a
     assert asked in (1, 2)  # one request, which aiohttp may repeat once after a disconnect
 
 
-async def test_what_an_endpoint_failed_to_tell_is_asked_for_again_and_nothing_is_told_twice() -> None:
+async def test_failed_read_is_retried_and_no_event_is_duplicated() -> None:
     async with open_memory_chain() as world:
         executed = [await world.register_and_execute(ONE_PHASE)]
         chain = Moody(world.chain)

@@ -89,7 +89,7 @@ async def test_one_execution_is_found_alone_and_followed() -> None:
         assert log.execution(old.executed[3]).status is ExecutionStatus.CANCELLED
 
 
-async def test_what_changed_since_is_read_with_all_that_went_before_in_its_executions() -> None:
+async def test_changed_executions_are_read_with_their_full_history() -> None:
     async with old_chain() as old:
         whole, log = EventLog(old.endpoint), EventLog(old.endpoint)
         await whole.read()

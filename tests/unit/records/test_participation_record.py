@@ -54,7 +54,7 @@ def test_all_that_is_proven_can_be_kept() -> None:
         assert decode_record(encode_record(proven)) == proven
 
 
-def test_of_requests_and_proposals_it_is_kept_that_they_were_made_whoever_made_them() -> None:
+def test_requests_and_proposals_are_recorded_without_their_sender() -> None:
     first, second = samples.AGGREGATORS
     assert strip_message(samples.request(payload=b"x", aggregator=second.address)) == REQUEST
     proposals = [

@@ -46,7 +46,7 @@ WORKED = known(ahead=True, unmined=False)
     ],
     ids=["worked", "certified", "by one of two", "in an earlier attempt", "by an earlier release", "by none"],
 )
-def test_beside_the_chain_s_word_stands_what_an_aggregator_knows_before_it(
+def test_row_shows_aggregator_progress_beside_the_chain_status(
     execution: ExecutionState, snapshots: list[dict[str, Any]], shown: str
 ) -> None:
     (drawn,) = build_phase_tree("", phase_rows(execution, [], DEFINITION, STARTED_AT, snapshots)).children
@@ -54,6 +54,6 @@ def test_beside_the_chain_s_word_stands_what_an_aggregator_knows_before_it(
     assert drawn.label.plain.split("  ")[2] == shown
 
 
-def test_what_was_not_mined_by_the_deadline_is_no_progress() -> None:
+def test_result_not_mined_by_the_deadline_is_not_progress() -> None:
     (row,) = phase_rows(BEGUN, [], DEFINITION, ChainTime(DEADLINE + 1), [CERTIFIED])
     assert (row["status"], row["progress"]) == ("TIMED_OUT", "")

@@ -46,7 +46,7 @@ def again(told: ReadPosition) -> ReadPosition:
     return parsed
 
 
-def test_what_was_told_does_not_come_again_and_what_is_new_does() -> None:
+def test_cursor_skips_reported_entries_and_returns_new_ones() -> None:
     before = [happened("PhaseStarted", 1_000), said("a", 1_000.5), remembered("x")]
     cursor = again(end_position(before, BlockNumber(1_001)))
     assert unread_entries(before, cursor) == []
@@ -56,7 +56,7 @@ def test_what_was_told_does_not_come_again_and_what_is_new_does() -> None:
     assert unread_entries(now, again(end_position(now, BlockNumber(9_000)))) == []
 
 
-def test_what_a_reorg_moves_is_known_again_and_what_it_changes_is_new() -> None:
+def test_entry_moved_by_a_reorg_is_recognized_and_a_changed_one_is_new() -> None:
     done = happened("PhaseCompleted", 1_000)
     cursor = again(end_position([done], BlockNumber(1_001)))
     assert unread_entries([happened("PhaseCompleted", 1_003)], cursor) == []
@@ -84,7 +84,7 @@ def test_only_the_last_row_has_the_cursor() -> None:
     assert with_cursor([], ReadPosition(7)) == []
 
 
-def test_a_cursor_that_was_cut_is_refused_and_a_time_is_none() -> None:
+def test_a_cursor_that_was_cut_is_rejected_and_a_time_is_none() -> None:
     with pytest.raises(ConfigError, match="Copy all of it"):
         ReadPosition.parse("c1:7:0:abc")
     assert ReadPosition.parse("24h") is None

@@ -33,7 +33,7 @@ def test_a_value_is_shown_as_what_it_most_likely_is(data: bytes, form: str, text
     assert (reading.form, reading.text) == (form, text)
 
 
-def test_a_tick_s_value_says_whether_it_ends_the_series() -> None:
+def test_a_ticks_value_says_whether_it_ends_the_series() -> None:
     assert decode_for_display(TickValue(False, INT.encode(5)).encode(), of_tick=True).text == "5"
     assert decode_for_display(TickValue(True, INT.encode(5)).encode(), of_tick=True).text == "5, and stop"
 

@@ -43,7 +43,7 @@ def test_a_share_is_of_the_attempts_that_count_and_by_stake_each_weighs_as_much_
     assert scored(parts(ParticipationOutcome.UNKNOWN)).share_bps is None
 
 
-def test_refusals_are_told_by_their_commonest_reason() -> None:
+def test_rejections_are_told_by_their_commonest_reason() -> None:
     refused = parts(ParticipationOutcome.REFUSED, 2)
     other = [replace(refused[0], reason="chain_unreachable")]
     assert scored(other, refused).reasons == (("handler_failed", 2), ("chain_unreachable", 1))

@@ -73,7 +73,7 @@ async def test_a_proxy_that_answers_for_an_aggregator_is_nobody_who_knows() -> N
         assert (await explained(url)).cause is Reason.FORGOTTEN
 
 
-async def test_what_speaks_no_http_is_no_aggregator_either() -> None:
+async def test_non_http_server_is_not_an_aggregator() -> None:
     async def greet(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write(b'INFO {"server_id": "a bus"}\r\n')
         writer.close()
@@ -182,7 +182,7 @@ def heard_later(
     return run_simulated(ask, 0)
 
 
-def test_who_answered_what_the_bus_has_forgotten_is_not_said_to_have_been_silent() -> None:
+def test_operator_whose_response_expired_from_the_bus_is_not_reported_silent() -> None:
     assert {miss.operator for miss in heard_later().misses} == set(OPERATORS[2:])
     for verdict in (heard_later(RESPONSES.name), heard_later(as_of=STARTED_AT + MAX_AGE_S)):
         assert (verdict.cause, verdict.misses) == (Reason.FORGOTTEN, ())
@@ -209,7 +209,7 @@ def test_after_an_outage_of_the_aggregators_no_operator_is_blamed() -> None:
     assert "34 s after the deadline" in VerdictText(verdict, {}).summary_sentence()
 
 
-def test_who_was_asked_again_while_it_worked_and_then_observed_is_not_missing() -> None:
+def test_operator_that_observed_after_a_repeated_request_is_not_missing() -> None:
     working = refusal(0, Reason.STILL_WORKING.code)
     verdict = heard_later(answers=(working, observation_message(0, 7)), phase_type=PhaseType.COORDINATION)
     assert verdict.signed == OPERATORS[:1]
@@ -218,14 +218,14 @@ def test_who_was_asked_again_while_it_worked_and_then_observed_is_not_missing() 
     assert verdict.signed == ()
 
 
-def test_what_the_code_did_wrong_is_the_cause_though_another_workflow_blocked_its_process_later() -> None:
+def test_handler_error_stays_the_cause_after_another_workflow_blocks_its_process() -> None:
     wrong, blocked = refusal(0, Reason.HANDLER_WRONG_TYPE.code), refusal(0, Reason.HANDLER_TIMED_OUT.code)
     (miss,) = [miss for miss in heard_later(answers=(wrong, blocked)).misses if miss.operator == OPERATORS[0]]
     assert miss.problem.reason is Reason.HANDLER_WRONG_TYPE
 
 
 @pytest.mark.parametrize("seconds", [-30, 1], ids=["an earlier attempt", "this one"])
-async def test_a_node_s_log_gives_a_reason_for_the_attempt_in_which_it_was_written(
+async def test_a_nodes_log_gives_a_reason_for_the_attempt_in_which_it_was_written(
     tmp_path: Path, seconds: int
 ) -> None:
     when = datetime.fromtimestamp(STARTED_AT + seconds, UTC).isoformat()
@@ -238,7 +238,7 @@ async def test_a_node_s_log_gives_a_reason_for_the_attempt_in_which_it_was_writt
     assert [miss.problem.code for miss in verdict.misses] == ([said["reason"]] if seconds > 0 else [])
 
 
-async def test_that_a_phase_was_over_by_then_hides_no_reason_in_a_node_s_log(tmp_path: Path) -> None:
+async def test_that_a_phase_was_over_by_then_hides_no_reason_in_a_nodes_log(tmp_path: Path) -> None:
     about: dict[str, Any] = {"execution": EXECUTION.hex(), "phase": 0}
     failed: dict[str, Any] = {"event": "failed", "reason": Reason.HANDLER_FAILED.code, **about}
     cut_off: dict[str, Any] = {
@@ -261,7 +261,7 @@ async def test_that_a_phase_was_over_by_then_hides_no_reason_in_a_node_s_log(tmp
 
 
 @pytest.mark.parametrize("about", [{EXECUTION}, {EXECUTION, bytes(32)}, None])
-async def test_of_a_long_log_a_reader_keeps_what_tells_of_the_execution(tmp_path, about):
+async def test_only_the_executions_lines_are_kept_from_a_long_log(tmp_path, about):
     log, names = tmp_path / "operator-1.jsonl", {str(OPERATORS[0]): "operator-1"}
     reader, other = LogReader(log, about), "5b" * 32
 
@@ -311,7 +311,7 @@ def test_a_bus_that_fails_is_reported_and_not_waited_for_again() -> None:
     assert len(failures) == 1
 
 
-def test_silence_about_a_stream_s_tick_proves_nothing_once_its_responses_may_have_expired() -> None:
+def test_silence_about_a_streams_tick_proves_nothing_once_its_responses_may_have_expired() -> None:
     stream = replace(OPEN, phase=streaming(), as_of=ChainTime(STARTED_AT + 100))
     stored = BusMessages(stream, {}, lost_until=0)
     assert stored.for_attempt(stream).is_complete

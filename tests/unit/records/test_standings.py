@@ -86,7 +86,7 @@ def test_a_request_that_nobody_answered_makes_nobody_silent() -> None:
 
 
 @pytest.mark.parametrize("one", [attempt(None), UNREADABLE], ids=["no result", "an unreadable certificate"])
-def test_an_operator_that_answers_what_nobody_was_asked_makes_nobody_silent(one: PhaseAttempt) -> None:
+def test_unsolicited_response_makes_no_other_operator_silent(one: PhaseAttempt) -> None:
     """Anybody may start an execution that no aggregator works on."""
     assert standings(one, {signed_attestation(1): IN_TIME, REQUEST: SOON})[2:] == ["unknown"] * 3
     assert (
@@ -108,7 +108,7 @@ def test_two_results_in_one_round_are_wrong_even_where_one_is_in_the_certificate
     assert standings(attempt(None), said)[0] == "wrong"
 
 
-def test_what_was_signed_in_another_round_is_no_answer_to_the_certified_one() -> None:
+def test_signature_of_another_round_does_not_count_for_the_certified_round() -> None:
     later = samples.OBSERVATION_SLOT.in_round(Round(1))
     said: dict[Message, int] = {
         signed_attestation(3, OTHER, slot=later): IN_TIME,
@@ -117,7 +117,7 @@ def test_what_was_signed_in_another_round_is_no_answer_to_the_certified_one() ->
     assert standings(CERTIFIED, said)[3] == "silent"
 
 
-def test_whoever_was_away_and_says_so_counts_as_late_and_not_as_silent() -> None:
+def test_operator_that_reports_downtime_is_late_not_silent() -> None:
     over = Reason.PHASE_NOT_OPEN.code
     said = {refusal_message(3, code=over): ms(MINED_S + 60), refusal_message(4, code=over): IN_TIME}
     assert standings(attempt(), said) == ["in_time", "in_time", "in_time", "late", "refused"], (
@@ -125,7 +125,7 @@ def test_whoever_was_away_and_says_so_counts_as_late_and_not_as_silent() -> None
     )
 
 
-def test_a_refusal_tells_its_reason_and_an_answer_after_it_counts() -> None:
+def test_rejection_gives_its_reason_and_a_later_response_counts() -> None:
     said = {
         signed_attestation(0): IN_TIME,
         signed_attestation(3): ms(3),
@@ -145,9 +145,7 @@ assert ASKED_AHEAD is not None
 BEFORE_START = ms(-8)
 
 
-def test_of_what_was_signed_ahead_of_its_start_silence_counts_for_those_who_have_signed_it_so_before() -> (
-    None
-):
+def test_silence_in_speculation_counts_only_for_operators_that_speculated_before() -> None:
     ahead = attempt((0, 1), round=FIRST_SPECULATIVE_ROUND)
     said: dict[Message, int] = {
         ASKED_AHEAD: ms(-9),
@@ -168,7 +166,7 @@ def test_of_what_was_signed_ahead_of_its_start_silence_counts_for_those_who_have
     assert third == ["in_time", "in_time", "ahead", "absent", "ahead"]
 
 
-def test_who_has_signed_ahead_for_inputs_that_did_not_come_can_t_sign_again_and_is_not_judged() -> None:
+def test_operator_that_signed_discarded_speculative_inputs_is_not_rated() -> None:
     ahead, other = attempt((0, 1), round=FIRST_SPECULATIVE_ROUND), InputsHash(b"\x17" * 32)
     digest = samples.TABLE.digest(message_hash(AHEAD, samples.SET, other, RESULT))
     signature = sign(samples.KEYS[2], digest, samples.BACKEND).to_bytes()
@@ -181,7 +179,7 @@ def test_who_has_signed_ahead_for_inputs_that_did_not_come_can_t_sign_again_and_
     ]
 
 
-def test_who_was_asked_ahead_of_the_start_in_vain_is_judged_by_what_it_said_after_it() -> None:
+def test_operator_is_rated_by_its_response_after_a_discarded_speculation() -> None:
     said: dict[Message, int] = {
         ASKED_AHEAD: ms(-9),
         **{signed_attestation(number, slot=AHEAD): BEFORE_START for number in (0, 4)},
@@ -219,7 +217,7 @@ def test_latency_runs_from_the_request_and_is_otherwise_at_most_the_time_to_the_
     )
 
 
-def test_who_asks_before_the_phase_has_begun_makes_nobody_slow() -> None:
+def test_request_before_the_phase_starts_makes_no_operator_slow() -> None:
     assert latency(CERTIFIED, {REQUEST: ms(-3_600), signed_attestation(0): IN_TIME}) == Latency(
         1_000, samples.TIMEOUT_S * 1_000, True
     )
@@ -295,7 +293,7 @@ def test_unauthenticated_messages_do_not_change_reward_shares(data: st.DataObjec
 
 
 @given(st.data(), attempts())
-def test_the_order_of_what_was_said_does_not_matter_and_what_is_proven_is_enough(
+def test_classification_ignores_message_order_and_needs_only_proven_messages(
     data: st.DataObject, one: PhaseAttempt
 ) -> None:
     said = data.draw(honest(one.table)) | {refusal_message(data.draw(members), one.table): data.draw(times)}
@@ -335,7 +333,7 @@ def test_a_result_of_a_continuous_phase_that_is_no_series_has_no_ticks() -> None
     ]
 
 
-def test_an_answer_of_another_operator_set_or_of_a_stranger_is_nobodys() -> None:
+def test_an_answer_of_another_operator_set_or_of_a_third_party_is_nobodys() -> None:
     other = replace(signed_attestation(3), operator_set=type(samples.SET)(samples.SET.avs, 9))
     stranger = replace(signed_attestation(3), operator=samples.AGGREGATORS[0].address)
     short = replace(signed_attestation(3), signature=b"\x01" * 64)

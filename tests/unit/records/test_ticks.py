@@ -80,7 +80,7 @@ def missing(verdict: Verdict) -> dict[int, dict[int, str]]:
 EVERYBODY = [0, 1, 2, 3, 4]
 
 
-def test_a_completed_series_says_which_ticks_it_lacks_and_for_whose_sake() -> None:
+def test_completed_series_reports_missing_ticks_and_their_absent_operators() -> None:
     told = snapshot(
         known(1, EVERYBODY),
         known(2, [1, 2, 3, 4], o0="handler_failed"),
@@ -103,7 +103,7 @@ def test_a_completed_series_says_which_ticks_it_lacks_and_for_whose_sake() -> No
 
 
 @pytest.mark.parametrize("cut_short", [False, True])
-def test_who_signed_another_value_at_a_tick_is_told_with_both_values(cut_short: bool) -> None:
+def test_signer_of_another_tick_value_is_reported_with_both_values(cut_short: bool) -> None:
     signed = [
         {"round": 0, "result": "0x" + TickValue(stop, INT.encode(cents)).encode().hex(), "signers": whom}
         for stop, cents, whom in (
@@ -123,12 +123,12 @@ def test_who_signed_another_value_at_a_tick_is_told_with_both_values(cut_short: 
     assert details == {"it signed 4998, and stop"}
 
 
-def test_ticks_that_were_certified_since_the_newest_block_are_told() -> None:
+def test_ticks_that_were_certified_since_the_latest_block_are_told() -> None:
     told = snapshot(*(known(tick, EVERYBODY) for tick in (1, 2, 3, 4)))
     assert [tick.slot.tick for tick in known_ticks(RUNNING, [told])] == [1, 2, 3, 4]
 
 
-def test_whoever_was_too_late_for_a_certified_tick_has_not_missed_it() -> None:
+def test_late_signer_of_a_certified_tick_has_not_missed_it() -> None:
     told = snapshot(*(known(tick, [0, 1, 2], o3="late", o4="late") for tick in (1, 3, 4)), known(2, [1]))
     assert missing(verdict_of(DONE, told)).keys() == {2}
 
@@ -142,7 +142,7 @@ def test_a_node_that_was_not_there_accuses_nobody_and_another_one_may_know() -> 
     assert missing(verdict_of(DONE, absent, present))[2][0] == "performer_crashed"
 
 
-def test_while_ticks_are_worked_nobody_is_missing_from_a_series_that_nobody_has_proposed() -> None:
+def test_unproposed_series_has_no_missing_operators_while_ticks_run() -> None:
     asked: list[dict[str, Any]] = [
         {"operator": str(who), "observed": None, "signed": [], "reason": None, "detail": "", "at": None}
         for who in OPERATORS
@@ -154,7 +154,7 @@ def test_while_ticks_are_worked_nobody_is_missing_from_a_series_that_nobody_has_
     assert "2 of 2 ticks reached their quorum. Tick 3 is open" in VerdictText(verdict, NAMES).full_text()
 
 
-def test_who_finds_a_tick_over_has_been_away_unless_somebody_knows_better() -> None:
+def test_tick_missed_rejection_counts_as_no_response_unless_a_cause_is_known() -> None:
     late, better = known(2, [1], o0="tick_missed"), known(2, [1], o0="handler_failed")
     assert missing(verdict_of(DONE, snapshot(late)))[2][0] == "no_answer"
     assert missing(verdict_of(DONE, snapshot(late), snapshot(better)))[2][0] == "handler_failed"

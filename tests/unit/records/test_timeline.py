@@ -153,7 +153,7 @@ def test_lines_stand_by_their_clocks_and_never_before_what_caused_them() -> None
     ]
 
 
-def test_what_was_said_in_the_second_of_a_phase_s_end_stands_before_it() -> None:
+def test_message_in_the_second_of_a_phases_end_is_ordered_before_it() -> None:
     said = TimelineEntry(1_700_000_701.9, Source.BUS, EXECUTION, PHASE, 1, "Attested")
     later = replace(said, at=1_700_000_702.0, what="Refused")
     timeline = merge_timeline([event(STARTED), TIMED_OUT], [], [later, said])
@@ -167,7 +167,7 @@ def test_a_later_attempt_is_not_spoken_of_before_it_has_begun() -> None:
     assert [entry.what for entry in timeline] == ["PhaseStarted", "PhaseTimedOut", "PhaseStarted", "Asked"]
 
 
-def test_what_somebody_says_again_is_shown_once_with_its_first_time() -> None:
+def test_repeated_message_is_shown_once_with_its_first_time() -> None:
     said = [
         TimelineEntry(at, Source.LOG, EXECUTION, PHASE, None, "it fails", "operator-1")
         for at in (3.0, 1.0, 2.0)
@@ -175,7 +175,7 @@ def test_what_somebody_says_again_is_shown_once_with_its_first_time() -> None:
     assert deduplicate(said) == [said[1]]
 
 
-def test_of_one_operator_its_own_words_are_shown_and_the_chain_s() -> None:
+def test_of_one_operator_its_own_words_are_shown_and_the_chains() -> None:
     chain = event(STARTED)
     mine, theirs = (
         TimelineEntry(1.0, Source.BUS, EXECUTION, PHASE, 1, "Attested", who) for who in ("me", "you")
@@ -204,7 +204,7 @@ def test_a_phase_is_shown_with_what_happened_to_its_whole_execution_and_nobody_e
     assert everything == [whole, mine, next_]
 
 
-def test_a_line_for_people_keeps_its_columns_apart_and_an_execution_s_id_whole() -> None:
+def test_a_line_for_people_keeps_its_columns_apart_and_an_executions_id_whole() -> None:
     execution = ExecutionId(b"\x5a" * 32)
     start = TimelineEntry(1_700_000_000.0, Source.CHAIN, execution, None, None, "WorkflowCompleted")
     late = TimelineEntry(
@@ -217,7 +217,7 @@ def test_a_line_for_people_keeps_its_columns_apart_and_an_execution_s_id_whole()
     )
 
 
-def test_what_was_said_at_a_tick_is_told_as_its_value() -> None:
+def test_tick_message_is_shown_as_its_value() -> None:
     slot = OBSERVATION_SLOT.at_tick(Tick(2))
     value = TickValue(False, INT.encode(5_001)).encode()
     said = (
@@ -227,7 +227,7 @@ def test_what_was_said_at_a_tick_is_told_as_its_value() -> None:
     assert [message_to_entry(message, 0.0, {}).detail for message in said] == ["tick 2, 5001", "tick 2, 5001"]
 
 
-def test_what_was_said_ahead_of_a_phase_s_start_is_called_so_and_stands_before_it() -> None:
+def test_speculative_message_is_labelled_and_ordered_before_the_phase_start() -> None:
     ahead = OBSERVATION_SLOT.in_round(FIRST_SPECULATIVE_ROUND)
     said = (
         request(certified=()),
@@ -270,7 +270,7 @@ def test_the_history_of_a_busy_workflow_is_told_in_no_time() -> None:
     assert time.process_time() - began < 5 * PATIENCE
 
 
-def test_what_an_operator_says_looks_like_no_other_entry() -> None:
+def test_operator_text_cannot_imitate_another_entry() -> None:
     forged = "2023-11-14T22:13:21Z     chain      0x5a  PhaseCompleted"
     for end in ("\n", "\r\n", "\x0b", "\u2028"):
         refused = TimelineEntry(

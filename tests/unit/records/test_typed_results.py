@@ -85,7 +85,7 @@ def test_a_phase_with_decimals_shows_its_ticks_and_result_scaled() -> None:
     assert decode_result(encode_stream_result(Latest(2, 2, NOW, value)), PRICE).text.endswith(" 5,001.4")
 
 
-def test_a_keyed_stream_s_root_is_no_number() -> None:
+def test_a_keyed_streams_root_is_no_number() -> None:
     signed = StreamValue(NOW, 1, HASH, HASH, StreamFormat.KEYED).encode()
     assert decode_result(signed, PRICES, of_tick=True).text == f"root 0x{HASH.hex()}"
 

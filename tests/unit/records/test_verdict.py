@@ -96,7 +96,7 @@ def test_a_completed_phase_says_who_was_outvoted_with_what() -> None:
     )
 
 
-def test_who_signs_the_result_ahead_of_the_start_or_after_it_has_said_the_same() -> None:
+def test_speculative_and_regular_signatures_of_a_result_are_equivalent() -> None:
     heard = answers({A: [0, 1, 2]})
     ahead = SignedResult(Digest(b"\x0c" * 32), FIRST_SPECULATIVE_ROUND, RESULTS[A])
     other = replace(ahead, result=RESULTS[B])
@@ -111,7 +111,7 @@ def test_who_signs_the_result_ahead_of_the_start_or_after_it_has_said_the_same()
     assert verdict.misses[0].problem.detail == "It signed only in the round ahead of its start."
 
 
-def test_who_can_t_sign_ahead_of_the_start_is_not_blamed() -> None:
+def test_operator_that_cannot_speculate_is_not_blamed() -> None:
     verdict = explain(
         attempt(status=PhaseStatus.COMPLETED), answers({A: [0, 1, 2, 3]}, {4: Reason.NOT_AHEAD})
     )
@@ -139,7 +139,7 @@ def test_enough_stake_without_a_transaction_is_the_aggregators_matter() -> None:
     assert "no reachable aggregator is working on it" in sentence(unsent)
 
 
-def test_whoever_is_cut_off_like_the_aggregators_leaves_the_cause_with_them() -> None:
+def test_operator_partitioned_with_the_aggregators_leaves_them_as_the_cause() -> None:
     alone = answers({}, troubles=(Reason.BUS_UNREACHABLE,))
     assert explain(attempt(), alone).cause is Reason.BUS_UNREACHABLE
     with_a_log = answers({}, {4: Reason.BUS_UNREACHABLE}, (Reason.BUS_UNREACHABLE,))
@@ -205,7 +205,7 @@ def test_an_operator_that_was_away_until_the_phase_was_over_never_answered(
     )
 
 
-def test_nobody_is_blamed_who_was_first_asked_after_the_deadline() -> None:
+def test_operator_first_requested_after_the_deadline_is_not_blamed() -> None:
     back = {
         who: Problem(Reason.DEADLINE_PASSED.code, Source.BUS, "", DEADLINE + 35.0) for who in OPERATORS[:3]
     }
@@ -223,7 +223,7 @@ def test_nobody_is_blamed_who_was_first_asked_after_the_deadline() -> None:
     assert len(in_time.misses) == len(OPERATORS)
 
 
-def test_an_aggregator_says_when_it_asked() -> None:
+def test_aggregator_reports_the_time_of_its_request() -> None:
     known = snapshot(o1={}) | {"opened_by": DEADLINE + 34}
     assert merge_attempt_responses([known], attempt()).asked_at == DEADLINE + 34
     assert explain(attempt(), merge_attempt_responses([known], attempt())).cause is Reason.NOT_ASKED
@@ -247,7 +247,7 @@ def test_a_gate_that_stayed_shut_is_no_operators_fault() -> None:
     assert verdict.advice == "Give the phase a longer timeout if its condition may hold later."
 
 
-def test_where_nobody_remembers_nothing_is_said_of_anybody_else() -> None:
+def test_without_records_only_the_operators_own_log_is_reported() -> None:
     own_log = responses_from_problems({OPERATORS[4]: Problem("handler_failed", Source.LOG)})
     verdict = explain(attempt(), merge_responses((NOTHING_KNOWN, own_log)))
     assert verdict.cause is Reason.FORGOTTEN
@@ -269,7 +269,7 @@ def test_a_signature_stands_above_any_word_and_an_earlier_witness_above_a_later_
     assert STRANGER not in problems(verdict)
 
 
-def test_who_does_not_know_what_the_chain_has_reads_an_endpoint_that_is_behind() -> None:
+def test_operator_that_lacks_chain_state_is_reported_as_lagging() -> None:
     verdict = explain(attempt(), answers({}, {0: Reason.UNKNOWN_EXECUTION}))
     assert problems(verdict)[OPERATORS[0]] == Reason.ENDPOINT_LAGS.code
 
@@ -294,9 +294,7 @@ def test_stake_is_of_the_column_that_was_furthest_from_its_threshold() -> None:
     st.lists(st.sampled_from(["A", "B", "refuses", "silent"]), min_size=5, max_size=5),
     st.sampled_from(PhaseStatus),
 )
-def test_whoever_is_in_the_set_is_accounted_for_once_and_stake_adds_up(
-    said: list[str], status: PhaseStatus
-) -> None:
+def test_each_member_is_counted_once_and_stakes_add_up(said: list[str], status: PhaseStatus) -> None:
     heard = answers(
         {
             digest: [n for n, word in enumerate(said) if word == letter]

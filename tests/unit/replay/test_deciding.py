@@ -40,7 +40,7 @@ def repeating(times: int) -> RecordedAttempt:
     return replace(attempt, messages=messages)
 
 
-def test_what_an_operator_repeats_is_heard_again_as_often_as_it_was_said_and_not_in_squares(
+def test_repeated_messages_are_replayed_in_linear_time(
     heard: list[Event],
 ) -> None:
     assert replay_decision(repeating(5), default_backend(), bytes) is None

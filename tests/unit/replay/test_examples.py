@@ -61,7 +61,7 @@ def test_new_code_that_would_sign_something_else_is_told_value_by_value() -> Non
     ]
 
 
-def test_what_handlers_print_is_no_part_of_the_answer(tmp_path: Path) -> None:
+def test_handler_output_is_not_part_of_the_result(tmp_path: Path) -> None:
     text = (ROOT / "examples" / "price_agreement" / "workflow.py").read_text("utf-8")
     loud = tmp_path / "loud.py"
     loud.write_text(text.replace("    cents = ", "    print('at work')\n    cents = ") + "print('loaded')\n")

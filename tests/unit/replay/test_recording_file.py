@@ -72,7 +72,7 @@ def repacked(**changes: Any) -> bytes:
     ],
     ids=lambda given: given if isinstance(given, str) else "",
 )
-def test_a_damaged_file_is_refused_and_says_what_does_not_match(data: bytes, why: str) -> None:
+def test_a_damaged_file_is_rejected_and_says_what_does_not_match(data: bytes, why: str) -> None:
     with pytest.raises(ConfigError, match=why) as caught:
         decode_recording(data)
     assert caught.value.reason is Reason.RECORDING_UNUSABLE
@@ -86,7 +86,7 @@ def test_a_small_file_cannot_take_gigabytes() -> None:
         decode_recording(data)
 
 
-def test_events_that_cannot_follow_each_other_are_refused() -> None:
+def test_events_that_cannot_follow_each_other_are_rejected() -> None:
     for events, why in (
         (RECORDING.events[1:], "does not start an execution"),
         ((RECORDING.events[0], *RECORDING.events), "has a second start event"),
@@ -127,7 +127,7 @@ def test_another_result_is_neither_what_the_proposal_gives_nor_what_the_certific
     assert found["certificate"].startswith("the certificate signs 0x")
 
 
-def test_another_observation_in_a_proposal_is_refused_as_operators_refuse_it() -> None:
+def test_another_observation_in_a_proposal_is_rejected_as_operators_reject_it() -> None:
     def change(message: Message) -> Message:
         if not isinstance(message, Proposal):
             return message
@@ -167,7 +167,7 @@ def test_where_only_a_proposal_is_recorded_that_nobody_can_have_taken_the_other_
     assert (found.what, found.verdict) == ("value", ReplayVerdict.GAP)
 
 
-def test_whose_turn_it_was_cannot_be_told_once_the_contract_lists_other_aggregators() -> None:
+def test_leader_is_unknown_once_the_aggregator_list_changes() -> None:
     (found,) = differences(replace(RECORDING, aggregators=(AGGREGATORS[0].address,)))
     assert (found.what, found.verdict) == ("value", ReplayVerdict.GAP)
     assert "the allowlist may have changed" in found.detail
@@ -191,7 +191,7 @@ def test_an_attestation_that_its_operator_has_not_signed_is_named() -> None:
     assert str(forged.operator) in found[0].detail
 
 
-def test_what_an_error_s_text_may_quote_is_not_recorded() -> None:
+def test_error_details_are_not_recorded() -> None:
     refused = replace(refusal(0, "handler_failed"), detail="GET https://prices.example.org/?key=secret")
     assert sanitize_for_recording(refused) == replace(refused, detail="")
     assert sanitize_for_recording(request(wanted=(OPERATORS[0],))) == sanitize_for_recording(request()), (

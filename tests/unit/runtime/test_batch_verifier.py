@@ -47,7 +47,7 @@ async def certified(
     return await checks.certify(samples.TABLE, about, signatures, samples.BACKEND)
 
 
-async def test_what_is_ready_together_is_checked_together(sizes: list[int]) -> None:
+async def test_concurrent_signatures_are_verified_in_one_batch(sizes: list[int]) -> None:
     checks = BatchVerifier()
     # Two have other signers, so their keys differ.
     made = await asyncio.gather(*(certified(checks, n, range(5 - n // 3)) for n in range(5)))
@@ -58,7 +58,9 @@ async def test_what_is_ready_together_is_checked_together(sizes: list[int]) -> N
         assert verify_certificate_for_curve(certificate, samples.TABLE, samples.BACKEND)
 
 
-async def test_a_liar_is_named_and_the_other_phases_have_their_certificates(sizes: list[int]) -> None:
+async def test_a_byzantine_node_is_named_and_the_other_phases_have_their_certificates(
+    sizes: list[int],
+) -> None:
     checks = BatchVerifier()
     honest, spoilt = await asyncio.gather(certified(checks, 1), certified(checks, 2, liar=3))
     assert not isinstance(honest, BadSignatures)

@@ -104,6 +104,6 @@ def test_damaged_record_fails_the_request(new_loop: Any) -> None:
         fetch(new_loop, responding([b"a"], is_damaged=True))
 
 
-def test_untrusted_certificate_is_refused(new_loop: Any) -> None:
+def test_untrusted_certificate_is_rejected(new_loop: Any) -> None:
     with pytest.raises(aiohttp.ClientConnectorCertificateError):
         fetch(new_loop, responding([]), trusted=False)

@@ -201,7 +201,7 @@ def test_a_file_that_is_read_again_replaces_its_secret(tmp_path: Path) -> None:
     assert redact(f"{KEY} {OTHER_KEY}") == f"{KEY} …"
 
 
-def test_a_command_s_secret_options_are_known() -> None:
+def test_a_commands_secret_options_are_known() -> None:
     command = ("performer", "--api-key", "sunshine", "--password=moonlight", "--network", "ethereum")
     KNOWN.register("command", secrets_in_command(command))
     assert redact(" ".join(command)) == "performer --api-key … --password=… --network ethereum"

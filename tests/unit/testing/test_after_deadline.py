@@ -41,7 +41,7 @@ def test_attempts_follow_each_other_until_they_are_used_up(allowed: int, used: i
 
 
 @pytest.mark.parametrize("options", [PhaseOptions(max_attempts=3), PhaseOptions(skip_if_unmet=True)])
-def test_after_the_execution_s_own_deadline_nothing_follows_but_at_it_something_may(
+def test_after_the_executions_own_deadline_nothing_follows_but_at_it_something_may(
     options: PhaseOptions,
 ) -> None:
     kind = PhaseType.CONDITIONAL

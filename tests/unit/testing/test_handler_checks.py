@@ -44,7 +44,7 @@ def returning(value: Any, declared: Any, kind: str, **options: Any) -> Phase[Any
         ),
     ],
 )
-async def test_value_that_an_agent_refuses_fails_the_call(phase: Phase[Any], reason: Reason) -> None:
+async def test_value_that_an_agent_rejects_fails_the_call(phase: Phase[Any], reason: Reason) -> None:
     with pytest.raises(HandlerError) as raised:
         await phase.handler(context_for(phase))
     assert raised.value.reason is reason

@@ -49,7 +49,7 @@ async def test_mock_receives_the_secret(http: httpx.MockTransport) -> None:
         ("https://api.test/", {"http": None}, Reason.NO_HTTP),
     ],
 )
-async def test_mock_refuses_what_an_agent_refuses(url: str, options: dict[str, Any], reason: Reason) -> None:
+async def test_mock_rejects_what_an_agent_rejects(url: str, options: dict[str, Any], reason: Reason) -> None:
     options = {"http": echo_in_reverse, "secrets": IN_QUERY, **options}
     ctx = context_for(fetch, url.encode(), **options)
     with pytest.raises(HttpRefusedError) as raised:
@@ -119,7 +119,7 @@ async def test_a_character_set_as_content_encoding_is_ignored_and_secrets_are_sc
 
 
 @pytest.mark.parametrize("encoding", ["br", "zstd", "UTF-16", "utf-8, br", "gzip, gzip"])
-async def test_a_content_encoding_that_could_hide_a_secret_is_refused(encoding: str) -> None:
+async def test_a_content_encoding_that_could_hide_a_secret_is_rejected(encoding: str) -> None:
     with pytest.raises(httpx.ReadError, match="encoding"):
         await labelled(encoding, b"body").http.get("https://api.test/")
 
@@ -141,7 +141,7 @@ def test_defining_a_workflow_does_not_import_httpx() -> None:
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0
 
 
-async def test_refusal_that_an_sdk_wraps_is_named_in_the_handlers_error() -> None:
+async def test_rejection_that_an_sdk_wraps_is_named_in_the_handlers_error() -> None:
     with pytest.raises(HttpRefusedError) as refused:
         await context_for(fetch, http=echo_in_reverse).http.get("https://other.test/")
     wrapped = RuntimeError("Connection error.")

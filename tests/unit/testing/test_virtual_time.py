@@ -91,7 +91,7 @@ def test_tasks_in_a_set_are_walked_in_one_order() -> None:
     assert run_simulated(main, seed=3) == run_simulated(main, seed=3)
 
 
-def test_waiting_for_what_cannot_happen_is_told() -> None:
+def test_deadlock_is_reported() -> None:
     async def main() -> None:
         await asyncio.Event().wait()
 
@@ -99,7 +99,7 @@ def test_waiting_for_what_cannot_happen_is_told() -> None:
         run_simulated(main, seed=1)
 
 
-def test_who_is_busy_for_ever_is_told_so() -> None:
+def test_endless_busy_loop_is_reported() -> None:
     async def main() -> None:
         while True:
             await asyncio.sleep(0)
@@ -108,7 +108,7 @@ def test_who_is_busy_for_ever_is_told_so() -> None:
         run_simulated(main, seed=1)
 
 
-def test_what_a_thread_would_have_raised_arrives() -> None:
+def test_thread_exception_is_propagated() -> None:
     def fail() -> None:
         raise ValueError("in a thread")
 
@@ -132,7 +132,7 @@ def test_work_for_a_thread_is_done_though_nobody_waits_for_it_any_more() -> None
     assert done == [True]
 
 
-def test_work_in_a_thread_that_ends_whoever_waits_for_it_goes_unheard() -> None:
+def test_thread_work_that_cancels_its_waiter_causes_no_loop_error() -> None:
     troubles: list[object] = []
 
     async def main() -> None:

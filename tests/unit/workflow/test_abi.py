@@ -63,7 +63,7 @@ def test_values_are_encoded_as_solidity_does_and_decoded_again(case: tuple[list[
 
 
 @given(written(), st.data())
-def test_the_strict_decoder_refuses_all_other_bytes(
+def test_the_strict_decoder_rejects_all_other_bytes(
     case: tuple[list[str], Any], draws: st.DataObject
 ) -> None:
     types, values = case
@@ -93,7 +93,7 @@ def test_only_contracts_may_order_parts_freely_and_append_bytes() -> None:
 
 
 @pytest.mark.parametrize("decoder", [decode, decode_leniently])
-def test_parts_that_share_their_bytes_are_refused_before_they_fill_the_memory(decoder: Decoder) -> None:
+def test_parts_that_share_their_bytes_are_rejected_before_they_fill_the_memory(decoder: Decoder) -> None:
     """128 kB would otherwise become 100 MB."""
     words = [32, 1_024, *[1_024 * 32] * 1_024, 98_000]
     data = b"".join(word.to_bytes(32, "big") for word in words) + bytes(98_016)
@@ -120,6 +120,6 @@ def test_an_honest_answer_may_have_any_size() -> None:
      ("address", b"1"), ("uint8[2]", (1,)), ("(uint8,bool)", (1,)), ("string", b"a"), ("string[]", "a"),
      ("float", 1), ("uint7", 1), ("()", ()), ("uint8[0]", ())],
 )  # fmt: skip
-def test_a_value_of_another_type_and_an_unknown_type_are_refused(kind: str, value: object) -> None:
+def test_a_value_of_another_type_and_an_unknown_type_are_rejected(kind: str, value: object) -> None:
     with pytest.raises(ValueError):
         encode([kind], [value])

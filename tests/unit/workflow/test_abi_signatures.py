@@ -77,7 +77,7 @@ def test_an_address_equals_every_way_to_write_it() -> None:
         ("f()(bool)(bool)", "unexpected text after"),
     ],
 )
-def test_what_is_no_function_is_refused_with_the_reason(written: str, said: str) -> None:
+def test_invalid_function_signature_is_rejected_with_the_reason(written: str, said: str) -> None:
     with pytest.raises(ValueError, match=said):
         parse_function_signature(written)
 
@@ -90,7 +90,7 @@ def test_what_is_no_function_is_refused_with_the_reason(written: str, said: str)
         ((), "expected 1 values, found 0"),
     ],
 )
-def test_what_is_no_argument_is_refused_with_the_reason(arguments: tuple[Any, ...], said: str) -> None:
+def test_invalid_argument_is_rejected_with_the_reason(arguments: tuple[Any, ...], said: str) -> None:
     with pytest.raises(ValueError, match=rf"balanceOf\(address\): .*{said}"):
         parse_function_signature("balanceOf(address)(uint256)").encode_calldata(arguments)
 
@@ -139,7 +139,7 @@ def test_other_signatures_without_marks_are_read_as_ever(marked: str, values: tu
     )
 
 
-def test_a_refusal_is_told_in_the_contract_s_own_words() -> None:
+def test_a_rejection_is_told_in_the_contracts_own_words() -> None:
     assert (
         describe_revert(parse_function_signature("Error(string)").encode_calldata(["paused"]))
         == "the call reverted: paused"

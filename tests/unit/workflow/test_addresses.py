@@ -104,7 +104,7 @@ def test_each_form_keeps_the_hash_on_which_earlier_programs_rely() -> None:
         assert {text: 1}[str(form)] == 1
 
 
-async def test_a_returned_address_equals_the_project_s_address() -> None:
+async def test_a_returned_address_equals_the_projects_address() -> None:
     with unrecorded_lookups():
         weth: Any = contract_address("Weth")
     result = await token.handler(context_for(token, chain={LOW: {"token0()(address)": weth}}))

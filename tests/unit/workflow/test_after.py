@@ -54,7 +54,7 @@ def test_a_handler_reads_the_result_that_started_it_beside_its_own_phases() -> N
     assert context.result(own) == 1
 
 
-def test_another_workflow_s_phase_is_not_taken_for_it() -> None:
+def test_another_workflows_phase_is_not_taken_for_it() -> None:
     context = started_by(CREATOR, "oracle", "price", 4_998)
     with pytest.raises(KeyError, match="belongs to another workflow"):
         context.result(workflow("other").phases[0])
@@ -68,7 +68,7 @@ def test_a_phase_is_named_by_itself_or_by_its_names() -> None:
     assert desk.with_operator_sets({1: 2}).awaited_results == desk.awaited_results
 
 
-def test_what_could_never_start_is_refused() -> None:
+def test_trigger_that_could_never_start_is_rejected() -> None:
     desk = workflow("desk")
     with pytest.raises(DefinitionError, match="start another one forever"):
         desk.after(desk, "price")

@@ -103,7 +103,7 @@ def test_a_continuous_phase_gives_a_series_and_names_its_reducer_unless_it_is_th
     assert watch.result_type.decode(watch.result_type.encode(Series(2, {2: 7}))) == Series(2, {2: 7})  # type: ignore[dict-item]
 
 
-def test_options_become_the_contract_s() -> None:
+def test_options_become_the_contracts() -> None:
     workflow = Workflow("w", timeout=timedelta(hours=1))
     first = named(workflow, "first", attempts=3, on_failure="plan_b", avs=str(OTHER_AVS))
     named(workflow, "plan_b", on_failure="continue", avs=OTHER_AVS)
@@ -146,7 +146,7 @@ def test_results_are_combined_by_a_reducer_without_a_handler() -> None:
     assert combined.result_type == parts[0].result_type
 
 
-async def test_what_combines_leaves_out_what_ended_without_a_result() -> None:
+async def test_aggregation_omits_dependencies_without_a_result() -> None:
     workflow = Workflow("w")
     parts = [named(workflow, "a"), named(workflow, "b"), named(workflow, "c")]
     combined = workflow.combine("sum", of=parts, reduce=total, **COMMON)
@@ -169,7 +169,7 @@ async def test_what_combines_leaves_out_what_ended_without_a_result() -> None:
         ({"threshold": "none"}, "must be 1 to 10000"),
     ],
 )
-def test_impossible_options_are_refused_in_a_sentence(options: dict[str, Any], complaint: str) -> None:
+def test_impossible_options_are_rejected_in_a_sentence(options: dict[str, Any], complaint: str) -> None:
     workflow = Workflow("w")
     named(workflow, "first", **options)
     assert complaint in refusal(workflow)
@@ -192,7 +192,7 @@ def test_impossible_options_are_refused_in_a_sentence(options: dict[str, Any], c
         ({"metadata": "ETH"}, "write its metadata as bytes, not 'ETH'"),
     ],
 )
-def test_what_was_hardly_meant_is_refused_and_never_ignored(options: dict[str, Any], complaint: str) -> None:
+def test_likely_mistaken_option_is_rejected_not_ignored(options: dict[str, Any], complaint: str) -> None:
     """Nobody should find out from a bill that an option's name was misspelt, or that 67 is no percentage."""
     workflow = Workflow("w")
     with pytest.raises(DefinitionError) as refused:
@@ -209,7 +209,7 @@ def test_a_phase_alone_is_no_list_of_phases() -> None:
         workflow.combine("both", of=first, reduce=median, **COMMON)
 
 
-def test_a_handler_that_could_never_be_called_is_refused() -> None:
+def test_a_handler_that_could_never_be_called_is_rejected() -> None:
     async def lonely() -> int:
         return 1
 
@@ -333,7 +333,7 @@ def test_a_condition_without_a_value_needs_none() -> None:
         ({"deliver_to": Consumer(OTHER_AVS, chain_id=8_453)}, {"chain": 8_453}, ""),
     ],
 )
-def test_who_waits_for_a_delivery_waits_for_one_that_can_come(
+def test_awaited_delivery_must_be_possible(
     first: dict[str, Any], second: dict[str, Any], complaint: str
 ) -> None:
     workflow = Workflow("w")
@@ -394,7 +394,7 @@ def test_a_function_that_gives_the_condition_leaves_a_mark_in_the_definition() -
         (1, 0, 3_600, "at most 168"),
     ],
 )
-def test_ticks_that_cannot_be_are_refused(interval: int, updates: int, timeout: int, complaint: str) -> None:
+def test_ticks_that_cannot_be_are_rejected(interval: int, updates: int, timeout: int, complaint: str) -> None:
     workflow = Workflow("w")
 
     @workflow.continuous(
@@ -407,7 +407,7 @@ def test_ticks_that_cannot_be_are_refused(interval: int, updates: int, timeout: 
 
 
 @pytest.mark.parametrize(("updates", "fits"), [(101, True), (102, False), (168, False)])
-def test_ticks_whose_every_list_would_be_too_long_are_refused(updates: int, fits: bool) -> None:
+def test_ticks_whose_every_list_would_be_too_long_are_rejected(updates: int, fits: bool) -> None:
     workflow = Workflow("w")
 
     @workflow.continuous(

@@ -138,7 +138,7 @@ async def test_earlier_block_has_its_own_state_number_and_time() -> None:
         assert await before.read(debt(0)) == -number % 7
 
 
-async def test_earlier_block_beyond_the_limit_or_on_another_chain_is_refused() -> None:
+async def test_earlier_block_beyond_the_limit_or_on_another_chain_is_rejected() -> None:
     chain = remote(chains={BASE: {}}, block=1_000, time=50_000)
     before = await chain.ago(blocks=64)
     for too_old in (chain.ago(blocks=65), chain.ago("13m"), before.ago(blocks=1)):

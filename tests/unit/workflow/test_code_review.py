@@ -83,9 +83,7 @@ def rules(phase: str, *lines: str) -> list[str]:
         ("ctx.operator", "operator"),
     ],
 )
-def test_what_differs_between_operators_is_found_where_they_must_agree_and_only_there(
-    line: str, rule: str
-) -> None:
+def test_nondeterminism_is_reported_only_where_operators_must_agree(line: str, rule: str) -> None:
     assert rules(COMPUTES, line) == rules(WAITS, line) == [rule]
     assert rules(OBSERVES, line) == []
 
@@ -104,7 +102,7 @@ def test_what_differs_between_operators_is_found_where_they_must_agree_and_only_
         "time = Series(); time.time()",
     ],
 )
-def test_what_is_the_same_everywhere_is_no_finding(line: str) -> None:
+def test_deterministic_code_is_no_finding(line: str) -> None:
     assert rules(COMPUTES, line) == []
 
 
@@ -148,7 +146,7 @@ def test_a_missing_await_is_found_in_every_phase(phase: str, line: str) -> None:
     assert rules(phase, line) == ["not_awaited"]
 
 
-def test_what_somebody_else_awaits_is_not_missing() -> None:
+def test_coroutine_awaited_elsewhere_is_not_reported() -> None:
     lines = (
         "a = price()",
         "b = asyncio.create_task(price())",
@@ -181,7 +179,7 @@ def test_coroutines_collected_and_then_awaited_are_not_reported(line: str) -> No
 
 
 @pytest.mark.parametrize("line", ["time.sleep(1)", "fetch()", "subprocess.run(['true'])"])
-def test_what_blocks_is_found_unless_a_thread_does_it(line: str) -> None:
+def test_blocking_call_is_reported_unless_run_in_a_thread(line: str) -> None:
     assert rules(OBSERVES, line) == ["blocking"]
     assert rules(OBSERVES, f"await asyncio.to_thread(lambda: {line})") == []
 
@@ -194,7 +192,7 @@ def test_what_blocks_is_found_unless_a_thread_does_it(line: str) -> None:
         "await asyncio.to_thread(fetch)",
     ],
 )
-def test_what_a_thread_reads_differs_as_well(line: str) -> None:
+def test_nondeterministic_read_in_a_thread_is_reported(line: str) -> None:
     assert rules(COMPUTES, line) == ["network"]
     assert rules(OBSERVES, line) == (["sockets"] if "urlopen" in line else [])
 

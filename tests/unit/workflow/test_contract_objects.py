@@ -181,7 +181,7 @@ def test_decoded_values_remain_tuples_that_print_and_pickle() -> None:
     assert target.balance() == call
 
 
-def test_an_event_s_arguments_have_names() -> None:
+def test_an_events_arguments_have_names() -> None:
     moved = logged(lender, lender.Moved, USER, lender, 5).args(lender.Moved)
     assert (moved, moved.from_, moved["from"], moved.value) == ((USER, VAULT, 5), USER, USER, 5)
 

@@ -46,7 +46,7 @@ def test_scaling_does_not_depend_on_the_handlers_decimal_context(text, decimals,
 
 
 @pytest.mark.parametrize("value", [*INVALID, Decimal("1e50")], ids=str)
-async def test_a_value_that_cannot_be_scaled_is_refused(value):
+async def test_a_value_that_cannot_be_scaled_is_rejected(value):
     phase = Workflow("w").immediate(**TERMS, decimals=8)(returning(value))
     with pytest.raises(HandlerError) as raised:
         await phase.handler(context_for(phase))
@@ -115,7 +115,7 @@ def test_adopting_decimals_changes_no_tolerance_and_no_update_rule(keys):
         (int, {"reduce": reducer("scale=1e8 first")(lambda values: values[0].value)}),
     ],
 )
-def test_an_unclear_scale_is_refused(kind, options):
+def test_an_unclear_scale_is_rejected(kind, options):
     def build():
         workflow = Workflow("w")
         workflow.continuous(**STREAM, **options)(returning(kind=kind))

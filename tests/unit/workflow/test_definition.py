@@ -40,7 +40,7 @@ def compiled(**changes: Any) -> WorkflowDefinition:
     return workflow.compile()
 
 
-def test_a_workflow_compiles_to_the_contract_s_phases() -> None:
+def test_a_workflow_compiles_to_the_contracts_phases() -> None:
     workflow = Workflow("price")
 
     @workflow.coordination(operator_set=1, threshold="66.67%", timeout=600, reduce=stake_weighted_median)
@@ -99,7 +99,7 @@ def test_thresholds_are_exact(threshold: str | int, basis_points: int) -> None:
         ({"after": ["nobody"]}, "'nobody'"),
     ],
 )
-def test_an_impossible_phase_is_refused_by_name(changes: dict[str, Any], words: str) -> None:
+def test_an_impossible_phase_is_rejected_by_name(changes: dict[str, Any], words: str) -> None:
     with pytest.raises(DefinitionError, match=words):
         compiled(**changes)
 
@@ -138,7 +138,7 @@ def test_a_phase_whose_result_is_compared_is_not_named_by_its_name() -> None:
         result_above(name, 5)
 
 
-def test_what_is_no_reducer_no_phase_or_no_type_is_refused_in_words() -> None:
+def test_invalid_reducer_phase_or_type_is_rejected_with_a_message() -> None:
     wrong: Any = sorted
     with pytest.raises(DefinitionError, match="not a Reducer"):
         Workflow("w").coordination(reduce=wrong, **settings())
@@ -152,7 +152,7 @@ def test_what_is_no_reducer_no_phase_or_no_type_is_refused_in_words() -> None:
         Workflow("w").immediate(**settings())(unresolved)
 
 
-def test_cycles_are_refused_and_named() -> None:
+def test_cycles_are_rejected_and_named() -> None:
     workflow = Workflow("w")
     workflow.immediate(**settings(name="a", after=["b"]))(whole)
     workflow.immediate(**settings(name="b", after=["c"]))(whole)
@@ -169,7 +169,7 @@ def test_a_dependency_may_point_forward_as_long_as_there_is_no_cycle() -> None:
     assert workflow.compile().phases[0].dependencies == (1,)
 
 
-def test_two_phases_of_one_name_are_refused() -> None:
+def test_two_phases_of_one_name_are_rejected() -> None:
     workflow = Workflow("w")
     workflow.immediate(**settings())(whole)
     with pytest.raises(DefinitionError, match="another phase has this name"):
@@ -184,7 +184,7 @@ def test_a_phase_of_another_workflow_is_no_dependency() -> None:
         workflow.compile()
 
 
-def test_handlers_must_be_async_and_say_what_they_return() -> None:
+def test_handlers_must_be_async_and_annotate_their_return_type() -> None:
     def plain(ctx: Context) -> int:
         return 1
 
@@ -224,7 +224,7 @@ def test_each_kind_of_phase_compiles_to_what_its_type_needs() -> None:
     assert aggregation.dependencies == (0, 2)
 
 
-def test_what_is_said_of_failures_and_triggers_compiles_to_options() -> None:
+def test_failure_and_trigger_settings_compile_to_options() -> None:
     workflow = Workflow("w", timeout=timedelta(hours=1))
     avs = "0x" + "fa" * 20
     workflow.immediate(**settings(name="tries", attempts=3, on_failure="continue", avs=avs))(whole)
@@ -260,7 +260,7 @@ def test_any_option_makes_another_definition(changed: WorkflowDefinition) -> Non
     assert definition_hash(changed) != definition_hash(plain)
 
 
-def test_any_stake_is_said_in_a_word_and_only_where_it_may_be() -> None:
+def test_any_stake_needs_its_keyword_and_is_allowed_only_where_supported() -> None:
     workflow = Workflow("w")
     workflow.continuous(**settings(threshold="none"), interval=20, reduce=stake_weighted_median)(whole)
     assert workflow.compile().phases[0].consensus_threshold == 0
@@ -268,12 +268,12 @@ def test_any_stake_is_said_in_a_word_and_only_where_it_may_be() -> None:
         compiled(threshold="none")
 
 
-def test_a_fallback_that_is_no_phase_of_the_workflow_is_refused() -> None:
+def test_a_fallback_that_is_no_phase_of_the_workflow_is_rejected() -> None:
     with pytest.raises(DefinitionError, match="'nobody'"):
         compiled(on_failure="nobody")
 
 
-def test_a_fallback_s_result_is_of_the_phase_s_type() -> None:
+def test_a_fallbacks_result_is_of_the_phases_type() -> None:
     async def text(ctx: Context) -> str:
         return "x"
 

@@ -210,7 +210,7 @@ def test_a_branch_on_a_result_should_name_it_lest_a_late_handler_be_skipped() ->
 MISSING = [("result_may_be_missing", "reader")]
 
 
-def test_a_result_that_may_be_missing_must_be_asked_for_before_it_is_read() -> None:
+def test_optional_result_must_be_checked_before_it_is_read() -> None:
     workflow = Workflow("w")
     maybe = unsure(workflow)
 
@@ -286,7 +286,7 @@ def test_a_fallback_that_the_workflow_goes_on_without_leaves_no_result_either() 
     assert warnings(workflow) == MISSING
 
 
-def test_whoever_asks_first_or_expects_the_error_or_does_not_read_is_left_in_peace() -> None:
+def test_checked_caught_or_unread_optional_result_gets_no_warning() -> None:
     workflow = Workflow("w")
     maybe = unsure(workflow)
 
@@ -320,7 +320,7 @@ def _read_if_there(ctx: Context, phase: Phase[int]) -> int:
 
 
 @pytest.mark.parametrize(("helper", "expected"), [(_read, MISSING), (_read_if_there, [])])
-def test_a_handler_s_helpers_are_looked_at_too(helper: object, expected: object) -> None:
+def test_a_handlers_helpers_are_looked_at_too(helper: object, expected: object) -> None:
     workflow = Workflow("w")
     maybe = unsure(workflow)
     if helper is _read:
@@ -470,7 +470,7 @@ def test_a_finding_says_which_phase_it_is_about() -> None:
         ),
     ],
 )
-def test_a_reducer_that_cannot_take_the_handler_s_values_is_named(
+def test_a_reducer_that_cannot_take_the_handlers_values_is_named(
     returns: type, rule: Reducer[Any], why: str
 ) -> None:
     async def observe(ctx: Context) -> Any:

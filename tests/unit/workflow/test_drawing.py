@@ -133,7 +133,7 @@ def test_a_phase_whose_long_results_are_stored_by_hash_is_marked() -> None:
     assert node.lines[-1] == "long results stored by hash"
 
 
-def test_a_phase_s_type_set_threshold_timeout_ticks_attempts_and_condition_are_said() -> None:
+def test_a_phases_type_set_threshold_timeout_ticks_attempts_and_condition_are_said() -> None:
     said = {node.name: node.lines for node in build_drawing(watching()).nodes}
     assert said == {
         "prices": ("CONTINUOUS, set 1", "any stake, 1 h", "12 ticks, each 5 min"),
@@ -254,7 +254,7 @@ def drawn(text: str) -> Drawn:
     )
 
 
-def test_the_svg_shows_every_phase_with_all_that_is_said_and_every_way() -> None:
+def test_svg_shows_every_phase_with_its_details_and_every_edge() -> None:
     found = drawn(render_svg(watching()))
     nodes = build_drawing(watching()).nodes
     assert {index: " ".join(lines) for index, lines in found.texts.items()} == {
@@ -289,7 +289,7 @@ def _visible(name: str) -> str:
 
 
 @pytest.mark.parametrize("odd", ["\x00", "\x1f", "\ud800", "\ufffe", "\uffff"], ids=ascii)
-def test_what_xml_can_not_hold_has_a_stand_in(odd: str) -> None:
+def test_characters_invalid_in_xml_are_replaced(odd: str) -> None:
     found = drawn(render_svg(WorkflowDefinition(f"a{odd}b", (phase("only"),))))
     assert found.titles[0] == "a\N{REPLACEMENT CHARACTER}b"
 
@@ -301,7 +301,7 @@ def test_a_long_name_is_broken_into_lines_that_fit_and_loses_no_letter(name: str
     assert all(len(line) + line.count("界") <= MAX_CELLS for line in lines)
 
 
-def test_a_name_s_mark_up_is_text() -> None:
+def test_a_names_mark_up_is_text() -> None:
     name = '</text><script>alert("&amp;")</script>'
     found = render_svg(WorkflowDefinition(name, (phase(name),)))
     assert "<script" not in found
@@ -369,7 +369,7 @@ def _overlap(one: Box, other: Box) -> bool:
 
 
 @given(definitions())
-def test_every_way_goes_from_a_phase_s_bottom_to_another_s_top_and_runs_past_the_boxes_between(
+def test_every_way_goes_from_a_phases_bottom_to_anothers_top_and_runs_past_the_boxes_between(
     definition: WorkflowDefinition,
 ) -> None:
     layout = laid_out(definition)

@@ -154,7 +154,7 @@ def test_dependents_become_startable_when_all_they_depend_on_has_completed() -> 
     assert startable_phases(execution, definition) == (2,)
 
 
-def test_timed_out_is_computed_from_the_chain_s_clock() -> None:
+def test_timed_out_is_computed_from_the_chains_clock() -> None:
     phase = folded(began(), opened(0)).executions[samples.EXECUTION].phase(PhaseIndex(0))
     assert status_at(phase, samples.DEADLINE) is PhaseStatus.ACTIVE
     assert status_at(phase, ChainTime(samples.DEADLINE + 1)) is PhaseStatus.TIMED_OUT
@@ -174,7 +174,7 @@ def test_a_phase_that_waits_takes_no_result_until_it_is_triggered() -> None:
     assert after.started == replace(opened(0), inputs_hash=TRIGGERED)
 
 
-def test_what_opened_a_gate_stays_among_the_inputs_of_the_next_attempt() -> None:
+def test_trigger_data_stays_among_the_next_attempts_inputs() -> None:
     again = replace(opened(0), attempt=TWO, inputs_hash=TRIGGERED)
     phase = execution_of(waiting(0), triggered(0), timed_out(0), again).phase(A)
     assert (phase.status, phase.trigger_data, phase.started) == (PhaseStatus.ACTIVE, b"data", again)
@@ -221,7 +221,7 @@ def test_a_fallback_resolves_whom_it_stands_in_for_with_its_own_result() -> None
     assert done.phase(A).status is PhaseStatus.TIMED_OUT, "it stays what it is"
 
 
-def test_a_fallback_s_fallback_resolves_the_whole_chain() -> None:
+def test_a_fallbacks_fallback_resolves_the_whole_chain() -> None:
     falls = (opened(0), timed_out(0), fell_back(0, 1), failed(1), fell_back(1, 2), opened(2))
     assert not execution_of(*falls).is_resolved(A)
     for ending, result in (((completed(2, b"last"),), b"last"), ((timed_out(2), given_up(2)), None)):
@@ -230,7 +230,7 @@ def test_a_fallback_s_fallback_resolves_the_whole_chain() -> None:
         assert done.results((A, B, C)) == ((A, result), (B, result), (C, result))
 
 
-def test_a_fallback_starts_in_another_phase_s_place_and_never_by_itself() -> None:
+def test_a_fallback_starts_in_another_phases_place_and_never_by_itself() -> None:
     definition = WorkflowDefinition(
         "w",
         (
@@ -357,7 +357,7 @@ def test_of_executions_with_much_data_fewer_are_remembered() -> None:
     assert history.events.keys() == history.executions.keys()
 
 
-def test_a_rewind_further_than_is_remembered_is_refused() -> None:
+def test_a_rewind_further_than_is_remembered_is_rejected() -> None:
     history = folded(began())
     other = ExecutionId(b"\x01" * 32)
     history.add(BlockNumber(MAX_REWIND_BLOCKS + 1), began(other))

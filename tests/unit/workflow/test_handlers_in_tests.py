@@ -67,7 +67,7 @@ def test_a_test_sees_that_a_reducer_gives_what_nobody_can_sign() -> None:
         agreed(agree, [(4_200, 1), (4_202, 1)])
 
 
-def test_authors_may_say_the_type_of_what_they_make() -> None:
+def test_authors_may_annotate_their_result_types() -> None:
     assert Series[int](2, {}).missed == (1, 2)
     assert Weighed[int](5, StakeWeight(1)) == Weighed(5, StakeWeight(1))
     assert Reducer[int]("first/1", lambda seen: seen[0].value).reduce([Weighed(5, StakeWeight(1))]) == 5

@@ -56,7 +56,7 @@ def test_the_definition_says_that_a_stream_is_keyed_also_in_a_release(max_keys: 
         ({"max_keys": MAX_KEYS + 1}, "must be 1 to 2000"),
     ],
 )
-def test_invalid_options_are_refused(options: dict[str, Any], message: str) -> None:
+def test_invalid_options_are_rejected(options: dict[str, Any], message: str) -> None:
     with pytest.raises(DefinitionError, match=message):
         perps(**options)
 

@@ -28,7 +28,7 @@ def verifies(proof: Sequence[bytes], root: bytes, value: bytes) -> bool:
 
 
 @given(VALUES)
-def test_every_value_s_proof_verifies(values: list[bytes]) -> None:
+def test_every_values_proof_verifies(values: list[bytes]) -> None:
     root = merkle_root_of(values)
     assert len(root) == 32
     assert all(verifies(merkle_proof(values, value), root, value) for value in values)
@@ -85,7 +85,7 @@ def test_the_reducer_takes_every_observed_value_once_per_operator() -> None:
     assert merkle_root.reduce(observations) == merkle_root_of([b"a", b"b", b"b"])
 
 
-def test_roots_and_proofs_are_openzeppelin_s() -> None:
+def test_roots_and_proofs_are_openzeppelins() -> None:
     """Made with npm @openzeppelin/merkle-tree 1.0.8: `StandardMerkleTree.of(rows, ["uint256", "uint256"])`."""
     rows = [encode(["uint256", "uint256"], [number, 10 * number]) for number in range(1, 6)]
     assert merkle_root_of(rows).hex() == "fb0fdb5b1a132264466b3f8ce134ea1c3a98593e3e9508ca95d4b9a00298fed1"

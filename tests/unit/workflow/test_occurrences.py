@@ -66,7 +66,7 @@ HOURLY = replace(build_schedule("1h"), first_at=START + HOUR)
         (replace(HOURLY, catch_up_s=60, ends_at=START + 3 * HOUR), 1, 10, NextOccurrence(None)),
     ],
 )
-def test_what_was_late_is_made_up_for_as_far_as_the_terms_say(
+def test_late_occurrences_are_caught_up_within_the_terms(
     terms: Schedule, since: int, now: float, expected: NextOccurrence
 ) -> None:
     assert terms.runs in (0, UNLIMITED_RUNS)

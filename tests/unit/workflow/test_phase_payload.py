@@ -64,7 +64,7 @@ def test_a_phase_comes_back_as_it_was(phase: PhasePayload) -> None:
 
 
 @given(phases)
-def test_anybody_s_abi_library_reads_it(phase: PhasePayload) -> None:
+def test_anybodys_abi_library_reads_it(phase: PhasePayload) -> None:
     fields = eth_abi_decode(PAYLOAD_ABI, phase.encode()[9:])
     assert fields[2:7] == (
         phase.phase_index,
@@ -82,7 +82,7 @@ def test_anybody_s_abi_library_reads_it(phase: PhasePayload) -> None:
 
 
 @given(st.binary(max_size=200) | st.binary(max_size=200).map(lambda data: MAGIC + b"\x01" + data))
-def test_garbage_is_refused(data: bytes) -> None:
+def test_garbage_is_rejected(data: bytes) -> None:
     with pytest.raises(ValueError):
         PhasePayload.decode(data)
 
@@ -104,7 +104,7 @@ def test_a_later_version_is_told_from_garbage() -> None:
         PhasePayload.decode(MAGIC)
 
 
-def test_data_without_a_trigger_is_refused() -> None:
+def test_data_without_a_trigger_is_rejected() -> None:
     with_data = bytearray(replace(EXAMPLE, trigger_data=b"x").encode())
     flag = 9 + 13 * 32 + 31
     assert with_data[flag] == 1

@@ -102,7 +102,7 @@ def test_in_whatever_order_observations_come_the_bytes_are_the_same(
 
 
 @given(st.data(), st.sampled_from(CASES))
-def test_whoever_has_no_stake_has_no_say(
+def test_operator_without_stake_has_no_influence(
     data: st.DataObject, case: tuple[Reducer[Any], st.SearchStrategy[Any]]
 ) -> None:
     rule, values = case
@@ -135,7 +135,7 @@ def test_of_one_observation_its_value_is_agreed_on(rule: Reducer[Any], value: ob
 
 
 @given(st.data(), st.sampled_from([case for case in CASES if case[0].name in BY_STAKE]))
-def test_spreading_one_s_stake_over_several_operators_changes_nothing(
+def test_spreading_ones_stake_over_several_operators_changes_nothing(
     data: st.DataObject, case: tuple[Reducer[Any], st.SearchStrategy[Any]]
 ) -> None:
     rule, values = case
@@ -150,7 +150,7 @@ def test_names_differ_so_that_rules_cannot_be_confused_on_chain() -> None:
     assert {rule.name for rule in RULES} >= {"sum", "mean", "minimum", "maximum", "weighted_vote(5000,6000)"}
 
 
-def test_an_author_s_own_rule_is_a_reducer_of_that_name() -> None:
+def test_an_authors_own_rule_is_a_reducer_of_that_name() -> None:
     @reducer("first/1")
     def first(observations: Sequence[Weighed[int]]) -> int:
         return min(observation.value for observation in observations)
@@ -225,7 +225,7 @@ def test_a_majority_is_never_what_only_a_minority_observed(
 
 
 @given(weighed(INTEGERS), st.sampled_from([median, stake_weighted_median, mode, minimum, maximum]))
-def test_a_rule_that_chooses_gives_what_somebody_observed(
+def test_selecting_reducer_returns_an_observed_value(
     observations: list[Weighed[int]], rule: Reducer[int]
 ) -> None:
     assert rule.reduce(observations) in {observation.value for observation in observations}
@@ -254,7 +254,7 @@ def test_of_two_middle_values_a_median_is_the_lower() -> None:
     assert stake_weighted_median.reduce(seen((4, 5), (2, 5))) == 2
 
 
-def test_identical_refuses_disagreement() -> None:
+def test_identical_rejects_disagreement() -> None:
     same = seen((b"a", 1), (b"a", 2))
     assert identical.reduce(same) == b"a"
     with pytest.raises(ValueError, match="2 different"):

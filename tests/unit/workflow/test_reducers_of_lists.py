@@ -36,7 +36,7 @@ def test_sets_are_sorted_as_their_items_are() -> None:
     assert intersection.reduce(seen([b"\x02", b"\x01"], [b"\x01", b"\x02"])) == [b"\x01", b"\x02"]
 
 
-def test_what_one_operator_leaves_out_is_not_common_and_nothing_may_be() -> None:
+def test_intersection_drops_items_that_any_operator_omits_and_may_be_empty() -> None:
     assert intersection.reduce(seen([1, 2], [2, 3], [2])) == [2]
     assert intersection.reduce(seen([1], [2])) == []
     assert union.reduce(seen([], [])) == []
@@ -44,7 +44,7 @@ def test_what_one_operator_leaves_out_is_not_common_and_nothing_may_be() -> None
 
 @given(LISTS)
 @example([[1, 1, 0, 1], [1, 1, 0]])  # The longer one seems to stand first, too.
-def test_concatenation_keeps_every_item_and_each_list_s_own_order(lists: list[list[Any]]) -> None:
+def test_concatenation_keeps_every_item_and_each_lists_own_order(lists: list[list[Any]]) -> None:
     joined = concatenation.reduce(seen(*lists))
     assert any(joined == [item for items in order for item in items] for order in permutations(lists))
 
@@ -59,7 +59,7 @@ def test_concatenation_goes_by_the_encoded_bytes() -> None:
     ]
 
 
-def test_what_has_no_ends_to_join_is_refused() -> None:
+def test_concatenation_rejects_non_sequences() -> None:
     for value in (1, True):
         with pytest.raises(ValueError, match="cannot be concatenated"):
             concatenation.reduce(seen(value))

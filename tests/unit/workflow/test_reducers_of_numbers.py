@@ -73,7 +73,7 @@ def test_the_plain_mean_counts_heads_and_the_weighted_one_stake() -> None:
 
 
 @given(observations)
-def test_a_sum_is_right_or_refused(given_values: list[Weighed[int]]) -> None:
+def test_a_sum_is_right_or_rejected(given_values: list[Weighed[int]]) -> None:
     expected = sum(observation.value for observation in given_values)
     if SMALLEST <= expected <= LARGEST:
         assert total.reduce(given_values) == expected

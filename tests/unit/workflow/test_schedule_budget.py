@@ -30,7 +30,7 @@ def test_a_rhythm_is_so_many_a_day(when: str, a_day: float) -> None:
     assert occurrences_per_day(build_schedule(when)) == pytest.approx(a_day, rel=0.01)
 
 
-def test_what_was_spent_of_late_tells_how_long_the_rest_lasts() -> None:
+def test_recent_spending_predicts_how_long_the_balance_lasts() -> None:
     # 300 in one and a half days: 200 a day.
     spent = RecentSpending(20_000, 100, 19_999, 200)
     assert estimate_depletion_time(1_000, spent, LIMIT, NOON, 0) == NOON + 5 * DAY_S
@@ -50,7 +50,7 @@ def test_the_first_start_of_a_long_stream_is_spread_over_its_days() -> None:
     assert estimate_depletion_time(1_000, spent, LIMIT, NOON, 0, 3_600) == NOON + 2 * DAY_S
 
 
-def test_it_spends_no_more_than_a_day_s_limit() -> None:
+def test_it_spends_no_more_than_a_days_limit() -> None:
     assert estimate_depletion_time(1_000, RecentSpending(), 100, NOON, 500) == NOON + 10 * DAY_S
 
 

@@ -37,7 +37,7 @@ def test_a_cron_expression_names_minutes_in_utc() -> None:
         ("30 8 L * *", "30 8 L * *"),
     ],
 )
-def test_names_of_cron_and_the_month_s_last_day(written: str, expression: str) -> None:
+def test_names_of_cron_and_the_months_last_day(written: str, expression: str) -> None:
     made = build_schedule(written)
     assert (made.when, made.interval_s, str(made.cron)) == (written, 0, expression)
 
@@ -65,7 +65,7 @@ def test_names_of_cron_and_the_month_s_last_day(written: str, expression: str) -
         ("0 0 12 ? * 2", "weekdays by name"),
     ],
 )
-def test_what_is_no_schedule_is_refused_with_the_cause(written: str | int, says: str) -> None:
+def test_invalid_schedule_is_rejected_with_the_cause(written: str | int, says: str) -> None:
     with pytest.raises(DefinitionError, match=says):
         build_schedule(written)
 

@@ -55,7 +55,7 @@ SCHEDULES = st.builds(
 # ── The value ─────────────────────────────────────────────────────────────────────────────────────────
 
 
-def test_a_series_tells_what_was_certified_and_what_missed() -> None:
+def test_series_reports_certified_and_missed_ticks() -> None:
     seen = Series(5, {Tick(4): 40, Tick(1): 10})
     assert list(seen) == [(1, 10), (4, 40)]
     assert list(seen.values) == [1, 4]
@@ -89,7 +89,7 @@ def test_certified_and_missed_ticks_are_all_ticks(seen: Series[bytes]) -> None:
         (0, {}, True),
     ],
 )
-def test_a_series_that_cannot_be_is_refused(ticks: int, values: dict[Tick, int], stopped: bool) -> None:
+def test_a_series_that_cannot_be_is_rejected(ticks: int, values: dict[Tick, int], stopped: bool) -> None:
     with pytest.raises(ValueError, match="series"):
         Series(ticks, values, stopped)
 
@@ -129,7 +129,7 @@ def test_series_that_differ_in_anything_are_not_equal() -> None:
 
 
 @given(RAW)
-def test_a_series_is_what_a_contract_s_abi_decode_takes_and_comes_back(seen: Series[bytes]) -> None:
+def test_series_encoding_matches_abi_decode_and_round_trips(seen: Series[bytes]) -> None:
     bitmap = sum(2 ** (tick - 1) for tick in seen.values)
     values = [value for _, value in seen]
     data = encode_series(seen)
@@ -152,7 +152,7 @@ def test_a_series_is_what_a_contract_s_abi_decode_takes_and_comes_back(seen: Ser
         (MAX_TICKS, 1, False, 2**255, [b"x"]),
     ],
 )
-def test_bytes_of_no_series_are_refused(fields: tuple[Any, ...]) -> None:
+def test_bytes_of_no_series_are_rejected(fields: tuple[Any, ...]) -> None:
     with pytest.raises(ValueError):
         decode_series(abi_library_encode(SERIES_ABI, fields))
 
@@ -200,7 +200,7 @@ def test_a_series_of_any_values_is_the_raw_series_of_their_bytes(
     assert series_codec(kind).decode(data) == seen
 
 
-def test_a_series_with_a_value_of_another_type_is_refused_both_ways() -> None:
+def test_a_series_with_a_value_of_another_type_is_rejected_both_ways() -> None:
     with pytest.raises(ValueError, match="one 32-byte word"):
         series_codec(INT).decode(encode_series(Series(1, {Tick(1): b"text"})))
     for wrong in (Series(1, {Tick(1): "text"}), {1: 2}, [1]):
@@ -225,14 +225,14 @@ def test_the_longest_series_of_integers_fits_a_result() -> None:
 
 
 @given(st.booleans(), st.binary(max_size=50))
-def test_a_tick_s_value_is_a_flag_and_the_value_s_bytes(stop: bool, value: bytes) -> None:
+def test_a_ticks_value_is_a_flag_and_the_values_bytes(stop: bool, value: bytes) -> None:
     data = TickValue(stop, value).encode()
     assert data == (b"\x01" if stop else b"\x00") + value
     assert TickValue.decode(data) == TickValue(stop, value)
 
 
 @pytest.mark.parametrize("data", [b"", b"\x02", b"\x02value", b"\xff"])
-def test_any_other_flag_is_refused(data: bytes) -> None:
+def test_any_other_flag_is_rejected(data: bytes) -> None:
     with pytest.raises(ValueError, match="stop flag byte of 0 or 1"):
         TickValue.decode(data)
 
@@ -316,7 +316,7 @@ def test_no_tick_is_due_before_the_start_and_the_last_stays_the_last(
     assert schedule.tick_at(schedule.last_window_end + away + schedule.interval_s) == schedule.tick_count
 
 
-def test_each_change_is_told_in_turn_until_the_last_tick_is_over() -> None:
+def test_next_transition_time_yields_each_change_until_the_last_tick_ends() -> None:
     schedule, now, changes = TickSchedule(100, 10, 3, 200), 99.5, list[int]()
     while (change := schedule.next_transition_time(now)) is not None:
         changes.append(change)
@@ -337,7 +337,7 @@ def test_a_deadline_cut_short_leaves_out_the_ticks_that_are_due_from_then_on() -
 
 
 @pytest.mark.parametrize(("interval_s", "updates"), [(0, 1), (-5, 1), (10, -1), (10, MAX_TICKS + 1)])
-def test_a_schedule_that_cannot_be_is_refused(interval_s: int, updates: int) -> None:
+def test_a_schedule_that_cannot_be_is_rejected(interval_s: int, updates: int) -> None:
     with pytest.raises(ValueError):
         TickSchedule(0, interval_s, updates, 100)
 
@@ -345,7 +345,7 @@ def test_a_schedule_that_cannot_be_is_refused(interval_s: int, updates: int) -> 
 # ── The phase's metadata ──────────────────────────────────────────────────────────────────────────────
 
 
-def test_the_metadata_of_interval_and_updates_is_the_seed_s() -> None:
+def test_the_metadata_of_interval_and_updates_is_the_seeds() -> None:
     seed = load("seed_workflow_encodings")["continuous_metadata"]
     data = raw(seed["encoded"])
     plan = ContinuousPlan(seed["updateInterval"], seed["requiredUpdates"], "stake_weighted_median")
@@ -381,13 +381,13 @@ def test_metadata_comes_back_and_begins_with_the_same_two_words(
         abi_library_encode(["uint256", "uint256", "bytes"], [300, 12, b"\xff"]),
     ],
 )
-def test_other_metadata_is_refused(metadata: bytes) -> None:
+def test_other_metadata_is_rejected(metadata: bytes) -> None:
     with pytest.raises(ValueError):
         decode_continuous_metadata(metadata)
 
 
 @pytest.mark.parametrize(("interval_s", "updates"), [(-1, 1), (1, -1), (2**256, 1), (True, 1)])
-def test_what_is_no_uint256_is_not_encoded(interval_s: int, updates: int) -> None:
+def test_value_outside_uint256_is_not_encoded(interval_s: int, updates: int) -> None:
     with pytest.raises(ValueError):
         encode_continuous_metadata(interval_s, updates, "mode")
 

@@ -58,7 +58,7 @@ def test_a_real_contract_parses_to_what_the_compiler_reports() -> None:
     assert set(parse_declarations(path.read_text())) == set(read_declarations(compiled))
 
 
-def test_a_keyword_is_an_ordinary_name_in_foundry_s_notation() -> None:
+def test_a_keyword_is_an_ordinary_name_in_foundrys_notation() -> None:
     names = [
         each.name for each in parse_declarations("receive(uint)\nerror()(bool)\ntype()(uint8)\nfallback()")
     ]

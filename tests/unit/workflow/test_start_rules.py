@@ -49,7 +49,7 @@ def test_without_an_amount_schedules_of_the_first_release_will_do() -> None:
         ("Moved(uint256)", -1, "-1 is not a value of type uint256"),
     ],
 )
-def test_an_amount_that_no_event_can_have_is_refused(event: str, at_least: int, says: str) -> None:
+def test_an_amount_that_no_event_can_have_is_rejected(event: str, at_least: int, says: str) -> None:
     with pytest.raises(DefinitionError, match=says):
         Workflow("desk").on_event(TOKEN, event, at_least=at_least)
 

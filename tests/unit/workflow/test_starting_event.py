@@ -71,6 +71,6 @@ def test_indexed_arguments_may_stand_anywhere() -> None:
 @pytest.mark.parametrize(
     "signature", ["Transfer(address,uint256,address)", "Transfer(address,address,uint256 indexed)"]
 )
-def test_another_signature_is_refused(signature: str) -> None:
+def test_another_signature_is_rejected(signature: str) -> None:
     with pytest.raises(ValueError, match=r"signature|indexed"):
         transfer().args(signature)

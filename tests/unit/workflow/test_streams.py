@@ -92,7 +92,7 @@ def test_a_feed_needs_a_stream_and_a_rule(options: Any, words: str) -> None:
         ("1%", "an hour", "write `or_older_than` as"),
     ],
 )
-def test_a_rule_that_can_t_be_meant_is_refused(share: Any, age: Any, words: str) -> None:
+def test_a_rule_that_cannot_be_meant_is_rejected(share: Any, age: Any, words: str) -> None:
     with pytest.raises(DefinitionError, match=words):
         moved_by(share, or_older_than=age)
 
@@ -161,7 +161,7 @@ def test_state_machines_of_all_releases_see_one_update() -> None:
     assert (plan.reducer, plan.keeps_latest) == ("stake_weighted_median", True)
 
 
-def test_a_reducer_can_t_pass_for_a_stream() -> None:
+def test_a_reducer_cannot_pass_for_a_stream() -> None:
     with pytest.raises(ValueError, match="can't begin with"):
         encode_continuous_metadata(1, 1, "keep=latest median")
 
@@ -174,7 +174,7 @@ def test_a_reducer_can_t_pass_for_a_stream() -> None:
         ({"after": ["other"]}, "can't wait for others"),
     ],
 )
-def test_what_a_stream_can_t_have_is_refused_with_its_cause(options: dict[str, Any], says: str) -> None:
+def test_unsupported_stream_option_is_rejected_with_its_cause(options: dict[str, Any], says: str) -> None:
     with pytest.raises(DefinitionError, match=says):
         ticker(**options)
 
@@ -210,7 +210,7 @@ def test_a_value_is_read_as_it_was_written(value: StreamValue) -> None:
 
 
 @given(st.binary(max_size=40))
-def test_no_bytes_are_both_a_stream_s_value_and_another_tick_s(data: bytes) -> None:
+def test_no_bytes_are_both_a_streams_value_and_another_ticks(data: bytes) -> None:
     def is_read(decode: Any) -> bool:
         try:
             return bool(decode(data).encode() == data)

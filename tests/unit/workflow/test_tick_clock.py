@@ -26,7 +26,7 @@ def test_a_right_clock_tells_the_time_between_blocks() -> None:
 
 
 @pytest.mark.parametrize("ahead_s", [-HOUR_S, HOUR_S])
-def test_a_clock_that_is_far_off_is_replaced_by_the_chain_s(ahead_s: float) -> None:
+def test_a_clock_that_is_far_off_is_replaced_by_the_chains(ahead_s: float) -> None:
     assert set(errors_s(ahead_s)) == {-SEEN_AFTER_S}
 
 

@@ -87,7 +87,7 @@ def signed(*signers: Address) -> list[bytes]:
 
 
 @given(chances)
-def test_any_data_gives_a_boolean_or_is_refused_as_malformed(chance: Random) -> None:
+def test_any_data_gives_a_boolean_or_is_rejected_as_malformed(chance: Random) -> None:
     cases = TriggerCases(chance)
     condition, facts = cases.condition(), cases.facts()
     for data in (b"", cases.corrupted(cases.data(condition, facts)), chance.randbytes(96)):
@@ -201,7 +201,7 @@ def test_enough_listed_signers_in_order_approve() -> None:
     assert not judged(MultiSig(three, 1), b"")
 
 
-def test_an_approval_out_of_order_twice_or_by_a_stranger_spoils_all() -> None:
+def test_an_approval_out_of_order_twice_or_by_a_third_party_spoils_all() -> None:
     condition = MultiSig(SIGNERS[:3], 1)
     for signers in ((1, 0), (0, 0), (0, 4), (0, 1, 2, 3)):
         assert not judged(condition, parts(*signed(*(SIGNERS[n] for n in signers))))
@@ -229,7 +229,7 @@ def test_more_signatures_than_there_can_be_signers_are_malformed() -> None:
 # ── Events ────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def test_a_log_matches_by_its_emitter_and_at_least_the_filter_s_topics() -> None:
+def test_a_log_matches_by_its_emitter_and_at_least_the_filters_topics() -> None:
     filtered = ChainEvent(EMITTER, (TOPICS[0], bytes(32), TOPICS[2]))
     assert judged(filtered, encode_log(EMITTER, TOPICS, b""))
     assert judged(filtered, encode_log(EMITTER, (TOPICS[0], bytes(32), TOPICS[2], TOPICS[1]), b"data"))
@@ -275,7 +275,7 @@ def test_each_child_has_its_own_data_and_none_has_more() -> None:
 # ── Watching ──────────────────────────────────────────────────────────────────────────────────────────
 
 
-def test_what_was_found_goes_to_every_leaf_that_reads_it() -> None:
+def test_observed_data_reaches_every_leaf_that_reads_it() -> None:
     watched, other = ChainEvent(EMITTER, TOPICS[:1]), ChainEvent(EMITTER, TOPICS[1:])
     log = encode_log(EMITTER, TOPICS, b"")
     logs: dict[ChainEvent, bytes | None] = {watched: log, other: None}
@@ -297,7 +297,7 @@ def test_what_was_found_goes_to_every_leaf_that_reads_it() -> None:
 
 
 @given(chances)
-def test_what_was_found_is_never_malformed(chance: Random) -> None:
+def test_built_trigger_data_is_never_malformed(chance: Random) -> None:
     cases = TriggerCases(chance)
     condition, facts = cases.condition(), cases.facts()
     for value in (None, cases.word(5_000)):
@@ -307,7 +307,7 @@ def test_what_was_found_is_never_malformed(chance: Random) -> None:
         assert judged(condition, data, facts) in (True, False)
 
 
-def test_surplus_and_disorder_spoil_no_approvals_if_it_is_known_whose_they_are() -> None:
+def test_surplus_or_unsorted_approvals_are_accepted_if_signers_are_known() -> None:
     one, two = approved_by(*SIGNERS[:2]), approved_by(SIGNERS[3], SIGNERS[1], required=2)
     condition = all_of(one, two)
     gathered = [*signed(SIGNERS[3], SIGNERS[5], SIGNERS[1], SIGNERS[0], SIGNERS[1]), bytes(65)]

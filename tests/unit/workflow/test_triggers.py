@@ -147,7 +147,7 @@ def test_each_type_is_what_the_abi_library_makes_of_it(
     assert decode(encoded, DEPENDENCIES) == condition
 
 
-def test_a_not_s_params_are_the_other_condition_itself() -> None:
+def test_a_nots_params_are_the_other_condition_itself() -> None:
     assert encode(not_(at_block(9))) == reference(["uint8", "bytes"], [11, encode(at_block(9))])
     assert decode(nested(1, NONE), ()) == Not(always())
 
@@ -161,7 +161,7 @@ def test_every_condition_comes_back_from_its_bytes(chance: Random) -> None:
 
 
 @given(chances, st.binary())
-def test_any_bytes_are_one_condition_s_own_or_refused_by_a_rule(chance: Random, noise: bytes) -> None:
+def test_any_bytes_are_one_conditions_own_or_rejected_by_a_rule(chance: Random, noise: bytes) -> None:
     cases = TriggerCases(chance)
     data = chance.choice((noise, cases.invalid_condition(), cases.corrupted(encode(cases.condition()))))
     try:
@@ -235,7 +235,7 @@ def test_every_limit_itself_is_allowed(encoded: bytes) -> None:
         ("TriggerUnknownType", children(9, envelope(12, b""), encode(result_equals(1, 0)))),
     ],
 )
-def test_each_rule_refuses_by_its_name(rule: str, encoded: bytes) -> None:
+def test_each_rule_rejects_by_its_name(rule: str, encoded: bytes) -> None:
     for wrapped in (encoded, envelope(11, encoded), children(10, NONE, encoded)):
         if rule in ("TriggerTooLarge", "TriggerTooDeep", "TriggerTooManyConditions") and wrapped != encoded:
             continue
@@ -244,7 +244,7 @@ def test_each_rule_refuses_by_its_name(rule: str, encoded: bytes) -> None:
         assert refusal.value.rule == rule
 
 
-def test_a_refusal_is_the_author_s_and_says_what_to_do() -> None:
+def test_a_rejection_is_the_authors_and_says_what_to_do() -> None:
     with pytest.raises(DefinitionError, match="add that phase to `after`") as refusal:
         decode(encode(result_equals(1, 0)), DEPENDENCIES)
     assert refusal.value.reason is Reason.INVALID_DEFINITION
@@ -296,7 +296,7 @@ def test_a_refusal_is_the_author_s_and_says_what_to_do() -> None:
         ("TriggerTooLarge", lambda: encode(all_of(*[approved_by(*SIGNERS)] * 8))),
     ],
 )
-def test_authors_are_refused_where_they_write(rule: str, make: Any) -> None:
+def test_authors_are_rejected_where_they_write(rule: str, make: Any) -> None:
     with pytest.raises(TriggerError) as refusal:
         make()
     assert refusal.value.rule == rule
@@ -317,7 +317,7 @@ def test_a_time_is_a_second_or_a_moment_with_its_time_zone() -> None:
     assert at_time(datetime(2026, 9, 21, 14, 13, 20, 1, tzinfo=UTC)) == at_time(1_790_000_001)
 
 
-def test_all_who_are_asked_must_approve_if_nothing_else_is_said() -> None:
+def test_all_approvers_are_required_by_default() -> None:
     assert approved_by(ALICE, str(BOB)) == MultiSig((ALICE, BOB), 2)
 
 
@@ -346,7 +346,7 @@ def test_a_filter_for_zero_accepts_only_zero_and_is_never_stored_as_a_wildcard(z
 
 
 @pytest.mark.parametrize("wrong", [b"short", "0xno", 2**256, -(2**255) - 1, 1.5])
-def test_an_argument_that_is_no_topic_is_refused(wrong: Any) -> None:
+def test_an_argument_that_is_no_topic_is_rejected(wrong: Any) -> None:
     with pytest.raises(TriggerError):
         chain_event(ALICE, TRANSFER, wrong)
 
@@ -360,7 +360,7 @@ def test_an_argument_that_is_no_topic_is_refused(wrong: Any) -> None:
         "",
     ],
 )
-def test_what_is_no_event_s_signature_is_refused(signature: str) -> None:
+def test_invalid_event_signature_is_rejected(signature: str) -> None:
     with pytest.raises(TriggerError, match="not an event signature"):
         chain_event(ALICE, signature)
 
@@ -370,7 +370,7 @@ def test_an_event_may_be_written_as_in_its_contract() -> None:
     assert chain_event(ALICE, written, BOB) == chain_event(ALICE, TRANSFER, BOB)
 
 
-def test_a_function_may_look_at_an_event_s_arguments() -> None:
+def test_a_function_may_look_at_an_events_arguments() -> None:
     large = chain_event(ALICE, TRANSFER, None, BOB, where=lambda sender, receiver, amount: amount > 5)
     assert describe_condition(large).endswith("and arguments that the workflow's code accepts")
     with pytest.raises(TriggerError, match="use `where` only in a phase's `when`"):

@@ -16,7 +16,7 @@ from hourglass.workflow.validation import MAX_OPERATOR_SET_ID, MAX_STAKE, valida
     ("rule", "definition"),
     [(rule, violation) for rule, broken in INVALID_DEFINITIONS.items() for violation in broken],
 )
-def test_a_definition_that_breaks_a_rule_is_refused_by_the_rule_s_name(
+def test_a_definition_that_breaks_a_rule_is_rejected_by_the_rules_name(
     rule: str, definition: WorkflowDefinition
 ) -> None:
     with pytest.raises(DefinitionError) as refused:
@@ -38,7 +38,7 @@ def test_a_definition_at_the_limit_is_possible(limit: str) -> None:
         (replace(build_phase_definition("a"), required_stake=-1),),
     ],
 )
-def test_what_no_contract_could_even_be_told_is_refused_without_a_rule_of_its(
+def test_unencodable_definition_is_rejected_without_a_contract_rule(
     phases: tuple[PhaseDefinition, ...],
 ) -> None:
     with pytest.raises(DefinitionError) as refused:
@@ -63,7 +63,7 @@ def test_of_two_broken_rules_the_one_that_the_contract_sees_first_is_told() -> N
             assert refused.value.rule == rule
 
 
-def test_a_refusal_names_the_phase_and_what_is_wrong_with_it() -> None:
+def test_a_rejection_names_the_phase_and_what_is_wrong_with_it() -> None:
     with pytest.raises(DefinitionError, match=r"phase 'b' \(number 1\): its threshold is 10001 basis points"):
         validate(
             definition_of(

@@ -57,7 +57,7 @@ def test_every_value_comes_back_as_it_was(
 
 
 @given(st.data(), st.sampled_from(LISTS))
-def test_lists_are_what_a_contract_s_abi_decode_takes(
+def test_lists_are_what_a_contracts_abi_decode_takes(
     data: st.DataObject, case: tuple[ValueType[Any], st.SearchStrategy[Any]]
 ) -> None:
     kind, values = case
@@ -93,7 +93,7 @@ def test_lists_are_what_a_contract_s_abi_decode_takes(
         (TEXTS, "xy"),
     ],
 )
-def test_a_value_of_another_type_or_range_is_refused(kind: ValueType[Any], value: object) -> None:
+def test_a_value_of_another_type_or_range_is_rejected(kind: ValueType[Any], value: object) -> None:
     with pytest.raises(HandlerError) as caught:
         kind.encode(value)
     assert caught.value.reason is Reason.HANDLER_WRONG_TYPE
@@ -105,7 +105,7 @@ def test_a_handler_may_return_the_operator_that_its_context_names() -> None:
     assert BYTES_LIST.decode(BYTES_LIST.encode([me])) == [me]
 
 
-def test_a_refusal_says_what_came_and_what_was_declared() -> None:
+def test_rejection_names_the_actual_and_the_declared_type() -> None:
     with pytest.raises(HandlerError, match=r"The handler returned tuple, but declares list\[int\]\."):
         INTS.encode((1,))
     with pytest.raises(
@@ -150,7 +150,7 @@ def test_any_bytes_give_a_value_or_a_value_error(data: bytes) -> None:
             continue
 
 
-def test_bytes_that_solidity_would_take_and_encode_never_gives_are_refused() -> None:
+def test_bytes_that_solidity_would_take_and_encode_never_gives_are_rejected() -> None:
     padded = BYTES_LIST.encode([b"x"])[:-1] + b"\x01"
     for other in (padded, INTS.encode([1]) + bytes(32), bytes(31) + b"\x40" + bytes(64)):
         for kind in (INTS, BYTES_LIST):
@@ -173,7 +173,7 @@ def test_a_declared_type_has_its_codec(kind: ValueType[Any]) -> None:
     "declared",
     [None, list, set[int], list[bool], list[list[int]], dict[str, int], tuple[int, ...], "int", {}],
 )
-def test_a_type_without_one_is_refused_with_those_that_have(declared: object) -> None:
+def test_a_type_without_one_is_rejected_with_those_that_have(declared: object) -> None:
     with pytest.raises(DefinitionError) as caught:
         value_type_of(declared, "the handler of phase 'p'")
     assert "the handler of phase 'p' must declare" in caught.value.detail
@@ -181,7 +181,7 @@ def test_a_type_without_one_is_refused_with_those_that_have(declared: object) ->
 
 
 @pytest.mark.parametrize(("declared", "shown"), [(float, "float"), (list[float], "list[float]")])
-def test_floats_are_refused_with_the_reason(declared: object, shown: str) -> None:
+def test_floats_are_rejected_with_the_reason(declared: object, shown: str) -> None:
     with pytest.raises(DefinitionError) as caught:
         value_type_of(declared, "it")
     assert f"it returns {shown}, which two operators may round differently" in caught.value.detail
@@ -192,6 +192,6 @@ def test_an_empty_list_has_the_same_bytes_in_every_list_type() -> None:
 
 
 @pytest.mark.parametrize("value", [None, 1.0, [1.0], [[1]], (1,), {1}])
-def test_what_is_no_value_has_no_bytes(value: object) -> None:
+def test_unsupported_value_cannot_be_encoded(value: object) -> None:
     with pytest.raises(ValueError, match="is not a supported type"):
         encode_by_runtime_type(value)

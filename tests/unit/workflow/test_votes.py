@@ -44,7 +44,7 @@ def test_the_largest_of_three_needs_more_than_half_too() -> None:
         weighted_vote.reduce(votes(("a", 49), ("b", 26), ("c", 25)))
 
 
-def test_who_abstains_counts_towards_nobody() -> None:
+def test_abstention_counts_for_no_choice() -> None:
     assert weighted_vote.reduce(votes(("abstain", 1_000), ("no", 2), ("yes", 1))) == "no"
     with pytest.raises(ValueError, match="everybody abstained"):
         weighted_vote.reduce(votes(("abstain", 3), ("abstain", 4)))
@@ -108,7 +108,7 @@ def test_the_conditions_stand_in_the_name() -> None:
         {"majority_bps": "5000"},
     ],
 )
-def test_conditions_that_make_no_sense_are_refused(conditions: dict[str, Any]) -> None:
+def test_conditions_that_make_no_sense_are_rejected(conditions: dict[str, Any]) -> None:
     with pytest.raises(DefinitionError, match="must be a whole number from"):
         weighted_vote_with(**conditions)
 
@@ -136,13 +136,13 @@ def test_a_spoilt_ballot_counts_as_abstaining(spoilt: list[int]) -> None:
     assert vote_counts(choices=2).reduce(votes(([1], 5), (spoilt, 4))) == [0, 5, 4]
 
 
-def test_stake_that_no_int256_holds_is_refused() -> None:
+def test_stake_that_no_int256_holds_is_rejected() -> None:
     assert vote_counts(choices=1).reduce(votes(([0], 2**255 - 1))) == [2**255 - 1, 0]
     with pytest.raises(ValueError, match="outside the int256 range"):
         vote_counts(choices=1).reduce(votes(([0], 2**255)))
 
 
 @pytest.mark.parametrize("choices", [0, 129, True, 1.0])
-def test_a_number_of_choices_that_makes_no_sense_is_refused(choices: Any) -> None:
+def test_a_number_of_choices_that_makes_no_sense_is_rejected(choices: Any) -> None:
     with pytest.raises(DefinitionError, match="choices must be a whole number from 1 to 128"):
         vote_counts(choices=choices)

@@ -206,7 +206,7 @@ async def test_perform_data_of_2000_bytes_fits_and_a_longer_call_points_to_until
     "value",
     [True, b"data", [None], Call(TARGET, b""), [TARGET.performUpkeep(b""), ON_BASE.performUpkeep(b"")]],
 )
-async def test_a_value_that_no_forwarder_could_call_is_refused(value: Any) -> None:
+async def test_a_value_that_no_forwarder_could_call_is_rejected(value: Any) -> None:
     with pytest.raises(HandlerError) as raised:
         await observe(watch(value))
     assert raised.value.reason is Reason.HANDLER_WRONG_TYPE

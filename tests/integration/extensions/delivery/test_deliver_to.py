@@ -130,6 +130,6 @@ def test_each_chain_has_one_contract() -> None:
 
 
 @pytest.mark.parametrize("wrong", ["the feed", "0x5AAeb6053F3E94C9b9A09f33669435E7Ef1BeAeD"])
-def test_what_is_no_address_is_refused_where_it_is_written(wrong: str) -> None:
+def test_invalid_address_is_rejected_at_its_declaration(wrong: str) -> None:
     with pytest.raises(DefinitionError, match="deliver_to"):
         oracle(wrong, None)

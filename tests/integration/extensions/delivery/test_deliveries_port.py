@@ -178,7 +178,7 @@ def burn(_certified: ReportedResult, _before: Sequence[ReportedResult]) -> None:
     raise ConsumerReverted(b"")
 
 
-async def test_a_result_takes_effect_once_by_whoever_brings_it(scene: Scene) -> None:
+async def test_result_is_delivered_once_by_any_relayer(scene: Scene) -> None:
     deliveries, first = scene.deliveries, scene.first
     assert await deliveries.get_consumer(scene.workflow, FIRST) is None
     assert "NoConsumer" in (await scene.refusal(first)).error
@@ -197,7 +197,7 @@ async def test_a_result_takes_effect_once_by_whoever_brings_it(scene: Scene) -> 
     assert refused.value.reason is Reason.CALL_REFUSED
 
 
-async def test_it_tells_of_starts_results_consumers_and_deliveries_in_order(scene: Scene) -> None:
+async def test_starts_results_consumers_and_deliveries_are_reported_in_order(scene: Scene) -> None:
     deliveries, chain = scene.deliveries, scene.world.chain
     first, feed = await chain.head(), scene.feed
     await scene.name(feed)
@@ -223,7 +223,7 @@ async def test_it_tells_of_starts_results_consumers_and_deliveries_in_order(scen
     assert (log.block, log.topics[3], log.data) == (head.number, bytes(12) + feed, b"")
 
 
-async def test_a_refusal_says_why_and_whether_it_may_pass(scene: Scene) -> None:
+async def test_a_rejection_says_why_and_whether_it_may_pass(scene: Scene) -> None:
     await scene.name(NO_ONE_YET)
     missing = await scene.refusal(scene.first)
     assert missing == DeliveryRefusal(RefusalOutcome.TRY_AGAIN, f"NotAConsumer({str(NO_ONE_YET).lower()})")

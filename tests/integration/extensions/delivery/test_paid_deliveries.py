@@ -104,7 +104,7 @@ async def test_a_deliverer_gets_back_what_it_spent_and_no_more_while_the_creator
     assert allowance == Allowance(MILLI_ETHER * 10, MILLI_ETHER * 10)
 
 
-async def test_the_day_s_budget_counts_what_is_not_paid_back(scene: Scene) -> None:
+async def test_the_days_budget_counts_what_is_not_paid_back(scene: Scene) -> None:
     await scene.provide(MILLI_ETHER * 100, MILLI_ETHER * 10)
     await scene.delivered(TransactionSender(scene.chain, THIRD_PARTY, timeout_s=TIMEOUT_S))
     spending = SpendingLimits(budget=Budget(100 * MILLI_ETHER))
@@ -116,7 +116,7 @@ async def test_the_day_s_budget_counts_what_is_not_paid_back(scene: Scene) -> No
     assert spending.credited_wei == sum(receipt.credited_wei for receipt in receipts)
 
 
-async def test_whoever_delivers_only_what_is_paid_for_waits_until_it_is(scene: Scene) -> None:
+async def test_relayer_that_requires_payment_waits_for_funding(scene: Scene) -> None:
     choosy, arguments = replace(scene.deliveries, only_paid=True), await scene.completed()
     for deposit, per_day in ((0, 0), (MILLI_ETHER * 100, 1_000)):
         await scene.provide(deposit, per_day)

@@ -141,7 +141,7 @@ async def test_a_report_that_a_quorum_has_signed_takes_effect_once(scene: Scene)
     assert again.outcome is RefusalOutcome.DELIVERED
 
 
-async def test_what_the_contract_refuses_is_told_by_name(scene: Scene) -> None:
+async def test_revert_is_reported_by_its_error_name(scene: Scene) -> None:
     report = await scene.report()
     with pytest.raises(ChainError, match=r"ThresholdNotMet\(0, 30, 150, 6667") as caught:
         await scene.prepared(report, await scene.signed(report, 0, 1))

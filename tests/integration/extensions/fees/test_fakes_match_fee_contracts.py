@@ -271,7 +271,7 @@ async def test_only_certified_ticks_that_are_due_are_charged_and_only_once(scene
     assert astuple(await meter.progress(stream))[3:6] == (6, 3, 4), "ticks after the cancellation are free"
 
 
-async def test_a_reorg_undoes_a_refund_and_a_bill_outlives_its_vault_s_removal(scene: Scene) -> None:
+async def test_a_reorg_undoes_a_refund_and_a_bill_outlives_its_vaults_removal(scene: Scene) -> None:
     world, (meter, stream) = scene.world, await scene.start()
     await world.send(scene.call("WorkflowStateMachine", "setFeeVault", ZERO_ADDRESS))
     assert await scene.meters.find_current() is None
@@ -289,7 +289,7 @@ async def test_a_reorg_undoes_a_refund_and_a_bill_outlives_its_vault_s_removal(s
     assert await scene.credits(world.admin.address) == [1]
 
 
-async def test_a_stream_is_renewed_once_for_each_table_within_the_account_s_limits(scene: Scene) -> None:
+async def test_a_stream_is_renewed_once_for_each_table_within_the_accounts_limits(scene: Scene) -> None:
     world, creator = scene.world, scene.world.admin.address
     assert await scene.renewal_account() is None
     # At a maximum gas price of 0, the account pays only the fee.

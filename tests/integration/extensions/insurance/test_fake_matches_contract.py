@@ -121,7 +121,7 @@ async def test_a_failure_is_paid_for_once_and_the_offer_rests(scene: Scene) -> N
     await scene.buy()
 
 
-async def test_neither_success_nor_the_buyer_s_own_end_is_paid_for(scene: Scene) -> None:
+async def test_neither_success_nor_the_buyers_own_end_is_paid_for(scene: Scene) -> None:
     done = await scene.buy()
     await scene.world.send(await scene.world.build_result_submission(done, FIRST, b"done"))
     await scene.underwrite("settle", done)

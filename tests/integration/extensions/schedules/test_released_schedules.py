@@ -68,7 +68,7 @@ async def waiting(world: ChainUnderTest, schedules: EvmSchedules) -> EventSchedu
     return made
 
 
-async def test_it_pays_for_a_start_after_its_first_result_and_is_never_asked_for_another(
+async def test_released_contract_pays_for_a_start_once_after_its_first_result(
     shared_chain: SharedChain,
 ) -> None:
     async with released(shared_chain) as (anvil, world, schedules):
@@ -126,7 +126,7 @@ async def test_schedules_are_found_where_the_whole_list_is_too_much_for_the_endp
         assert found == {timed}
 
 
-async def test_a_result_that_it_takes_in_two_forms_is_worked_for_in_one(shared_chain: SharedChain) -> None:
+async def test_event_accepted_in_two_encodings_is_executed_in_only_one(shared_chain: SharedChain) -> None:
     async with released(shared_chain) as (_, world, schedules):
         me, machine = world.admin.address, world.chain.state_machine
         done = await world.register_and_execute(ONE_PHASE)

@@ -227,7 +227,7 @@ async def test_its_latest_runs_need_no_block_from_before_its_creation(
 @pytest.mark.parametrize(
     ("deposit", "per_day"), [(0, ETHER), (ETHER, 1)], ids=["no deposit", "a limit that is too low"]
 )
-async def test_what_cannot_be_paid_is_not_started_and_says_so(
+async def test_unaffordable_occurrence_is_not_started_and_is_reported(
     shared_chain: SharedChain, deposit: int, per_day: int
 ) -> None:
     async with schedules_on(shared_chain) as (anvil, deployed, schedules, sender):
@@ -250,7 +250,7 @@ async def test_what_cannot_be_paid_is_not_started_and_says_so(
         assert refused.reason is Reason.SCHEDULE_UNPAID
 
 
-async def test_it_says_why_nothing_has_started_and_until_when_the_deposit_lasts(
+async def test_status_shows_why_nothing_started_and_how_long_the_deposit_lasts(
     shared_chain: SharedChain,
 ) -> None:
     async with schedules_on(shared_chain) as (anvil, deployed, schedules, sender):

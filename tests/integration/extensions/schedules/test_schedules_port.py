@@ -300,7 +300,7 @@ async def test_while_an_execution_runs_the_next_is_skipped_waits_or_starts(
     assert (await scene.stands()).next_at == second.at + 60
 
 
-async def test_what_is_made_up_for_comes_in_order_within_its_window(scene: Scene) -> None:
+async def test_missed_occurrences_start_in_order_within_their_window(scene: Scene) -> None:
     made = await scene.made(build_schedule("1h", overlap="start", catch_up="2h"))
     first = made.next_at
     assert first is not None
@@ -311,7 +311,7 @@ async def test_what_is_made_up_for_comes_in_order_within_its_window(scene: Scene
     assert await scene.due() == ()
 
 
-async def test_it_ends_with_its_last_run_and_goes_on_after_a_pause_with_what_comes_next(scene: Scene) -> None:
+async def test_schedule_ends_after_its_last_run_and_resumes_with_the_next_occurrence(scene: Scene) -> None:
     made = await scene.made(build_schedule("1h", overlap="start"), replace(LIMITS, runs=1))
     first = made.next_at
     assert first is not None
@@ -347,7 +347,7 @@ async def test_cron_expressions_come_round_as_the_contract_has_them(scene: Scene
     [(LIMITS, 1, "DepositTooSmall("), (replace(LIMITS, per_day_wei=1), ETHER, "DailyLimitReached(1, ")],
     ids=["hardly a deposit", "a limit that is too low"],
 )
-async def test_what_cannot_be_paid_is_not_started(
+async def test_unaffordable_occurrence_is_not_started(
     scene: Scene, limits: SpendingLimits, deposit: int, says: str
 ) -> None:
     made = await scene.made(build_schedule("1m"), limits, deposit)
@@ -418,7 +418,7 @@ async def test_catch_up_ends_by_an_events_age_not_its_depth(scene: Scene) -> Non
     assert (await scene.schedules.scan_events((made,), None)).occurrences == ()
 
 
-async def test_each_event_starts_one_execution_that_tells_of_it(scene: Scene) -> None:
+async def test_each_event_starts_one_execution_that_carries_it(scene: Scene) -> None:
     schedules, world = scene.schedules, scene.world
     emitter = await world.log([MOVED, b"\x01" * 32], b"early")
     (early,) = await world.chain.logs_matching(

@@ -179,7 +179,7 @@ def test_a_server_that_has_no_other_name_listens_on_this_machine_alone(tmp_path:
     assert listens() == '"0.0.0.0:4222"'
 
 
-def test_what_was_chosen_once_stays_until_something_else_is(tmp_path: Path) -> None:
+def test_bus_options_persist_until_changed(tmp_path: Path) -> None:
     chosen = (
         "--port",
         "4333",
@@ -231,7 +231,7 @@ def test_on_a_full_disk_what_was_chosen_before_is_still_known(
     assert settings_of(tmp_path)["url"].endswith(":4333")
 
 
-def test_who_is_let_in_later_takes_no_operator_set_from_the_others(tmp_path: Path) -> None:
+def test_later_admission_removes_no_operator_set_from_others(tmp_path: Path) -> None:
     answer("init", str(tmp_path), *NAMED, "--operator-set", f"{AVS}/2")
     before = (tmp_path / "users.conf").read_text()
     answer("init", str(tmp_path), *NAMED[2:])
@@ -240,7 +240,7 @@ def test_who_is_let_in_later_takes_no_operator_set_from_the_others(tmp_path: Pat
         answer("init", str(tmp_path / "new"), *NAMED[2:])
 
 
-def test_another_network_s_nodes_do_not_take_the_place_of_all_that_are_let_in(tmp_path: Path) -> None:
+def test_another_networks_nodes_do_not_take_the_place_of_all_that_are_let_in(tmp_path: Path) -> None:
     key = answer("key", str(tmp_path / "bus.nk"))["public key"]
     folder = tmp_path / "bus"
     answer("init", str(folder), *NAMED, "--public-key", f"{AGENT}={key}", "--observer", "console")
@@ -250,7 +250,7 @@ def test_another_network_s_nodes_do_not_take_the_place_of_all_that_are_let_in(tm
     assert {row["change"] for row in answer("init", str(folder), *NAMED)} == {"stays"}
 
 
-def test_nodes_know_every_server_of_a_cluster_and_a_site_s_nodes_their_own(tmp_path: Path) -> None:
+def test_nodes_know_every_server_of_a_cluster_and_a_sites_nodes_their_own(tmp_path: Path) -> None:
     cluster = [text for name in "abc" for text in ("--server", f"{name}={name}.example.org,192.0.2.1")]
     site = ("--leaf", "site=site.example.org", "--behind", f"{AGENT}=site")
     answer("init", str(tmp_path), *NAMED, *cluster, *site)
@@ -283,7 +283,7 @@ def test_a_site_may_remember_an_operator_that_has_left(tmp_path: Path) -> None:
         (("--leaf", "site=x", "--behind", "agent-mistyped=site"), f"expected one of {AGENT}"),
     ],
 )
-def test_what_cannot_be_is_said(tmp_path: Path, options: tuple[str, ...], said: str) -> None:
+def test_invalid_options_are_a_config_error(tmp_path: Path, options: tuple[str, ...], said: str) -> None:
     with pytest.raises(ConfigError, match=said):
         answer("init", str(tmp_path), *NAMED, *options)
 

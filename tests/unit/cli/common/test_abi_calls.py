@@ -37,6 +37,6 @@ def test_calldata_may_be_given_as_it_is() -> None:
         ("0xzz", "", "is not hexadecimal"),
     ],
 )
-def test_what_is_no_call_is_refused_with_the_reason(call: str, arguments: str, said: str) -> None:
+def test_invalid_call_is_rejected_with_the_reason(call: str, arguments: str, said: str) -> None:
     with pytest.raises(ConfigError, match=said):
         build_calldata(call, arguments)

@@ -47,7 +47,7 @@ def written(value: Any) -> str:
 
 
 @given(TYPED)
-def test_what_is_written_down_is_what_is_encoded(typed: tuple[str, Any]) -> None:
+def test_written_values_are_encoded_exactly(typed: tuple[str, Any]) -> None:
     kind, value = typed
     assert encode_value(kind, written(value)) == encode([kind], [value])
 
@@ -85,7 +85,7 @@ def test_all_that_foundry_reads_is_read_as_it_does(kind: str, text: str, value: 
     assert encode_value(kind, text) == encode([kind], [value])
 
 
-def test_types_may_have_solidity_s_short_names() -> None:
+def test_types_may_have_soliditys_short_names() -> None:
     assert encode_value("(uint,int[])", "(5,[-1])") == encode(["(uint256,int256[])"], [(5, [-1])])
 
 
@@ -119,7 +119,7 @@ def test_types_may_have_solidity_s_short_names() -> None:
         ("uint256", "5)", "unexpected text"),
     ],
 )
-def test_what_is_no_such_value_is_refused_with_its_own_words(signature: str, text: str, said: str) -> None:
+def test_invalid_value_is_rejected_and_quoted(signature: str, text: str, said: str) -> None:
     with pytest.raises(ConfigError) as refused:
         encode_value(signature, text)
     assert said in refused.value.detail

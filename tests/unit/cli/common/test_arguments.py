@@ -42,7 +42,7 @@ def test_an_execution_is_its_64_digits(text: str) -> None:
 @pytest.mark.parametrize(
     "text", ["", "0x", "0x12", "0x" + "ab" * 31, "0x" + "ab" * 33, "0x" + "zz" * 32, "latest"]
 )
-def test_what_has_other_digits_is_no_execution(text: str) -> None:
+def test_invalid_digits_are_not_an_execution_id(text: str) -> None:
     assert (
         said(lambda: parse_execution_id(text))
         == f"{text!r} is not an execution id: expected 0x and 64 hexadecimal digits."
@@ -64,7 +64,7 @@ def test_a_mistyped_address_is_known_by_its_capitals_before_anything_is_paid_to_
 
 
 @pytest.mark.parametrize("text", ["", "0x12", "ab" * 20, "0x" + "zz" * 20])
-def test_what_has_other_digits_is_no_address(text: str) -> None:
+def test_invalid_digits_are_not_an_address(text: str) -> None:
     assert "is not an address" in said(lambda: parse_address_argument(text))
 
 
@@ -135,7 +135,7 @@ async def test_a_beginning_that_several_have_or_none_is_said_to_be_such() -> Non
     assert (await known("0xffff")).startswith("No recent execution begins with '0xffff'.")
 
 
-async def test_an_endpoint_s_password_lets_in_and_is_never_shown() -> None:
+async def test_an_endpoints_password_lets_in_and_is_never_shown() -> None:
     assert await known("0xabcd1", "user:top%20secret@") == ONE
     assert "top" not in await known("0xabcd1", "user:top-secret@")
     chain = ChainConfig(rpc_url="http://user:top-secret@localhost", chain_id=1, state_machine=MACHINE)

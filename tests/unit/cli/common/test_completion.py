@@ -170,7 +170,7 @@ def test_every_command_is_where_the_table_says() -> None:
     assert summaries == {name: entry.summary for name, entry in COMMANDS.items()}
 
 
-def test_executions_are_found_by_the_contract_s_own_event() -> None:
+def test_executions_are_found_by_the_contracts_own_event() -> None:
     compiled = json.loads(
         files("hourglass.chain").joinpath("abi", "WorkflowStateMachine.json").read_text("utf-8")
     )

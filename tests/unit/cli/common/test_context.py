@@ -56,9 +56,7 @@ def test_a_function_that_waits_for_nothing_stays_as_it_is() -> None:
     assert wrap_command(show) is show
 
 
-def test_the_chain_is_opened_once_when_it_is_asked_for_and_closed_at_the_end(
-    network: Path, connections: list[str]
-) -> None:
+def test_chain_is_opened_once_on_demand_and_closed_at_exit(network: Path, connections: list[str]) -> None:
     async def read(context: Context) -> None:
         assert connections == []
         assert await context.chain() is await context.chain()
@@ -68,7 +66,7 @@ def test_the_chain_is_opened_once_when_it_is_asked_for_and_closed_at_the_end(
     assert connections == ["opened", "closed"]
 
 
-def test_who_has_no_key_is_told_so_before_anything_is_opened(network: Path, connections: list[str]) -> None:
+def test_missing_key_is_reported_before_anything_is_opened(network: Path, connections: list[str]) -> None:
     async def pay(context: Context) -> None:
         await context.payer()
 

@@ -28,7 +28,7 @@ from hourglass.reasons import Reason
     ],
     ids=lambda error: type(error).__name__,
 )
-def test_what_the_user_can_correct_is_told_apart_from_what_can_t_be_reached(
+def test_user_errors_and_unreachable_services_have_distinct_exit_codes(
     error: HourglassError, code: Exit
 ) -> None:
     """A contract that refuses was reached."""

@@ -85,7 +85,7 @@ def test_a_network_that_is_named_must_be_there(nowhere: Path) -> None:
     assert "nowhere.yaml" in caught.value.detail
 
 
-def test_a_command_acts_as_the_key_that_it_is_given_else_as_the_network_s_own(near_by: Path) -> None:
+def test_a_command_acts_as_the_key_that_it_is_given_else_as_the_networks_own(near_by: Path) -> None:
     for name, secret in (("own", OWN), ("other", OTHER)):
         (near_by / name).write_text(secret.hex(), "utf-8")
     network = load_network(None)
@@ -98,7 +98,7 @@ def test_a_command_acts_as_the_key_that_it_is_given_else_as_the_network_s_own(ne
     assert load_paying_account(network, Path("other")).address == address_of(OTHER)
 
 
-def test_operators_have_their_names_and_aggregators_are_asked_however_they_are_written(nowhere: Path) -> None:
+def test_operator_names_and_aggregator_urls_load_in_every_spelling(nowhere: Path) -> None:
     written = TEXT + f"names: {{'{OPERATOR.lower()}': anna}}\naggregators: ['http://127.0.0.1:9000/']\n"
     Path("network.yaml").write_text(written, "utf-8")
     network = load_network(Path("network.yaml"))
@@ -113,7 +113,7 @@ def test_operators_have_their_names_and_aggregators_are_asked_however_they_are_w
         ("names: {anna: '0x" + "22" * 20 + "'}", "`names.anna`: an address must start with 0x"),
     ],
 )
-def test_an_aggregator_or_a_name_that_could_never_be_found_is_refused(
+def test_an_aggregator_or_a_name_that_could_never_be_found_is_rejected(
     line: str, said: str, nowhere: Path
 ) -> None:
     Path("network.yaml").write_text(f"{TEXT}{line}\n", "utf-8")

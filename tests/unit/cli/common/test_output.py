@@ -70,7 +70,7 @@ def test_prose_is_wrapped_and_an_id_stays_whole(
     ]
 
 
-def test_on_a_narrow_terminal_an_execution_says_how_it_stands(
+def test_narrow_terminal_still_shows_an_executions_status(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(out, "width", 60)
@@ -79,7 +79,7 @@ def test_on_a_narrow_terminal_an_execution_says_how_it_stands(
     assert "COMPLETED" in capsys.readouterr().out
 
 
-def test_a_table_looks_as_rich_draws_it(
+def test_table_matches_richs_rendering(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("COLUMNS", "120")
@@ -109,7 +109,7 @@ def test_no_text_of_others_is_an_order_to_the_terminal(capsys: pytest.CaptureFix
 
 
 @pytest.mark.processes
-def test_what_another_program_reads_is_not_cut_to_the_width_of_a_terminal() -> None:
+def test_piped_output_is_not_truncated_to_the_terminal_width() -> None:
     script = (
         "from hourglass.cli.common.output import *\n"
         f"rows = [{{'execution': '{HASH}', 'result': '{HASH}', 'why': 'it was late ' * 20}}]\n"
@@ -132,5 +132,5 @@ def test_what_another_program_reads_is_not_cut_to_the_width_of_a_terminal() -> N
         ("", ""),
     ],
 )
-def test_a_result_is_told_as_what_it_most_likely_says(result: str, told: str) -> None:
+def test_result_is_shown_in_its_most_likely_type(result: str, told: str) -> None:
     assert format_result(result) == told

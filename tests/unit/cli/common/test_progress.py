@@ -44,7 +44,7 @@ def screen(monkeypatch: pytest.MonkeyPatch) -> Screen:
     return shown
 
 
-def test_a_terminal_sees_what_is_under_way_and_how_far_and_then_nothing_of_it(screen: Screen) -> None:
+def test_terminal_shows_progress_and_clears_it_afterwards(screen: Screen) -> None:
     with progress.show_progress("Reading"):
         assert screen.drawn.wait(10)
         screen.drawn.clear()
@@ -62,7 +62,7 @@ def test_within_other_work_the_outer_one_is_told(screen: Screen) -> None:
     assert "smaller" not in screen.getvalue()
 
 
-def test_what_fails_leaves_nothing_either_and_the_next_work_is_shown(screen: Screen) -> None:
+def test_failed_work_clears_its_progress_and_the_next_is_shown(screen: Screen) -> None:
     with pytest.raises(ValueError, match="no"), progress.show_progress("Reading"):
         raise ValueError("no")
     with progress.show_progress("Reading"):

@@ -105,7 +105,7 @@ async def test_a_node_that_swallows_its_own_cancellation_ends_all_the_same(
         await run_until_signal(node())
 
 
-async def test_a_node_s_own_error_is_nobody_s_to_hide() -> None:
+async def test_a_nodes_own_error_is_nobodys_to_hide() -> None:
     async def node() -> None:
         raise ValueError("mine")
 
@@ -113,7 +113,7 @@ async def test_a_node_s_own_error_is_nobody_s_to_hide() -> None:
         await run_until_signal(node())
 
 
-async def test_a_node_that_can_finish_is_asked_to_and_ends_by_itself() -> None:
+async def test_signal_makes_a_node_drain_and_exit() -> None:
     stop = ShutdownRequest(grace_s=2 * TIMEOUT_S)
     ended: list[str] = []
 

@@ -50,7 +50,7 @@ def test_text_like_markup_is_shown_as_it_is(capsys: pytest.CaptureFixture[str]) 
 
 
 @pytest.mark.processes
-def test_nor_is_it_in_a_node_s_log() -> None:
+def test_nor_is_it_in_a_nodes_log() -> None:
     ours, its = pty.openpty()
     with os.fdopen(ours, "rb", buffering=0) as terminal:
         subprocess.run([sys.executable, "-c", NODE], stderr=its, check=True, timeout=TIMEOUT_S)

@@ -72,7 +72,7 @@ def test_every_setting_is_shown_with_its_value_and_where_that_comes_from(file: P
     assert shown["performer"] == (None, "default")
 
 
-def test_what_may_be_a_secret_is_not_shown(file: Path) -> None:
+def test_possible_secrets_are_not_shown(file: Path) -> None:
     shown = explained(
         file, HOURGLASS_ENVIRONMENT__API_KEY="s3cr3t", HOURGLASS_BUS__URL="nats://me:s3cr3t@a:1,tls://b"
     )
@@ -91,14 +91,14 @@ def test_a_url_without_its_scheme_shows_no_secret_either(file: Path, given: str,
     assert explained(file, HOURGLASS_BUS__URL=given)["bus.url"][0] == shown
 
 
-def test_settings_that_are_wrong_are_refused_as_the_node_would(file: Path) -> None:
+def test_settings_that_are_wrong_are_rejected_as_the_node_would(file: Path) -> None:
     file.write_text(file.read_text().replace("rpc_url", "rcp_url"))
     with pytest.raises(ConfigError, match=r"unknown setting `chain.rcp_url`; did you mean `chain.rpc_url`\?"):
         ran("explain", "agent", "--config", str(file))
 
 
 @pytest.mark.parametrize("kind", SettingsKind)
-def test_the_schema_takes_what_the_node_takes_and_knows_each_setting_by_its_words(kind: SettingsKind) -> None:
+def test_schema_accepts_the_nodes_settings_and_describes_each(kind: SettingsKind) -> None:
     schema = json.loads(ran("schema", kind.value))
     Draft202012Validator.check_schema(schema)
     check = Draft202012Validator(schema)

@@ -107,7 +107,9 @@ def refusal(tmp_path: Path, text: str, model: type[BaseModel] = NetworkConfig) -
         (CHAIN + CHAIN, "line 5, column 1 is not valid YAML: this name appears twice in its block."),
     ],
 )
-def test_what_is_wrong_is_told_with_its_place_and_a_remedy(tmp_path: Path, text: str, told: str) -> None:
+def test_invalid_setting_is_reported_with_its_location_and_remedy(
+    tmp_path: Path, text: str, told: str
+) -> None:
     assert refusal(tmp_path, text) == told
 
 
@@ -146,7 +148,7 @@ def test_a_path_may_begin_at_home(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
     assert read.key.file == Path("/home/operator/key.json")
 
 
-def test_an_address_that_its_capitals_belie_is_refused(tmp_path: Path) -> None:
+def test_an_address_that_its_capitals_belie_is_rejected(tmp_path: Path) -> None:
     right = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed"
     for written in (right, right.lower()):
         (tmp_path / "settings.yaml").write_text(CHAIN.replace("0x" + "5a" * 20, written))
@@ -243,13 +245,13 @@ def test_no_value_is_ever_told(one: tuple[type[BaseModel], Any, SettingPath], va
 
 
 @pytest.mark.parametrize("opening", ["[", "{a: ", "- "])
-def test_a_text_of_nothing_but_blocks_in_blocks_is_refused_before_it_costs_anything(opening: str) -> None:
+def test_a_text_of_nothing_but_blocks_in_blocks_is_rejected_before_it_costs_anything(opening: str) -> None:
     with pytest.raises(ConfigError, match="blocks are nested"):
         parse_raw_settings(opening * 10_000, Path("agent.yaml"))
 
 
 @pytest.mark.parametrize(("first", "next_"), [("{x: 1}", "{{<<: [{}]}}"), ("[1]", "[{}]")])
-def test_a_few_lines_that_stand_for_billions_are_refused_at_once(first: str, next_: str) -> None:
+def test_a_few_lines_that_stand_for_billions_are_rejected_at_once(first: str, next_: str) -> None:
     lines = [f"a0: &a0 {first}"]
     lines += [f"a{n}: &a{n} {next_.format(', '.join([f'*a{n - 1}'] * 9))}" for n in range(1, 12)]
     with pytest.raises(ConfigError, match="expands to more than 100,000 values"):

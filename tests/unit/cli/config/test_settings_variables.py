@@ -204,7 +204,7 @@ def test_a_rule_about_several_settings_names_the_variables_that_have_a_part_in_i
     assert refusal(None, AggregatorConfig, **alone, **changed) == f"the environment: {rule}"
 
 
-def test_what_lacks_without_a_file_is_named_by_its_variable() -> None:
+def test_setting_missing_without_a_file_is_named_by_its_variable() -> None:
     said = refusal(
         None, AggregatorConfig, HOURGLASS_CHAIN__CHAIN_ID="1", HOURGLASS_BUS="{}", HOURGLASS_KEY__FILE="a"
     )

@@ -80,13 +80,13 @@ def test_a_signature_and_its_arguments_are_a_task() -> None:
         ({"workflow": "execute", "name": "x", "wait": "no"}, "expected true or false"),
     ],
 )
-def test_what_is_missing_or_misspelt_is_named(pairs: dict[str, str], said: str) -> None:
+def test_missing_or_misspelt_argument_is_named(pairs: dict[str, str], said: str) -> None:
     with pytest.raises(ConfigError) as refused:
         asked(**pairs)
     assert said in refused.value.detail
 
 
 @pytest.mark.parametrize("text", ["", "17", "[]", '{"workflow": 1}', "workflow=status"])
-def test_what_is_no_object_of_texts_is_refused(text: str) -> None:
+def test_arguments_that_are_no_object_of_strings_are_rejected(text: str) -> None:
     with pytest.raises(ConfigError, match="key=value"):
         parse_call(text)

@@ -84,13 +84,13 @@ def test_addresses_are_compared_as_bytes() -> None:
         (json.dumps({"context": {"name": "devnet"}}), "context.chains: Field required"),
     ],
 )
-def test_what_is_no_context_is_refused(text: str, said: str) -> None:
+def test_invalid_context_is_rejected(text: str, said: str) -> None:
     with pytest.raises(ConfigError) as refused:
         read_context(text)
     assert said in refused.value.detail
 
 
-def test_a_context_that_devkit_made_without_eigenlayer_s_addresses_is_asked_for_them() -> None:
+def test_context_without_eigenlayer_addresses_gets_an_error_that_requests_them() -> None:
     """`devkit avs context create` writes null where it could not fetch them."""
     for missing in (None, {"l1": None, "l2": None}):
         with pytest.raises(ConfigError) as refused:
@@ -116,7 +116,7 @@ def test_our_contract_is_found_by_its_name_and_otherwise_said_how_to_deploy() ->
         _ = read().state_machine
 
 
-def test_a_misspelt_setting_of_the_project_is_refused(
+def test_a_misspelt_setting_of_the_project_is_rejected(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     settings = yaml.safe_load((TEMPLATE / ".hourglass" / "context" / "devnet.yaml").read_text("utf-8"))

@@ -30,7 +30,7 @@ def completed(phase: PhaseIndex) -> PhaseCompleted:
     return PhaseCompleted(RUN, phase, Attempt(1), Round(0), (5).to_bytes(32, "big"), 1, 1, FEED)
 
 
-def test_a_result_that_its_contract_refuses_is_told_once_and_then_that_it_was_taken() -> None:
+def test_rejected_delivery_is_shown_once_and_then_as_delivered() -> None:
     effects = EventMessages(["oracle"], {FEED: "Feed"})
     effects.message_for_event(ConsumerSet(ONE, UPDATE, Consumer(FEED)))
     effects.track(RUN, ONE, oracle.compile())
@@ -45,14 +45,14 @@ def test_a_result_that_its_contract_refuses_is_told_once_and_then_that_it_was_ta
     assert not effects.undelivered_executions
 
 
-def test_other_workflows_are_nobody_s_business() -> None:
+def test_other_workflows_are_nobodys_business() -> None:
     effects = EventMessages(["another"], {})
     effects.track(RUN, ONE, oracle.compile())
     assert effects.message_for_event(completed(UPDATE)) is None
     assert effects.message_for_event(Delivered(RUN, UPDATE, FEED)) is None
 
 
-def test_a_workflow_s_name_may_look_like_markup() -> None:
+def test_a_workflows_name_may_look_like_markup() -> None:
     odd = "quote[/b]"
     effects = EventMessages([odd], {FEED: "Feed[/b]"})
     effects.track(RUN, ONE, replace(oracle.compile(), name=odd))

@@ -29,7 +29,7 @@ FEED = Address(b"\x01" * 20)
         (200_000, 1_000, False),
     ],
 )
-def test_a_price_is_brought_if_it_has_moved_or_the_feed_s_is_old(price: int, time: int, is_due: bool) -> None:
+def test_a_price_is_brought_if_it_has_moved_or_the_feeds_is_old(price: int, time: int, is_due: bool) -> None:
     assert RULE.is_update_due(TimedPrice(price, time), TimedPrice(100_000, 1_000)) is is_due
 
 
@@ -44,7 +44,9 @@ def proof(price: int, time: int) -> Any:
     return StreamProof(1, 1, FEED, 1, 1, 0, StreamValue(time, 1, price.to_bytes(32, "big", signed=True)), b"")
 
 
-async def test_nobody_pays_for_what_somebody_else_has_brought(capsys: pytest.CaptureFixture[str]) -> None:
+async def test_update_relayed_by_another_account_is_not_paid_for_again(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
     chain = FeedChain()
     updates = FeedUpdater(cast("Any", SimpleNamespace(chain=chain, send=chain.send)), FEED, RULE)
     chain.latest = TimedPrice(-100_000, 999)
@@ -69,7 +71,7 @@ async def test_an_address_without_a_feed_is_named_with_its_chain() -> None:
     ("accepted", "given", "words"),
     [(b"", b"ETH", "an empty payload"), (b"ETH", b"", "the payload whose hash")],
 )
-async def test_a_feed_for_another_payload_is_refused(accepted: bytes, given: bytes, words: str) -> None:
+async def test_a_feed_for_another_payload_is_rejected(accepted: bytes, given: bytes, words: str) -> None:
     payer = cast("Any", SimpleNamespace(chain=FeedChain(payload=accepted)))
     await FeedUpdater(payer, FEED, RULE, accepted).check()
     with pytest.raises(ConfigError, match=words):

@@ -26,7 +26,7 @@ def paused(monkeypatch: pytest.MonkeyPatch) -> list[float]:
     return pauses
 
 
-async def test_while_an_endpoint_is_away_the_latest_stays_and_it_is_asked_ever_less(
+async def test_endpoint_outage_keeps_the_latest_status_and_backs_off(
     paused: list[float],
 ) -> None:
     answers = [None, None, "new", None, "newer"]

@@ -64,7 +64,7 @@ def refusal(*arguments: str) -> str:
 
 
 @pytest.mark.parametrize(("kind", "form"), [("bn254", "eip2335"), ("ecdsa", "ethereum")])
-def test_a_new_key_is_the_owner_s_alone_and_shown_again(kind: str, form: str) -> None:
+def test_a_new_key_is_the_owners_alone_and_shown_again(kind: str, form: str) -> None:
     made = answer("new", "key.json", "--kind", kind)
     assert made["form"] == form
     assert Path("key.json").stat().st_mode & 0o777 == 0o600
@@ -95,7 +95,7 @@ def test_no_key_is_shown_that_is_not_on_the_disk(monkeypatch: pytest.MonkeyPatch
     assert not Path("key").exists()
 
 
-def test_devkit_s_key_is_imported_and_goes_back() -> None:
+def test_devkits_key_is_imported_and_goes_back() -> None:
     """Back as the scalar's bytes, which DevKit reads as it reads its own digits: bytes, big-endian, modulo r."""
     Path("devkit.json").write_text(json.dumps(DEVKIT["keystore"]))
     Path("theirs").write_text(DEVKIT["password"])
@@ -132,12 +132,12 @@ def test_an_account_of_ethereum_is_imported_and_goes_back() -> None:
         (str(2**255 + 1), "ecdsa", str(address_of((2**255 + 1).to_bytes(32, "big")))),
     ],
 )
-def test_a_bare_key_is_imported_as_the_kind_it_is_said_to_be(text: str, kind: str, shown: str) -> None:
+def test_raw_key_is_imported_as_the_stated_kind(text: str, kind: str, shown: str) -> None:
     Path("bare").write_text(text)
     assert shown in json.dumps(answer("import", "key.json", "--from", "bare", "--kind", kind))
 
 
-def test_what_kind_says_is_never_overruled_by_a_guess() -> None:
+def test_explicit_kind_overrides_detection() -> None:
     """eigensdk-rs writes BLS keystores in the shape of an account's, and names no public key."""
     answer("new", "mine.json")
     answer("export", "mine.json", "--to", "legacy.json", "--form", "legacy", "--to-password-file", "password")
@@ -185,7 +185,7 @@ def test_a_key_is_imported_from_a_pipe_and_need_never_lie_on_the_disk(kind: str)
         *((text, "ecdsa") for text in ("00" * 32, "ff" * 32, "12" * 31, "secret", "")),
     ],
 )
-def test_what_is_no_key_is_refused_and_not_shown(text: str, kind: str) -> None:
+def test_invalid_key_is_rejected_and_not_shown(text: str, kind: str) -> None:
     Path("bare").write_text(text)
     said = refusal("import", "key.json", "--from", "bare", "--kind", kind)
     assert "bare has neither a keystore nor" in said
@@ -203,7 +203,7 @@ def test_a_key_has_no_form_of_the_other_curve(kind: str, form: str) -> None:
     assert not Path("other.json").exists()
 
 
-def test_a_wrong_password_is_said_to_be_wrong_and_which_file_it_is() -> None:
+def test_wrong_password_error_names_the_file() -> None:
     for kind in ("bn254", "ecdsa"):
         answer("new", f"{kind}.json", "--kind", kind)
     Path("password").write_text("wrong")
@@ -219,21 +219,21 @@ def test_a_password_that_is_not_in_a_file_is_asked_for_and_not_shown() -> None:
     answer("show", "key.json")
 
 
-def test_a_program_reads_what_a_command_prints_also_if_it_asks_for_a_password() -> None:
+def test_output_stays_machine_readable_with_a_password_prompt() -> None:
     answer("new", "key.json")
     result = run("show", "key.json", "-o", "json", typed="correct horse\n")
     assert json.loads(result.stdout) == answer("show", "key.json")
     assert "Password of key.json" in result.stderr
 
 
-def test_what_is_no_keystore_is_refused_before_a_password_is_asked_for() -> None:
+def test_invalid_keystore_is_rejected_before_the_password_prompt() -> None:
     Path("key.json").write_text("{}")
     result = run("show", "key.json")
     assert isinstance(result.exception, ConfigError)
     assert "Password" not in result.output
 
 
-def test_a_folder_s_keystores_are_listed_without_a_password() -> None:
+def test_a_folders_keystores_are_listed_without_a_password() -> None:
     answer("new", "a.json")
     answer("new", "b.json", "--kind", "ecdsa")
     Path("c.json").write_text(json.dumps(DEVKIT["keystore"]))
@@ -266,7 +266,7 @@ def where(**others: str) -> tuple[str, ...]:
     return tuple(part for name, value in (options | others).items() for part in (f"--{name}", value))
 
 
-def test_the_registration_of_a_bn254_key_is_what_eigenlayer_s_contract_takes() -> None:
+def test_the_registration_of_a_bn254_key_is_what_eigenlayers_contract_takes() -> None:
     Path("bare").write_text(REGISTRATION["sk"])
     answer("import", "key.json", "--from", "bare")
     printed = answer("registration", "key.json", *where())

@@ -13,7 +13,7 @@ from hourglass.errors import ConfigError
 WORKFLOW = f"{Path(__file__).parents[4]}/examples/price_agreement/workflow.py:oracle"
 
 
-def test_handlers_see_what_the_author_gives_them_each_with_its_operator_s_name() -> None:
+def test_handlers_see_what_the_author_gives_them_each_with_its_operators_name() -> None:
     given = {"API_KEY": '{"key": 1}', "SOURCE": "http://127.0.0.1/{name}"}
     first, second = network_plan("http://feed", (WORKFLOW,), 2, given).operators
     assert first.environment == {
@@ -62,7 +62,7 @@ def test_an_operator_set_may_have_members_of_its_own() -> None:
 
 
 @pytest.mark.parametrize("wrong", ["2", "2=", "two=1,2", "2=1,-2", "2=1", "2=1,2,3", "2=0,0", "2=1.5,2"])
-def test_stakes_that_fit_no_operators_are_refused(wrong: str) -> None:
+def test_stakes_that_fit_no_operators_are_rejected(wrong: str) -> None:
     with pytest.raises(ConfigError, match=re.escape(f"--stake {wrong}")):
         parse_stakes([wrong], operators=2)
 

@@ -43,7 +43,7 @@ class Operators:
 
 
 @on_virtual_time
-async def test_an_edit_is_told_once_and_when_every_running_operator_has_it(
+async def test_edit_is_reported_once_after_every_running_operator_has_loaded_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(dev_edits, "POLL_INTERVAL_S", 0.01)

@@ -49,7 +49,7 @@ def test_the_owner_and_a_group_may_read_them(tmp_path: Path, mode: int, expected
     assert warned(Settings(key=KeyConfig(file=tmp_path / "key"))) == expected
 
 
-def test_a_keystore_is_encrypted_and_a_missing_file_is_another_s_concern(tmp_path: Path) -> None:
+def test_a_keystore_is_encrypted_and_a_missing_file_is_anothers_concern(tmp_path: Path) -> None:
     (tmp_path / "key").write_text('{"crypto": "5ec2e7"}')
     (tmp_path / "key").chmod(0o644)
     assert warned(Settings(key=KeyConfig(file=tmp_path / "key"))) == []

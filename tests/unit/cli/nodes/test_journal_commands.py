@@ -78,7 +78,7 @@ def test_an_export_that_breaks_off_leaves_no_half_of_a_file(tmp_path: Path) -> N
     assert not file.exists()
 
 
-def test_what_contradicts_the_journal_is_refused(tmp_path: Path) -> None:
+def test_import_that_contradicts_the_journal_is_rejected(tmp_path: Path) -> None:
     mine, other, file = tmp_path / "mine", tmp_path / "other", tmp_path / "moved.json"
     signed(mine, b"one")
     signed(other, b"other")
@@ -108,7 +108,7 @@ def test_a_journal_is_exported_for_nobody_but_its_operator(tmp_path: Path) -> No
     assert not (tmp_path / "file").exists()
 
 
-def test_another_operator_s_file_is_not_added(tmp_path: Path) -> None:
+def test_another_operators_file_is_not_added(tmp_path: Path) -> None:
     """It would make a journal look complete that has forgotten what its own operator signed."""
     mine, file = tmp_path / "mine", tmp_path / "moved.json"
     signed(mine, b"result")

@@ -47,13 +47,13 @@ def test_a_time_is_a_span_or_a_day(text: str, expected: int) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "7", "d", "-7d", "yesterday", "1.5s"])
-def test_what_is_no_time_is_refused(text: str) -> None:
+def test_invalid_time_is_rejected(text: str) -> None:
     with pytest.raises(ConfigError) as caught:
         parse_since(text, NOW)
     assert caught.value.reason is Reason.INVALID_CONFIG
 
 
-def test_an_operator_is_named_as_the_network_s_file_has_it_or_by_address() -> None:
+def test_an_operator_is_named_as_the_networks_file_has_it_or_by_address() -> None:
     assert resolve_operator("first", NAMES) == resolve_operator(str(OPERATORS[0]), {}) == OPERATORS[0]
 
 
@@ -88,7 +88,7 @@ def test_people_see_columns_for_what_there_is_and_programs_everything() -> None:
     assert format_missed_attempt(parts[3], NAMES)["reason"] == "handler_failed"
 
 
-def test_one_by_one_only_what_lowers_a_score_is_listed(
+def test_detailed_listing_shows_only_score_reductions(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     said = {REQUEST: ms(0), signed_attestation(0): IN_TIME, refusal_message(3): IN_TIME}

@@ -55,13 +55,13 @@ def test_however_each_was_written_down_they_are_read_in_their_order(
     ["{}", '{"approval": 7}', "0xzz", "signature", '"0x1"', "[1, 2", "7", '{"approval": "0x12"'],
     ids=repr,
 )
-def test_what_holds_no_approval_is_refused_with_the_file_s_name(tmp_path: Path, text: str) -> None:
+def test_file_without_an_approval_is_rejected_by_name(tmp_path: Path, text: str) -> None:
     with pytest.raises(ConfigError) as caught:
         read_approvals(written(tmp_path, text))
     assert str(tmp_path / "approvals") in caught.value.detail
 
 
-def test_a_file_that_is_not_there_is_refused(tmp_path: Path) -> None:
+def test_a_file_that_is_not_there_is_rejected(tmp_path: Path) -> None:
     with pytest.raises(ConfigError) as caught:
         read_approvals(tmp_path / "nowhere")
     assert "No such file" in caught.value.detail

@@ -46,7 +46,7 @@ def test_an_svg_is_printed_or_written(spec: str, tmp_path: Path) -> None:
     assert ElementTree.fromstring(drawn).tag.endswith("svg")
 
 
-def test_what_can_t_be_written_is_refused_with_the_file_s_name(spec: str) -> None:
+def test_unwritable_output_is_rejected_with_the_file_name(spec: str) -> None:
     result = CliRunner().invoke(app, ["workflow", "graph", spec, "--out", "/nowhere/w.mmd"])
     assert isinstance(result.exception, ConfigError)
     assert "/nowhere/w.mmd: No such file" in result.exception.detail

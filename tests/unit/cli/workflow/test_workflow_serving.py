@@ -38,7 +38,7 @@ def test_too_little_stake_is_told_with_who_does_not() -> None:
     assert text.endswith(f"These do not serve it: {OPERATORS[1]}, {OPERATORS[2]}.")
 
 
-def test_agents_that_do_not_say_what_they_serve_give_no_false_alarm() -> None:
+def test_agents_that_advertise_no_workflows_cause_no_false_warning() -> None:
     assert found(True, None, None, None, None) == []
     assert found(True, True, True, True, False) == [
         ("served", f"Operators with 92.0 % of the stake of set {SET} serve it.")
@@ -74,6 +74,6 @@ async def bus() -> AsyncIterator[MemoryBus]:
         yield observer
 
 
-async def test_agents_tell_what_they_serve_where_they_listen(bus: MemoryBus) -> None:
+async def test_agents_advertise_their_workflows_on_the_bus(bus: MemoryBus) -> None:
     serving = await query_serving_operators(bus, OPERATORS, DEFINITION)
     assert [serving[operator] for operator in OPERATORS] == [True, False, True, None, False]

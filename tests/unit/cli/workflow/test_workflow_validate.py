@@ -78,7 +78,7 @@ def test_a_definition_that_the_contract_would_take_ends_with_0(author: Author) -
     assert "0 errors, 0 warnings." in result.stdout
 
 
-def test_registering_tells_the_same_warnings_before_it_asks_for_an_account(author: Author) -> None:
+def test_register_shows_the_same_warnings_before_it_needs_an_account(author: Author) -> None:
     path, network = author.folder / "module.py", author.folder / "network.yaml"
     path.write_text(HEAD + ODD, "utf-8")
     machine = "0x" + "11" * 20
@@ -107,7 +107,7 @@ def test_a_source_that_is_named_opens_the_gate(author: Author) -> None:
 
 
 @pytest.mark.parametrize(("wrong", "rule"), [(IMPOSSIBLE, ""), (TOO_LONG, "TimeoutOutOfRange")])
-def test_what_the_contract_would_refuse_ends_with_1_and_has_its_name(
+def test_definition_that_would_revert_exits_with_1_and_names_the_error(
     author: Author, wrong: str, rule: str
 ) -> None:
     result = author.validates(wrong, output="json")
@@ -182,11 +182,11 @@ def test_a_phase_says_what_is_stored_of_its_result(author: Author) -> None:
     assert author.validates(FINE, hashed).stdout.count("long results stored by hash") == 1
 
 
-def test_a_name_s_mark_up_is_shown_as_it_is(author: Author) -> None:
+def test_a_names_mark_up_is_shown_as_it_is(author: Author) -> None:
     assert "Workflow [bold]w[/bold]" in author.validates(FINE).stdout
 
 
-def test_a_module_without_such_a_workflow_is_the_user_s_mistake(author: Author, tmp_path: Path) -> None:
+def test_a_module_without_such_a_workflow_is_the_users_mistake(author: Author, tmp_path: Path) -> None:
     author.validates(FINE)
     result = CliRunner().invoke(
         app, ["workflow", "validate", f"{tmp_path / 'module.py'}:other", "-n", "none"]

@@ -61,7 +61,7 @@ def of(*schedules: ScheduleOverview, costly: Sequence[int] = ()) -> Contract:
     return Contract({schedule.schedule: schedule for schedule in schedules}, frozenset(map(numbered, costly)))
 
 
-def test_every_page_of_a_long_list_has_its_turn_and_the_newest_is_always_read() -> None:
+def test_every_page_of_a_long_list_has_its_turn_and_the_latest_is_always_read() -> None:
     pages, seen = PageRotation(), set()
     for _ in range(10):
         now = pages.next_page_starts(95 * PAGE_SIZE + 7, PAGE_SIZE)
@@ -79,7 +79,7 @@ def test_every_page_of_a_long_list_has_its_turn_and_the_newest_is_always_read() 
     assert PageRotation().next_page_starts(0, PAGE_SIZE) == []
 
 
-async def test_a_creator_s_own_comes_before_a_thousand_that_only_look_like_it() -> None:
+async def test_creators_schedule_precedes_a_thousand_lookalikes() -> None:
     false = [made(number, STRANGER, 10**18, STRANGER, f"w{number}") for number in range(1, MAX_TRACKED + 200)]
     own = made(9_999, CREATOR, 1)
     listed = of(*false, own).listed()

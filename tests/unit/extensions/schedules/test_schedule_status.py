@@ -64,7 +64,7 @@ LATE = PossibleStart(NOW - 600)
         ("EnforcedPause()", "EnforcedPause()", Reason.PAUSED, Reason.PAUSED.advice),
     ],
 )
-def test_what_is_in_the_way_is_named_with_its_remedy(
+def test_not_ready_reason_is_named_with_its_remedy(
     refusal: str, words: str, cause: Reason, advice: str
 ) -> None:
     found = describe_schedule(HOURLY, NOW, LATE, refusal)
@@ -135,7 +135,7 @@ def test_what_is_in_the_way_is_named_with_its_remedy(
         ),
     ],
 )
-def test_what_it_waits_for_is_one_sentence(
+def test_wait_reason_is_one_sentence(
     one: ScheduleOverview,
     due: PossibleStart | None,
     before: MissedOccurrence | None,
@@ -148,7 +148,7 @@ def test_what_it_waits_for_is_one_sentence(
     assert bool(found.advice) == (cause is not None)
 
 
-def test_what_was_left_out_is_told_until_something_else_has_started() -> None:
+def test_skipped_occurrence_is_reported_until_the_next_start() -> None:
     assert latest_missed_run([STARTED, SKIPPED]) == SKIPPED
     assert latest_missed_run([SKIPPED, MISSED, STARTED]) == MISSED
     assert latest_missed_run([SKIPPED, STARTED]) is None

@@ -229,7 +229,7 @@ def test_of_two_aggregators_one_delivers_and_the_next_one_if_it_is_gone() -> Non
         assert play(story, (alone,)).delivered() == list(range(1, 9)), "in order"
 
 
-def test_every_aggregator_hears_of_each_delivery_as_it_happens_and_not_of_those_before_its_start() -> None:
+def test_every_aggregator_receives_new_deliveries_but_none_from_before_its_start() -> None:
     async def story(chain: Chain) -> None:
         chain.blocks[0] = [Delivered(ExecutionId(bytes(32)), PHASE, FEED)]
         chain.complete(1)

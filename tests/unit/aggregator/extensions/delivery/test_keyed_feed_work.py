@@ -463,7 +463,7 @@ def test_the_longest_rule_fits_in_the_metadata_of_a_release() -> None:
         (dict[str, int], ["a,b"], "comma"),
     ],
 )
-def test_a_rule_that_does_not_fit_its_stream_is_refused(returns: Any, keys: Any, words: str) -> None:
+def test_a_rule_that_does_not_fit_its_stream_is_rejected(returns: Any, keys: Any, words: str) -> None:
     with pytest.raises(DefinitionError, match=words):
         define(returns, deliver_when=moved_by("1%", or_older_than="1h", keys=keys))
 

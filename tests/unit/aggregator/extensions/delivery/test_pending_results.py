@@ -86,7 +86,7 @@ def test_results_are_owed_from_the_naming_of_a_consumer_on(chain: Chain) -> None
     ] == [(3, b"3")]
 
 
-def test_what_is_delivered_is_not_owed_whoever_did_it(chain: Chain) -> None:
+def test_result_delivered_by_anyone_is_no_longer_pending(chain: Chain) -> None:
     chain.name()
     chain.run(1)
     chain.say(Delivered(execution(1), PHASE, FEED.account))
@@ -125,7 +125,7 @@ def test_a_reorg_that_takes_the_result_back_takes_all_back(chain: Chain) -> None
     assert chain.numbers() == [1], "the number is free again"
 
 
-def test_a_deep_reorg_is_refused(chain: Chain) -> None:
+def test_a_deep_reorg_is_rejected(chain: Chain) -> None:
     chain.name()
     chain.block = 2 * MAX_REWIND_BLOCKS
     chain.run(1)
@@ -142,7 +142,7 @@ def test_naming_a_consumer_again_has_everything_tried_again(chain: Chain) -> Non
     assert (chain.only().progress.state, chain.only().progress.tries) == (WorkState.DUE, 0)
 
 
-def test_what_is_over_is_forgotten_in_time_strangers_results_first(chain: Chain) -> None:
+def test_finished_results_are_pruned_third_party_results_first(chain: Chain) -> None:
     chain.name()
     for who in (ME, STRANGER):
         chain.owed.sponsorship.record_sponsorship((WORKFLOW, who), who == ME)
@@ -173,7 +173,7 @@ def test_an_abandoned_result_stays_undelivered_after_its_details_are_dropped(cha
     assert first not in chain.owed.dropped
 
 
-def test_whom_the_creator_comes_to_trust_is_no_stranger_for_ever(chain: Chain) -> None:
+def test_whom_the_creator_comes_to_trust_is_no_third_party_for_ever(chain: Chain) -> None:
     chain.name()
     chain.owed.sponsorship.record_sponsorship((WORKFLOW, STRANGER), False)
     chain.run(1, by=STRANGER)

@@ -60,7 +60,7 @@ class Scene:
         return await self.signatures.certify(REQUEST, samples.TABLE, samples.THRESHOLD)
 
 
-def test_a_quorum_s_certificate_holds() -> None:
+def test_a_quorums_certificate_holds() -> None:
     scene = Scene(lambda _: [signed(number) for number in (0, 1, 3)])
     made = run_simulated(scene.certified, 1)
     assert made.report == REPORT
@@ -69,7 +69,7 @@ def test_a_quorum_s_certificate_holds() -> None:
     assert len(scene.asked) == 1
 
 
-def test_who_asks_for_the_same_meanwhile_gets_the_same() -> None:
+def test_concurrent_identical_requests_share_one_result() -> None:
     async def twice() -> list[CertifiedReport]:
         return await asyncio.gather(scene.certified(), scene.certified())
 
@@ -79,7 +79,7 @@ def test_who_asks_for_the_same_meanwhile_gets_the_same() -> None:
     assert len(scene.asked) == 1
 
 
-def test_those_who_are_missing_are_asked_again() -> None:
+def test_missing_operators_are_requested_again() -> None:
     scene = Scene(lambda request: [signed(len(scene.asked) - 1)])
     run_simulated(scene.certified, 1)
     assert [len(request.wanted) for request in scene.asked] == [0, 4, 3]
@@ -93,7 +93,7 @@ def test_a_bad_signature_is_dropped() -> None:
     assert verify_certificate_for_curve(made.certificate, samples.TABLE, samples.BACKEND) == (670,)
 
 
-def test_whoever_sends_bad_signatures_without_end_holds_up_nothing() -> None:
+def test_flood_of_bad_signatures_blocks_nothing() -> None:
     async def spoiled() -> CertifiedReport:
         waiting = asyncio.create_task(scene.certified())
         while not waiting.done():
@@ -125,7 +125,7 @@ def test_other_reports_and_others_answers_do_not_count() -> None:
     ]
 
 
-def test_it_says_why_operators_refuse() -> None:
+def test_operators_rejection_reasons_are_reported() -> None:
     refusal = Refusal(REQUEST.slot, samples.SET, samples.OPERATORS[0], Reason.RESULT_NOT_FINAL.code, "")
     scene = Scene(lambda _: [refusal, signed(4)])
     with pytest.raises(ChainError, match=r"8 % .* Refusals: 1 × result_not_final"):

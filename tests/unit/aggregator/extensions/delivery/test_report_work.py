@@ -271,7 +271,7 @@ def test_results_reach_the_chain_that_is_named_once_and_in_order() -> None:
     assert (request.slot.attempt, request.number, request.result) == (samples.TIMESTAMP, 2, b"r")
 
 
-def test_operators_are_asked_once_a_result_is_as_final_as_its_author_wants_it() -> None:
+def test_signatures_are_requested_once_the_result_has_the_required_finality() -> None:
     async def story(home: Home, there: Elsewhere, _: ReportWork) -> None:
         home.name(ELSEWHERE, confirmations=30)
         home.complete(1)
@@ -382,7 +382,7 @@ def test_a_stake_table_that_is_there_and_not_here_is_named_and_awaited() -> None
     assert play(story).delivered == [1]
 
 
-def test_what_a_reorg_there_takes_back_is_delivered_again() -> None:
+def test_destination_reorg_causes_a_redelivery() -> None:
     async def story(home: Home, there: Elsewhere, _: ReportWork) -> None:
         home.name(ELSEWHERE)
         home.complete(1)

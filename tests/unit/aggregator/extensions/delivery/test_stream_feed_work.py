@@ -326,7 +326,7 @@ def test_a_feed_that_gets_nothing_is_told_with_the_cause(changes: Any, state: st
     assert words in scene.told["error"]
 
 
-def test_a_feed_that_was_refusing_gets_the_latest_value_but_none_of_a_stream_that_has_ended() -> None:
+def test_a_feed_that_was_rejecting_gets_the_latest_value_but_none_of_a_stream_that_has_ended() -> None:
     refusing = RevertedError(Reason.CALL_REFUSED, "OldTable", "OldTable(…)")
     scene = Scene(FeedChain(failure=refusing))
 
@@ -401,7 +401,7 @@ def test_losing_a_race_for_the_deposit_delays_the_next_update_only_briefly() -> 
         ({"max_gas_price": 10}, "cap of"),
     ],
 )
-def test_each_term_of_a_deposit_can_refuse_a_call(changes: Any, words: str) -> None:
+def test_each_term_of_a_deposit_can_reject_a_call(changes: Any, words: str) -> None:
     account, rest = (
         GasAccount(1_375, 1_375, 1_375, 11),
         (GasTarget(9, 60, 100), STRANGER, FeeQuote(10, 1), 150),

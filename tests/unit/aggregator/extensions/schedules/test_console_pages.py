@@ -22,7 +22,7 @@ HOURLY = ScheduleOverview(
 RUN = ExecutionState(ExecutionId(b"\7" * 32), WorkflowId(bytes(32)), WHICH, b"", ExecutionStatus.COMPLETED)
 
 
-def test_a_schedule_s_page_says_why_it_starts_nothing() -> None:
+def test_a_schedules_page_says_why_it_starts_nothing() -> None:
     refusal, due = f"DepositTooSmall({ETHER}, 5)", PossibleStart(NOW - 600)
     view = build_schedule_page(ScheduleSnapshot(HOURLY, refusal, due), [RUN], NOW)
     assert (view.state, view.status) == ("needs attention", describe_schedule(HOURLY, NOW, due, refusal))

@@ -69,7 +69,7 @@ def test_started_events_that_are_looked_at_again_are_limited() -> None:
     assert list(starts.by_schedule[FIRST]) == many[5:]
 
 
-def test_what_is_no_longer_due_is_forgotten_unless_it_is_under_way() -> None:
+def test_occurrence_that_is_no_longer_due_is_dropped_unless_in_flight() -> None:
     starts = DueStarts()
     starts.update_timed_occurrences([FIRST, SECOND], [Occurrence(FIRST, 5), Occurrence(SECOND, 5)], 0.0)
     (begun,) = starts.by_schedule[FIRST].values()

@@ -65,7 +65,7 @@ def collected(contract: Contract, *stories: Callable[[PaymentWork], None]) -> No
     run_simulated(main, 1)
 
 
-def test_what_is_mined_after_a_restart_is_paid_for_once_it_is_vouched_for() -> None:
+def test_start_mined_after_a_restart_is_paid_for_once_it_is_verified() -> None:
     contract = Contract()
 
     def start(_: PaymentWork) -> None:

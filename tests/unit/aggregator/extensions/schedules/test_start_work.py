@@ -195,7 +195,7 @@ def first_and_second(occurrence: Occurrence) -> list[Address]:
 AT = Occurrence(SCHEDULE, 1_000)
 
 
-def test_only_the_one_whose_turn_it_is_starts_an_occurrence() -> None:
+def test_only_the_leader_starts_an_occurrence() -> None:
     contract = Contract()
     workers = work(contract, ME, OTHER)
     assert contract.calls == [(first_and_second(AT)[0], AT)]
@@ -208,7 +208,7 @@ def test_the_next_one_steps_in_for_one_that_is_gone() -> None:
     assert work(Contract(), second, turn_s=5.0)[0].started == 1
 
 
-def test_what_cannot_be_started_is_tried_again_ever_later_and_seen() -> None:
+def test_failing_start_is_retried_with_backoff_and_reported() -> None:
     contract = Contract(refusals={SCHEDULE: StartRejection(Reason.SCHEDULE_UNPAID, "DepositTooSmall(5, 0)")})
     work(contract, first_and_second(AT)[0])
     assert len(contract.calls) == 3, "at once, after 5 s, and 10 s later"
@@ -258,7 +258,7 @@ async def test_a_schedule_with_something_due_is_asked_once_for_each_block() -> N
         working.cancel()
 
 
-def test_what_is_due_later_or_cannot_be_paid_costs_no_request() -> None:
+def test_future_or_unaffordable_occurrence_costs_no_request() -> None:
     due = timed(numbered(1), STRANGER)
     idle = [
         timed(numbered(2), next_at=None),
@@ -332,7 +332,7 @@ def test_reverted_third_party_starts_back_off_exponentially_per_owner(
     assert list(worker._revert_backoff._by_address) == [resting]
 
 
-def test_what_another_aggregator_was_faster_with_keeps_nothing_back() -> None:
+def test_lost_race_to_another_aggregator_causes_no_backoff() -> None:
     contract = Contract()
 
     async def lose(call: Call) -> Receipt:
@@ -347,7 +347,7 @@ def test_what_another_aggregator_was_faster_with_keeps_nothing_back() -> None:
 # ── Schedules of the first release ────────────────────────────────────────────────────────────────────
 
 
-def test_a_stranger_s_schedule_that_pays_later_owes_for_a_few_starts_at_most() -> None:
+def test_a_third_party_schedule_that_pays_later_owes_for_a_few_starts_at_most() -> None:
     one = for_events(numbered(1), STRANGER, at_least=None)
     contract = Contract([one], {one.schedule: events(one.schedule, 40)}, pays=False)
     with structlog.testing.capture_logs() as logs:
@@ -359,7 +359,7 @@ def test_a_stranger_s_schedule_that_pays_later_owes_for_a_few_starts_at_most() -
     assert "Create the schedule again" in told["advice"]
 
 
-def test_it_goes_on_as_it_pays_and_a_creator_s_own_is_served_as_before() -> None:
+def test_paying_third_party_and_creator_schedules_are_served_in_full() -> None:
     for owner, pays in ((STRANGER, True), (OTHER, False)):
         one = for_events(numbered(1), owner, at_least=None)
         contract = Contract([one], {one.schedule: events(one.schedule, 20)}, pays=pays)
