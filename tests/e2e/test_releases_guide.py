@@ -18,7 +18,7 @@ from hourglass.localnet.development_chain import DevelopmentChain
 WRITE = "docs/developers/write-a-workflow.md"
 TEST = "docs/developers/test-a-workflow.md"
 GUIDE = "docs/developers/releases.md"
-MANAGE = "docs/developers/manage-releases.md"
+BUNDLES = "docs/reference/bundles.md"
 FORBIDDEN = """
 import os, socket, subprocess
 from hourglass import Context, Workflow
@@ -92,8 +92,8 @@ def wait_for_scheduled_execution(terminal: Terminal, list_executions: str, rpc_u
 def test_guide_publishes_upgrades_rolls_back_and_verifies(tmp_path: Path) -> None:
     terminal, wheels = Terminal(tmp_path), tmp_path / "wheels"
     wheels.mkdir()
-    (create, validate), (test, _fork), (verify,) = (blocks(page, "sh") for page in (WRITE, TEST, MANAGE))
-    serve, publish, status, upgrade, roll_back, schedule, list_executions, with_dependency = blocks(
+    (create, validate), (test, _fork), (verify,) = (blocks(page, "sh") for page in (WRITE, TEST, BUNDLES))
+    serve, publish, status, upgrade, roll_back, schedule, list_executions, with_dependency, close = blocks(
         GUIDE, "sh"
     )
     terminal.run(create)
@@ -120,6 +120,8 @@ def test_guide_publishes_upgrades_rolls_back_and_verifies(tmp_path: Path) -> Non
         assert round(price_in(terminal.run("hourglass workflow execute rates")), -2) == 5_500
         wait_for_scheduled_execution(terminal, list_executions, rpc_url)
         latest, previous, *_ = json.loads(terminal.run("hourglass release list -o json"))
+        terminal.run(f"{close.rstrip()} --yes")
+        assert "running" not in terminal.run("hourglass schedule list")
     checkout = Terminal(shutil.copytree(terminal.folder, tmp_path / "checkout"))
     checkout.run(verify.replace("0x…", latest["digest"]))
     assert checkout.run(f"{verify.strip().replace('0x…', previous['digest'])} || echo exit $?").endswith(

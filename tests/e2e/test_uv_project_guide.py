@@ -21,7 +21,7 @@ from support.waiting import TIMEOUT_S
 pytestmark = pytest.mark.network
 
 
-GUIDE = "docs/developers/from-a-uv-project.md"
+GUIDE = "docs/developers/libraries.md"
 SMALL_PANDAS = """
 import json
 

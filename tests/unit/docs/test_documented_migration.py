@@ -20,7 +20,9 @@ from hourglass.workflow.execution import events
 
 ROOT = Path(__file__).parents[3]
 PAGE = (ROOT / "docs" / "from-hourglass.md").read_text("utf-8")
-DEVKIT = (ROOT / "docs" / "developers" / "devkit.md").read_text("utf-8")
+DEVKIT = "".join(
+    (ROOT / "docs" / part / "devkit.md").read_text("utf-8") for part in ("developers", "reference")
+)
 CODE = re.compile(r"`([^`\n]+)`")
 ROW = re.compile(r"^\| (\d+) \|", re.MULTILINE)
 FAULTS = 30
