@@ -1,0 +1,150 @@
+"""Follows the keeper guide on a fork, and then its rehearsal, with the files and commands taken from the pages."""
+
+import asyncio
+import re
+import shutil
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+from e2e.test_tutorial import Terminal, wait_for_output
+from support.chain.foundry import Author
+from support.guides.pages import blocks
+from support.waiting import TIMEOUT_S, eventually_blocking
+
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.development_chain import DevelopmentChain
+
+KEEPERS = "docs/developers/keepers.md"
+REHEARSAL = "docs/developers/rehearse-a-release.md"
+COUNTER = """
+// SPDX-License-Identifier: MIT
+pragma solidity ^0.8.30;
+
+contract Counter {
+    address public owner;
+    address public keeper;
+    uint256 public count;
+
+    constructor(address owner_) { owner = owner_; }
+
+    function setKeeper(address keeper_) external { require(msg.sender == owner); keeper = keeper_; }
+
+    function checker() external view returns (bool, bytes memory) {
+        return (count == 0, abi.encodeCall(this.increaseCount, (1)));
+    }
+
+    function increaseCount(uint256 amount) external { require(msg.sender == keeper); count += amount; }
+}
+"""
+PRINTED = {
+    "AVS": r"^avs +(0x\w+)",
+    "TARGET": r"Target +│ (0x\w+)",
+    "FORWARDER": r"Forwarder +│ (0x\w+)",
+    "DIGEST": r"^digest +(0x\w+)",
+}
+# The two tests wait for checks at real intervals, which takes several minutes.
+pytestmark = [pytest.mark.network, pytest.mark.soak, pytest.mark.timeout(900)]
+
+
+def create_keeper(folder: Path) -> Terminal:
+    """Follow the guide's steps up to its test, and return a terminal in the project."""
+    terminal = Terminal(folder)
+    create, test, *_ = blocks(KEEPERS, "sh")
+    terminal.run(create)
+    terminal.save_files(KEEPERS)
+    settings = terminal.folder / "hourglass.yaml"
+    calls = blocks(KEEPERS, "yaml")[0]
+    settings.write_text(re.sub(r"contracts:\n(?: .*\n)+", calls, settings.read_text()))
+    output = terminal.run(test)
+    assert "1 passed" in output
+    assert "0 errors" in output
+    return terminal
+
+
+def write_counter(folder: Path) -> Path:
+    """Write a Foundry project with the contract to keep, and return its folder."""
+    (folder / "src").mkdir(parents=True)
+    (folder / "src" / "Counter.sol").write_text(COUNTER)
+    (folder / "foundry.toml").touch()
+    return folder
+
+
+def wait_for_action(terminal: Terminal, status: str) -> None:
+    eventually_blocking(
+        lambda: "acted through" in terminal.run(status), "the action", timeout_s=4 * TIMEOUT_S
+    )
+
+
+def follow_fork_steps(folder: Path, rpc_url: str) -> None:
+    author = Author(rpc_url)
+    target = author.create(write_counter(folder / "existing"), "src/Counter.sol:Counter", author.account)
+    terminal = create_keeper(folder)
+    (terminal.folder / "addresses.json").write_text(re.sub(r"0x\w+", target, blocks(KEEPERS, "json")[0]))
+    _, _, serve, status, publish = blocks(KEEPERS, "sh")
+    with terminal.running(re.sub(r"https://\S+", rpc_url, serve)) as network:
+        wait_for_output(network, "When you save")
+        wait_for_action(terminal, status)
+        terminal.run(f"{publish.rstrip()} --yes")
+        assert "counter v2 (current)" in terminal.run("hourglass release status")
+    assert author.read(target, "count()") == 0
+
+
+async def test_a_keeper_for_an_existing_contract_acts_and_is_published_on_a_fork(tmp_path: Path) -> None:
+    async with Anvil.start(chain_id=1) as real:
+        await asyncio.to_thread(follow_fork_steps, tmp_path, real.rpc_url)
+
+
+async def impersonate(rpc_url: str, account: str) -> None:
+    async with DevelopmentChain.connect(rpc_url) as chain:
+        await chain.request("anvil_impersonateAccount", account)
+
+
+def test_a_rehearsed_release_calls_the_copy_of_the_contract(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    project, folder, values = create_keeper(tmp_path), tmp_path / "rehearsal", dict[str, str]()
+    Terminal(write_counter(tmp_path / "existing")).run("forge build")
+    shutil.copy(tmp_path / "existing" / "out" / "Counter.sol" / "Counter.json", project.folder)
+    scripts = [script.replace("/tmp/rehearsal", str(folder)) for script in blocks(REHEARSAL, "sh")]
+    start, join, start_nodes, deploy, publish = scripts
+    monkeypatch.setenv("HOURGLASS_KEY_LOCKS", str(tmp_path))
+
+    def follow(terminal: Terminal, script: str) -> str:
+        """Run a block line by line, export the values that it prints, and return its output."""
+        output = ""
+        for line in script.splitlines():
+            command, _, printed = line.partition("   # prints ")
+            if command.startswith("export "):
+                monkeypatch.setenv("HOURGLASS_NETWORK", terminal.run(f"{command}; printf $HOURGLASS_NETWORK"))
+            elif command.endswith("&"):
+                wait_for_output(stack.enter_context(terminal.running(command[:-1])), "ready")
+            else:
+                output += terminal.run(
+                    f"{command} || test $? = 4" if "--no-wait" in command else f"{command}\n"
+                )
+            for name in re.findall(r"\$(\w+)", printed):
+                (values[name],) = re.findall(PRINTED[name], output, re.MULTILINE)
+                monkeypatch.setenv(name, values[name])
+        return output
+
+    with ExitStack() as stack:
+        owner = Terminal(tmp_path)
+        chains = stack.enter_context(owner.running(start.partition("&")[0]))
+        rpc_url = wait_for_output(chains, r"chain 31337 +(\S+)")[1]
+        monkeypatch.setenv("RPC_URL", rpc_url)
+        monkeypatch.setenv("DESTINATION_URL", wait_for_output(chains, r"chain 31338 +(\S+)")[1])
+        wait_for_output(chains, "The chains are running")
+        joined = follow(owner, join)
+        monkeypatch.setenv("BUS_KEYS", " ".join(re.findall(r"--public-key [\w-]+=\w+", joined)))
+        follow(owner, start_nodes)
+        (project.folder / "hourglass.yaml").write_text(
+            blocks(REHEARSAL, "yaml")[0].replace("$AVS", values["AVS"])
+        )
+        follow(project, deploy)
+        author = Author(rpc_url, re.findall(r"^account +(0x\w+)", joined, re.MULTILINE)[-1])
+        asyncio.run(impersonate(rpc_url, author.account))
+        author.send(values["TARGET"], "setKeeper(address)", values["FORWARDER"])
+        follow(project, publish)
+        wait_for_action(project, "hourglass status")
+        assert author.read(values["TARGET"], "count()") == 1
