@@ -63,10 +63,17 @@ async def find_running(
     ]
 
 
+async def cancel_running(
+    payer: Payer, execution_id: ExecutionId, label: str = "Sending the transaction"
+) -> Receipt:
+    """Cancel an execution as `cancel` does, as a step with this label."""
+    return await payer.progress.during(label, cancel(payer.chain, payer.sender, execution_id))
+
+
 async def cancel_if_running(payer: Payer, execution_id: ExecutionId) -> bool:
     """Cancel an execution as `cancel` does. Return False if it has ended first. Raises ChainError."""
     try:
-        await payer.progress.during("Cancelling", cancel(payer.chain, payer.sender, execution_id))
+        await cancel_running(payer, execution_id, "Cancelling")
     except RevertedError:
         if await is_running(payer.chain, execution_id):
             raise

@@ -1,5 +1,6 @@
 """The context that every operation takes: the network's settings, a chain, an account and the progress callbacks."""
 
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from operator import attrgetter
 from pathlib import Path
@@ -15,6 +16,9 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.progress import Progress
 from hourglass.workflow.identifiers import Address
+
+ConnectSource = Callable[[], Awaitable[EvmChain]]
+"""Connects to the state machine's chain. An operation on a destination chain calls it only if it needs that chain."""
 
 
 @dataclass(slots=True, kw_only=True)

@@ -10,7 +10,7 @@ from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.review.definition_warnings import Finding, Severity
 
 T = TypeVar("T")
-Confirm = Callable[[str], None]
+AskConsent = Callable[[str], None]
 """Receives a question before an operation sends anything that is hard to undo. It raises an exception to decline."""
 
 

@@ -6,6 +6,7 @@ from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.tables.operator_sets import require_valid_tables
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.operations.fees import FeeCallback, ignore_fee, pay_for_start, plan_start_payment
+from hourglass.operations.payer import Payer
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import ExecutionId
@@ -32,3 +33,10 @@ async def start(
     receipt = await sender.send(ExecuteWorkflow(workflow.workflow_id, payload, value_wei))
     (started,) = (e.event for e in receipt.events if isinstance(e.event, WorkflowExecutionStarted))
     return started.execution_id
+
+
+async def start_workflow(
+    payer: Payer, workflow: RegisteredWorkflow, payload: bytes, max_fee: str | None = None
+) -> ExecutionId:
+    """Start an execution as `start` does, and report the fee before it is paid."""
+    return await start(payer.chain, payer.sender, workflow, payload, max_fee, payer.progress.fee)

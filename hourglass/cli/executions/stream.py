@@ -22,10 +22,10 @@ from hourglass.cli.common.context import Context
 from hourglass.cli.common.log_setup import set_up_lazy_logs
 from hourglass.cli.common.output import Format, Output, print_wrapped
 from hourglass.cli.common.signals import run_until_signal
-from hourglass.cli.executions.feed_updates import FeedUpdater
 from hourglass.errors import DefinitionError
 from hourglass.operations.arguments import parse_duration_option, select_stream_phase
 from hourglass.operations.connection import Connection
+from hourglass.operations.feeds.updating import FeedUpdater
 from hourglass.operations.network_config import read_access_token
 from hourglass.operations.project.call_names import CallNames
 from hourglass.operations.streaming import chosen_keys, verified_proofs

@@ -30,6 +30,7 @@ from hourglass.cli.fees.vaults import (
     find_vault_with_allowances,
 )
 from hourglass.extensions.fees.earlier.stream_bills import StreamBill
+from hourglass.operations.pay.balances import allow_spender
 from hourglass.operations.pay.bills import ExecutionBill
 from hourglass.operations.pay.claims import refund_stream
 from hourglass.operations.pay.credit import (
@@ -208,13 +209,7 @@ async def allow(
         raise invalid_config_error("The network file has no `chain.deliveries`: set it, or pass --spender.")
     spender_address, payer = parse_address_argument(spender_text), await context.payer()
     fee_vault = await find_vault_with_allowances(payer.chain, vault)
-    await payer.send(fee_vault.build_allow_call(spender_address, wei_per_day), "Setting the allowance")
-    allowance = await fee_vault.allowance(payer.address, spender_address)
-    remaining_wei = 0 if allowance is None else allowance.available
-    if wei_per_day and not (await fee_vault.fee_schedule()).max_gas_price_wei:
-        print_note("The vault refunds no gas until its fee manager sets a `maxGasPrice`.")
-    elif wei_per_day and not remaining_wei:
-        print_note(f"{payer.address} has no credit to spend today: add some with `hourglass fees deposit`.")
+    remaining_wei = await allow_spender(payer, fee_vault, spender_address, wei_per_day)
     fields = {
         "account": str(payer.address),
         "spender": str(spender_address),

@@ -22,8 +22,12 @@ from hourglass.extensions.fees.earlier.stream_bills import StreamBill
 from hourglass.extensions.fees.earlier.vault import EarlierVault
 from hourglass.operations.arguments import resolve_phase
 from hourglass.operations.pay.claims import collect, read_gas_price_wei
-from hourglass.operations.pay.earnings import PendingShare, find_pending_shares, send_payout
-from hourglass.operations.payer import Payer
+from hourglass.operations.pay.earnings import (
+    PayoutAttempt,
+    PendingShare,
+    find_pending_shares,
+    pay_if_overdue,
+)
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import BlockNumber, PhaseIndex
 
@@ -93,7 +97,9 @@ async def claim(
         for claim in await collect(payer, claims, gas_price_wei)
     ]
     for at_cost, share in pending:
-        row = await _pay_if_overdue(payer, at_cost, share, 0 if execution else gas_price_wei)
+        row = _share_row(
+            share, await pay_if_overdue(payer, at_cost, share, 0 if execution else gas_price_wei)
+        )
         rows.append(row if execution else {"execution": ""} | row)
     if any(isinstance(found, AtCostVault) for found in vaults):
         print_note("Aggregators send the pay for each operator table weekly, so it needs no claim.")
@@ -103,29 +109,14 @@ async def claim(
     raise typer.Exit(Exit.FINE if any(row["claimed"] for row in rows) else Exit.FAILED)
 
 
-async def _pay_if_overdue(
-    payer: Payer, vault: AtCostVault, share: PendingShare, gas_price_wei: int
-) -> dict[str, object]:
-    """Send a pool's payout if anyone may, and the share is worth its gas. Return a row in the form of a claim's."""
-    is_paid = False
-    if share.wei is None:
-        outcome = "not claimed: the endpoint cannot supply the operator table"
-    elif (await payer.chain.head()).timestamp < share.public_at:
-        due, public = format_timestamp(share.pool.due_at), format_timestamp(share.public_at)
-        outcome = f"pending: aggregators pay it from {due}, and this command from {public}"
-    elif not share.is_next:
-        outcome = "pending: the table's earlier payout comes first. Run the command again"
-    elif share.wei < share.gas * gas_price_wei:
-        outcome = "not claimed: it is worth less than its gas"
-    else:
-        await send_payout(payer, vault, share)
-        is_paid, outcome = True, "paid out"
+def _share_row(share: PendingShare, attempt: PayoutAttempt) -> dict[str, object]:
+    """Return a pool's share as a row in the form of a claim's."""
     return {
         "phase": "",
         "name": f"set {share.table.operator_set}, table of {format_timestamp(share.table.reference_timestamp)}",
-        "claimed": is_paid,
+        "claimed": attempt.is_paid,
         "share": "" if share.wei is None else ETHER.format_amount(share.wei),
-        "outcome": outcome,
+        "outcome": attempt.outcome,
     }
 
 

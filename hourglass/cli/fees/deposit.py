@@ -12,14 +12,11 @@ from hourglass.cli.common.context import AccountContext
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.fees.vaults import VaultOption, find_vault_with_allowances
-from hourglass.errors import ConfigError
 from hourglass.operations.declared.top_up import TopUp, top_up_destination, top_up_project
 from hourglass.operations.feeds.site import open_site
-from hourglass.operations.payer import Payer
+from hourglass.operations.pay.balances import deposit_to_balance
 from hourglass.operations.project.settings import find_project
-from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.identifiers import Address
 
 
 async def deposit(
@@ -76,10 +73,8 @@ async def deposit(
         )
         return
     fee_vault = await find_vault_with_allowances(payer.chain, vault)
-    if not parts and budget_wei is None:
-        await payer.send(fee_vault.build_deposit_call(amount_wei, account), "Depositing")
-    elif not parts and budget_wei is not None:
-        await _deposit_with_budget(payer, fee_vault, account, amount_wei, budget_wei)
+    if not parts:
+        await deposit_to_balance(payer, fee_vault, account, amount_wei, budget_wei)
     fields: dict[str, Any] = {
         "deposited": ETHER.format_amount(amount_wei),
         "account": str(account),
@@ -102,15 +97,3 @@ def _split_fields(parts: list[TopUp]) -> dict[str, Any]:
         return f"{part.account}: {ETHER.format_amount(part.deposited)}{limit}"
 
     return {"split": "; ".join(map(describe, parts))} if parts else {}
-
-
-async def _deposit_with_budget(
-    payer: Payer, vault: FeeVault, account: Address, amount_wei: int, budget_wei: int
-) -> None:
-    if account != payer.address:
-        raise invalid_config_error(f"Only {account} itself can set its budget: omit --per-day, or omit --to.")
-    if not isinstance(vault, AtCostVault):
-        error = ConfigError(Reason.CONTRACT_OUTDATED, f"The fee vault {vault.address} has no daily budgets.")
-        error.advice = "Omit --per-day. With this vault, `hourglass fees allow` limits what deliveries cost."
-        raise error
-    await payer.send(vault.build_set_budget_call(budget_wei, amount_wei), "Depositing")

@@ -9,7 +9,6 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.gas_deposits import (
     EARLIER_GAS_DEPOSITS,
     GAS_DEPOSITS,
-    WHOLE_BALANCE,
     GasAccount,
     GasDeposits,
 )
@@ -22,21 +21,24 @@ from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.screen import print_note
-from hourglass.common.amounts import GWEI_DECIMALS, WEI_PER_GWEI, format_gwei, to_wei
+from hourglass.common.amounts import GWEI_DECIMALS, format_gwei, to_wei
 from hourglass.operations.gas_deposits import (
-    DEFAULT_FEED_INTERVAL_S,
     DEFAULT_GAS_PRICE_GWEI,
     DEFAULT_MAX_GAS,
     check_relayers,
-    send_to_deposits,
     warn_about_unfunded_relayers,
 )
 from hourglass.operations.gas_reserves import (
     can_have_reserve,
-    choose_reserve,
     describe_low_reserve,
-    read_pushed_keys,
-    set_reserve,
+)
+from hourglass.operations.gas_sponsoring import (
+    CoverOptions,
+    cover_target,
+    deposit_gas,
+    move_gas_deposit,
+    set_gas_terms,
+    withdraw_gas,
 )
 from hourglass.operations.payer import Payer
 from hourglass.settings.usage_errors import invalid_config_error
@@ -72,8 +74,7 @@ async def deposit(
     """
     sponsor, wei = context.address(to), parse_ether_to_wei(amount)
     payer = await _payer(context, chain)
-    deposits = await GasDeposits.of_sponsor(payer.chain, sponsor)
-    await send_to_deposits(payer, deposits.address, "deposit", sponsor, value_wei=wei)
+    await deposit_gas(payer, sponsor, wei)
     await _show(payer.chain, sponsor, output)
 
 
@@ -111,17 +112,11 @@ async def limit(
     if math.isnan(max_gas_price or 0):
         raise invalid_config_error("--max-gas-price is not a number: pass a price in gwei, such as 100.")
     payer = await _payer(context, chain)
-    deposits = await GasDeposits.of_sponsor(payer.chain, payer.address)
-    before = await deposits.account(payer.address)
-    price = to_wei(max_gas_price or 0, GWEI_DECIMALS) or before.max_gas_price
-    if relayers is None:
-        # Terms that exist always have a gas price.
-        relayers = before.relayers if before.max_gas_price else await _choose_relayers(context, [AGGREGATORS])
-    terms = wei, price or DEFAULT_GAS_PRICE_GWEI * WEI_PER_GWEI, relayers
-    await send_to_deposits(payer, deposits.address, "setTerms", *terms)
+    price_wei = to_wei(max_gas_price or 0, GWEI_DECIMALS)
+    terms = await set_gas_terms(payer, wei, price_wei, relayers, context.chain)
     await _show(payer.chain, payer.address, output)
     if wei and payer.chain.chain_id != context.network.chain.chain_id:
-        await warn_about_unfunded_relayers(payer, relayers)
+        await warn_about_unfunded_relayers(payer, terms.relayers)
 
 
 @app.command()
@@ -167,30 +162,8 @@ async def cover(
             "the source chain, use `hourglass fees allow`."
         )
     payer = await _payer(context, chain)
-    if not await payer.chain.has_code(address):
-        raise invalid_config_error(
-            f"Chain {payer.chain.chain_id} has no contract at {address}: check --chain."
-        )
-    deposits = await GasDeposits.of_sponsor(payer.chain, payer.address)
-    before = await deposits.target(payer.address, address)
-    if interval_s is None:
-        interval_s = before.interval_s if before.max_gas or address == deliveries else DEFAULT_FEED_INTERVAL_S
-    gas = (before.max_gas or DEFAULT_MAX_GAS) if max_gas is None else max_gas
-    current = chosen = await deposits.reserve(payer.address, address)
-    if gas and deposits.address == GAS_DEPOSITS and await can_have_reserve(payer.chain, address):
-        keys = await read_pushed_keys(await context.chain(), payer.chain, address)
-        unreserved = (await deposits.account(payer.address)).balance - current.all_reserves
-        chosen = choose_reserve(current, reserve_wei, keys, unreserved)
-    elif reserve_wei:
-        raise invalid_config_error(
-            f"{address} cannot have a reserve: expected a covered feed with a trust policy and positive prices. Omit "
-            "--reserve."
-            if deposits.address == GAS_DEPOSITS
-            else "An earlier release's contract holds this deposit, and has no reserves: run `hourglass gas move`."
-        )
-    await send_to_deposits(payer, deposits.address, "setTarget", address, gas, interval_s)
-    if chosen != current or reserve_wei:
-        await set_reserve(payer, address, chosen)
+    options = CoverOptions(max_gas, interval_s, reserve_wei, is_deliveries=address == deliveries)
+    await cover_target(payer, address, options, context.chain)
     await _show(payer.chain, payer.address, output)
 
 
@@ -227,25 +200,11 @@ async def withdraw(
 
     Exits with 1 if the deposit is empty.
     """
-    recipient, wei = context.address(to), WHOLE_BALANCE if amount is None else parse_ether_to_wei(amount)
+    recipient, wei = context.address(to), None if amount is None else parse_ether_to_wei(amount)
     payer = await _payer(context, chain)
-    head = await payer.chain.head()
-    balances = {
-        contract: (await GasDeposits(payer.chain, head, contract).account(payer.address)).balance
-        for contract in (*EARLIER_GAS_DEPOSITS, GAS_DEPOSITS)
-    }
-    if not (total := sum(balances.values())):
+    if not await withdraw_gas(payer, wei, recipient):
         print_note(f"{payer.address} has no gas deposit on chain {payer.chain.chain_id}.")
         raise typer.Exit(Exit.FAILED)
-    if total < wei < WHOLE_BALANCE:
-        raise invalid_config_error(f"The deposit holds only {ETHER.format_amount(total)}: withdraw less.")
-    for contract, balance in balances.items():
-        if part := min(wei, balance):
-            # Relayers may be paid meanwhile, so the whole balance is not named as an amount.
-            await send_to_deposits(
-                payer, contract, "withdraw", WHOLE_BALANCE if amount is None else part, recipient
-            )
-            wei -= part
     await _show(payer.chain, payer.address, output)
 
 
@@ -260,35 +219,8 @@ async def move(context: AccountContext, chain: ChainOption = None, output: Outpu
     ether makes up for what relayers are paid until the batch is executed.
     """
     payer = await _payer(context, chain)
-    in_use = await GasDeposits.of_sponsor(payer.chain, payer.address)
-    if in_use.address != GAS_DEPOSITS:
-        await _copy_terms(context, payer, in_use)
-    for address in EARLIER_GAS_DEPOSITS:
-        if (await GasDeposits(payer.chain, in_use.block, address).account(payer.address)).has_terms:
-            # Otherwise ether that arrives there later is spent on terms that `gas limit` no longer changes.
-            await send_to_deposits(payer, address, "setTerms", 0, 0, ())
-        earlier = GasDeposits(payer.chain, await payer.chain.head(), address)
-        if balance := (await earlier.account(payer.address)).balance:
-            # Relayers are still paid while a Safe's owners sign the batch, so an exact amount would revert.
-            await send_to_deposits(payer, address, "withdraw", WHOLE_BALANCE, payer.address)
-            await send_to_deposits(payer, GAS_DEPOSITS, "deposit", payer.address, value_wei=balance)
+    await move_gas_deposit(payer, context.chain)
     await _show(payer.chain, payer.address, output)
-
-
-async def _copy_terms(context: Context, payer: Payer, earlier: GasDeposits) -> None:
-    """Give this release's contract the covered contracts and terms of an earlier one, and the initial reserves."""
-    account, targets = await earlier.account(payer.address), await earlier.targets(payer.address)
-    for address, target in targets.items():
-        await send_to_deposits(payer, GAS_DEPOSITS, "setTarget", address, target.max_gas, target.interval_s)
-    feeds = [address for address in targets if await can_have_reserve(payer.chain, address)]
-    for feed in feeds:
-        keys = await read_pushed_keys(await context.chain(), payer.chain, feed)
-        if (reserve := choose_reserve(GasReserve(), None, keys, account.balance, len(feeds))).is_set:
-            await set_reserve(payer, feed, reserve)
-    # Aggregators switch to the new contract once it has the terms.
-    await send_to_deposits(
-        payer, GAS_DEPOSITS, "setTerms", account.per_day, account.max_gas_price, account.relayers
-    )
 
 
 async def _choose_relayers(context: Context, given: list[str]) -> tuple[Address, ...]:

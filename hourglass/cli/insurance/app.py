@@ -5,7 +5,6 @@ from typing import Annotated, Any
 import typer
 
 from hourglass.chain.fees.tokens import ETHER
-from hourglass.chain.fees.vault import FeeVault
 from hourglass.cli.common.amounts import parse_ether_to_wei
 from hourglass.cli.common.arguments import (
     CreatorOption,
@@ -19,21 +18,22 @@ from hourglass.cli.common.context import AccountContext
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.insurance.refused_executions import require_no_event, require_no_stream, warn_about_streams
-from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
 from hourglass.extensions.insurance.contract import (
     FIRST_VERSION,
     SECOND_VERSION,
     CoverOffer,
     EvmCover,
-    build_account_call,
 )
-from hourglass.operations.pay.credit import find_reachable_vaults, read_credits
+from hourglass.operations.insurance.offers import close_offers, make_offer, renew_offer
+from hourglass.operations.insurance.payouts import collect_fee_refunds, settle_execution, withdraw_owed
+from hourglass.operations.insurance.refused_executions import (
+    require_no_event,
+    warn_about_streams,
+)
 from hourglass.operations.payer import Payer
-from hourglass.operations.releases.insurance import require_announced, warn_about_withdrawn
+from hourglass.operations.releases.insurance import warn_about_withdrawn
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import ZERO_ADDRESS
 
 app = typer.Typer()
 
@@ -67,7 +67,7 @@ async def list_(
     workflow_id = None if workflow is None else (await context.workflow(workflow, creator)).workflow_id
     offers = await cover.list_offers(workflow_id)
     await warn_about_withdrawn(payer, offers)
-    await warn_about_streams(payer.chain, offers)
+    await warn_about_streams(payer, offers)
     rows = [await _offer_row(cover, cover_offer) for cover_offer in offers]
     print_rows(
         output, "" if rows else "There is no offer yet: create one with `hourglass cover offer`.", rows
@@ -117,16 +117,16 @@ async def offer(
     cover = await _find_insurance_contract(payer, contract)
     await _warn_about_legacy_offers(payer)
     workflow_id = (await context.workflow(workflow, creator)).workflow_id
-    await require_announced(payer, workflow_id)
-    await require_no_stream(payer.chain, workflow_id)
-    terms = workflow_id, keccak(payload), max_insured_wei, round(premium * BPS_PER_PERCENT)
-    await payer.send(cover.build_call("offerFor", *terms, value_wei=deposit_wei))
-    own_offers = [
-        cover_offer
-        for cover_offer in await cover.list_offers(workflow_id)
-        if cover_offer.underwriter == payer.address
-    ]
-    show_record(output, await _offer_row(cover, max(own_offers, key=lambda cover_offer: cover_offer.number)))
+    made = await make_offer(
+        payer,
+        cover,
+        workflow_id,
+        payload,
+        deposit_wei=deposit_wei,
+        max_insured_wei=max_insured_wei,
+        premium_bps=round(premium * BPS_PER_PERCENT),
+    )
+    show_record(output, await _offer_row(cover, made))
 
 
 @app.command()
@@ -144,11 +144,7 @@ async def renew(
     """
     payer = await context.payer()
     cover = await _find_insurance_contract(payer, contract)
-    workflow_id = (await cover.read_offer(offer)).workflow_id
-    await require_announced(payer, workflow_id)
-    await require_no_stream(payer.chain, workflow_id)
-    await payer.send(cover.build_call("renew", offer))
-    show_record(output, await _offer_row(cover, await cover.read_offer(offer)))
+    show_record(output, await _offer_row(cover, await renew_offer(payer, cover, offer)))
 
 
 @app.command()
@@ -181,9 +177,7 @@ async def claim(
     """
     payer = await context.payer()
     covers, execution_id = await _find_insurance_contracts(payer, contract), parse_execution_id(execution)
-    for cover in covers:
-        if await cover.insured_amount_wei(execution_id):
-            await payer.send(cover.build_call("settle", execution_id))
+    await settle_execution(payer, covers, execution_id)
     await _withdraw(payer, covers, None, output)
 
 
@@ -206,10 +200,7 @@ async def withdraw(
     """
     payer = await context.payer()
     covers = await _find_insurance_contracts(payer, contract)
-    for cover in covers:
-        for cover_offer in await cover.list_offers():
-            if cover_offer.underwriter == payer.address and cover_offer.free_wei:
-                await payer.send(cover.build_call("reduce", cover_offer.number, cover_offer.free_wei))
+    await close_offers(payer, covers)
     await _withdraw(payer, covers, vault, output)
 
 
@@ -261,35 +252,11 @@ async def _warn_about_legacy_offers(payer: Payer) -> None:
 
 
 async def _withdraw(payer: Payer, covers: list[EvmCover], vault: str | None, output: Format) -> None:
-    total_wei = 0
-    for cover in covers:
-        amount = await cover.withdrawable_wei(payer.address)
-        if amount:
-            await payer.send(cover.build_call("withdraw"))
-        total_wei += amount
-    fees = await _collect_fees(payer, vault)
+    total_wei = await withdraw_owed(payer, covers)
+    refunds = await collect_fee_refunds(payer, parse_address_argument(vault) if vault else None)
+    fees = [credit.amount for credit in refunds]
     fields = {"account": str(payer.address), "paid out": ETHER.format_amount(total_wei)}
     show_record(output, fields | ({"fees paid back": ", ".join(fees)} if fees else {}))
     if not total_wei and not fees:
         print_note("The account is owed nothing.")
         raise typer.Exit(Exit.FAILED)
-
-
-async def _collect_fees(payer: Payer, vault_address: str | None) -> list[str]:
-    """Withdraw the fee vaults' refunds for the payer's insured executions, and return the formatted amounts."""
-    chain = payer.chain
-    try:
-        account = await (await EvmCover.find(chain)).buyer_account_address(payer.address)
-    except ConfigError:
-        return []
-    fees = []
-    vaults = (
-        [FeeVault(chain, parse_address_argument(vault_address))]
-        if vault_address
-        else await find_reachable_vaults(payer)
-    )
-    for credit in await read_credits(vaults, account):
-        arguments = str(credit.vault.address), str(credit.token or ZERO_ADDRESS)
-        await payer.send(build_account_call(account, "collect", *arguments))
-        fees.append(credit.amount)
-    return fees

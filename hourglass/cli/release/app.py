@@ -2,6 +2,7 @@
 
 import logging
 import sys
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -15,7 +16,6 @@ from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.release.close import close
 from hourglass.operations.safe_mode import is_for_safe
-from hourglass.settings.usage_errors import invalid_config_error
 
 if TYPE_CHECKING:
     from hourglass.operations.releases.switching import SwitchOptions
@@ -279,21 +279,13 @@ async def withdraw(
     the insurance, let the execution fail, and collect the payout.
     """
     from hourglass.cli.release.status import load_history
-    from hourglass.operations.releases.history import require_releases, short_digest
-    from hourglass.operations.releases.insurance import require_uninsured
+    from hourglass.operations.releases.withdrawing import withdraw_release
 
     payer, history = await context.payer(), await load_history(context, None)
     entry = history.find(digest)
-    if current := [version for version in history.versions_of(entry.digest) if history.is_latest(version)]:
-        raise invalid_config_error(
-            f"The latest version of {current[0].definition.name!r} runs release {short_digest(entry.digest)}: "
-            "publish another release, or roll back, first."
-        )
-    if not force:
-        await require_uninsured(payer, history.versions_of(entry.digest))
-    require_consent(f"Withdraw {short_digest(entry.digest)}? Executions that still run it may fail.", yes)
-    releases = await require_releases(payer.chain, payer.network.chain)
-    receipt = await payer.send(releases.withdraw(entry.digest))
+    receipt = await withdraw_release(
+        payer, history, entry.digest, partial(require_consent, yes=yes), force=force
+    )
     show_record(output, {"withdrawn": f"0x{entry.digest.hex()}", "gas used": receipt.gas_used})
 
 

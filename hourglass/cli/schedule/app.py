@@ -1,13 +1,10 @@
 """The commands of `hourglass schedule`."""
 
-from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Annotated, Any
 
 import typer
 
-from hourglass.chain.calls import CallContract
-from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.tokens import ETHER, read_currency
 from hourglass.cli.common.arguments import (
     CreatorOption,
@@ -28,14 +25,11 @@ from hourglass.cli.common.screen import print_note
 from hourglass.cli.schedule.reading import describe_leftovers, find_ended_leftovers, find_only_creator
 from hourglass.common.amounts import GWEI_DECIMALS, format_gwei, to_wei
 from hourglass.extensions.delivery.contracts.client import open_deliveries
-from hourglass.extensions.delivery.contracts.consumers import require_deliveries
-from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.extensions.schedules.contracts.renewals import RenewalAccount
 from hourglass.extensions.schedules.contracts.status import format_ether
 from hourglass.extensions.schedules.contracts.status_reader import diagnose_schedule
 from hourglass.operations.policies.starters import allow_in_policies
 from hourglass.operations.schedules.account import (
-    ScheduleAccount,
     find_abandoned,
     open_schedule_account,
     require_schedules,
@@ -47,8 +41,17 @@ from hourglass.operations.schedules.creating import (
     parse_limits,
     parse_sponsored_limits,
 )
-from hourglass.operations.schedules.funding import warn_about_new_limits, warn_about_used_limit
-from hourglass.operations.schedules.leftovers import Leftovers, empty_account
+from hourglass.operations.schedules.funding import warn_about_used_limit
+from hourglass.operations.schedules.leftovers import Leftovers
+from hourglass.operations.schedules.managing import (
+    add_funds,
+    cancel_started,
+    change_limits,
+    end_schedule,
+    set_schedule_paused,
+    start_now,
+    trust_schedule,
+)
 from hourglass.operations.schedules.renewals import (
     explain_missing_cover,
     fund_renewals,
@@ -58,13 +61,9 @@ from hourglass.operations.schedules.renewals import (
 )
 from hourglass.operations.schedules.sponsoring import (
     find_budgeted_vault,
-    find_sponsoring_vault,
-    is_meant_for_sponsorship,
-    sponsor,
 )
 from hourglass.project.workflow_files import load_workflow
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.schedules.terms import build_schedule
 
 app = typer.Typer()
@@ -320,17 +319,17 @@ async def show_(context: AccountContext, address: ScheduleAddress, output: Outpu
 async def pause(context: AccountContext, address: ScheduleAddress, cancel: CancelOption = False) -> None:
     """Pause a schedule until it is resumed. Its running executions continue, unless you pass --cancel."""
     account = await open_schedule_account(await context.payer())
-    await account.send_owner_call(parse_address_argument(address), "setPaused", True)
+    await set_schedule_paused(account, parse_address_argument(address), True)
     print_note("The schedule is paused.")
     if cancel:
-        await _cancel_executions(account, address)
+        await cancel_started(account, parse_address_argument(address))
 
 
 @app.command()
 async def resume(context: AccountContext, address: ScheduleAddress) -> None:
     """Resume a paused schedule at its next occurrence. Occurrences during the pause are skipped."""
     account = await open_schedule_account(await context.payer())
-    await account.send_owner_call(parse_address_argument(address), "setPaused", False)
+    await set_schedule_paused(account, parse_address_argument(address), False)
     print_note("The schedule is active again.")
 
 
@@ -338,11 +337,8 @@ async def resume(context: AccountContext, address: ScheduleAddress) -> None:
 async def run_now(context: AccountContext, address: ScheduleAddress, output: Output = Format.table) -> None:
     """Start an extra execution now. The account pays for gas, and the schedule's funds pay the fee."""
     account = await open_schedule_account(await context.payer())
-    receipt = await account.send_owner_call(parse_address_argument(address), "startNow")
-    (started,) = (
-        logged.event for logged in receipt.events if isinstance(logged.event, WorkflowExecutionStarted)
-    )
-    show_record(output, {"execution": "0x" + started.execution_id.hex()})
+    execution_id = await start_now(account, parse_address_argument(address))
+    show_record(output, {"execution": "0x" + execution_id.hex()})
 
 
 @app.command()
@@ -353,16 +349,13 @@ async def deposit(
 ) -> None:
     """Add ether to a schedule's deposit, or to its owner's balance if that pays for it. Any account may do this."""
     account, schedule = await open_schedule_account(await context.payer()), parse_address_argument(address)
-    wei = ETHER.parse_amount(amount, "AMOUNT")
-    owner = await account.chain.view_or_none(load_contract("TimedSchedule"), schedule, "owner")
-    if owner is not None and (vault := await find_sponsoring_vault(account.chain, owner, schedule)):
-        await account.send(vault.build_deposit_call(wei, owner))
-        print_note(
-            f"The amount was added to the balance of {owner} in the fee vault, which pays for the schedule."
-        )
-    else:
-        await account.send(CallContract(schedule, b"", wei))
+    recipient = await add_funds(account, schedule, ETHER.parse_amount(amount, "AMOUNT"))
+    if recipient == schedule:
         print_note("The amount was added.")
+    else:
+        print_note(
+            f"The amount was added to the balance of {recipient} in the fee vault, which pays for the schedule."
+        )
     await warn_about_used_limit(account, schedule)
 
 
@@ -378,18 +371,13 @@ async def limit(
 ) -> None:
     """Change a schedule's spending limits and its number of occurrences."""
     account = await open_schedule_account(await context.payer())
-    current = await account.schedules.limits(parse_address_argument(address))
-    changed = SpendingLimits(
-        current.per_day_wei if per_day is None else ETHER.parse_amount(per_day, "--per-day"),
-        current.max_gas_price_wei if max_gas_price is None else to_wei(max_gas_price, GWEI_DECIMALS),
-        current.runs if runs is None else runs,
+    await change_limits(
+        account,
+        parse_address_argument(address),
+        per_day_wei=None if per_day is None else ETHER.parse_amount(per_day, "--per-day"),
+        max_gas_price_wei=None if max_gas_price is None else to_wei(max_gas_price, GWEI_DECIMALS),
+        runs=runs,
     )
-    await warn_about_new_limits(account, parse_address_argument(address), changed)
-    await account.send_owner_call(parse_address_argument(address), "setLimits", changed.as_tuple())
-    # Deleting a schedule ends its sponsorship.
-    is_revived = changed.runs and not current.runs and is_meant_for_sponsorship(current)
-    if is_revived and (vault := await find_budgeted_vault(account)):
-        await sponsor(account, vault, [parse_address_argument(address)])
     print_note("The schedule's limits were changed.")
 
 
@@ -400,13 +388,7 @@ async def trust(context: AccountContext, address: ScheduleAddress) -> None:
     Only the workflow's creator can run this command.
     """
     account = await open_schedule_account(await context.payer())
-    schedule = await account.schedules.get_overview(parse_address_argument(address))
-    if schedule.creator != account.address:
-        raise invalid_config_error(
-            f"Only {schedule.creator}, the account that registered {schedule.workflow!r}, can run this command."
-        )
-    deliveries = await require_deliveries(account.chain, account.network.chain)
-    await account.send(deliveries.build_set_starter_call(schedule.schedule))
+    await trust_schedule(account, parse_address_argument(address))
     print_note("Consumers accept this schedule's executions from now on.")
 
 
@@ -418,16 +400,8 @@ async def delete(context: AccountContext, address: ScheduleAddress, cancel: Canc
     with their dates. Run it again to collect them. To stop a whole service, use `hourglass release close`.
     """
     account, schedule = await open_schedule_account(await context.payer()), parse_address_argument(address)
-    current = await account.schedules.limits(schedule)
-    (owner,) = await account.chain.view(load_contract("TimedSchedule"), schedule, "owner")
-    vault = await find_sponsoring_vault(account.chain, account.address, schedule)
-    with account.progress.resumable():
-        # Another account's call reverts, with an error that names the owner.
-        if current.runs or owner != account.address:
-            await account.send_owner_call(schedule, "setLimits", replace(current, runs=0).as_tuple())
-        if cancel:
-            await _cancel_executions(account, address)
-        funds, pending = await empty_account(account, schedule)
+    ended = await end_schedule(account, schedule, cancels=cancel)
+    funds, pending, vault = ended.funds, ended.pending, ended.sponsoring_vault
     amounts = [
         (await read_currency(account.chain, token)).format_amount(each) for token, each in funds.items()
     ]
@@ -464,14 +438,6 @@ async def _read_renewals_without_key(context: AccountContext, workflow: str | No
         if gap := await explain_missing_cover(chain, network, creator, definition, context.progress):
             print_note(f"! {gap}")
     return account
-
-
-async def _cancel_executions(account: ScheduleAccount, address: str) -> None:
-    cancelled = await account.cancel_executions(parse_address_argument(address))
-    for execution_id in cancelled:
-        print_note(f"Execution 0x{execution_id.hex()} is cancelled.")
-    if not cancelled:
-        print_note("The schedule has no running execution.")
 
 
 def _renewal_row(account: RenewalAccount) -> dict[str, Any]:

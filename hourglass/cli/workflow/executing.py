@@ -16,7 +16,7 @@ from hourglass.client.execution import wait_until_ended
 from hourglass.errors import ChainError
 from hourglass.operations.connection import Connection
 from hourglass.operations.payer import Payer
-from hourglass.operations.starting import start
+from hourglass.operations.starting import start_workflow
 from hourglass.reasons import Reason
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
@@ -34,7 +34,7 @@ async def start_execution(
     Raises ConfigError(UNKNOWN_NAME) or ConfigError(FEE_NOT_MET).
     """
     workflow = await require_latest_workflow(payer.chain, creator or payer.address, name)
-    return await start(payer.chain, payer.sender, workflow, payload, max_fee, payer.progress.fee)
+    return await start_workflow(payer, workflow, payload, max_fee)
 
 
 async def wait_for_end(chain: EvmChain, execution_id: ExecutionId, timeout_s: float, output: Format) -> Exit:

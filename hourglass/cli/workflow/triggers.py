@@ -5,29 +5,29 @@ import json
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
-from functools import partial
 from pathlib import Path
 from typing import Any
 
 from hourglass.certificate.digests import approval_digest, approval_typed_data
 from hourglass.certificate.ecdsa import recover_signer
-from hourglass.certificate.slots import Slot
-from hourglass.chain.calls import Trigger
 from hourglass.chain.client import EvmChain
-from hourglass.chain.endpoints.block_ranges import read_in_ranges
-from hourglass.chain.executions.approvals import explain_prefixed_approval, verified_approvals
-from hourglass.chain.port import PhaseView
+from hourglass.chain.executions.approvals import explain_prefixed_approval
 from hourglass.cli.common.aggregator_reports import fetch_network_approvals
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.progress import await_with_progress
-from hourglass.cli.common.screen import print_note
-from hourglass.errors import ConfigError, RevertedError
+from hourglass.errors import ConfigError
 from hourglass.monitoring.status_client import send_approval
-from hourglass.operations.arguments import fetch_execution_workflow, resolve_phase
-from hourglass.operations.cancelling import cancel
+from hourglass.operations.cancelling import cancel_running
 from hourglass.operations.network_config import NetworkConfig, read_access_token
-from hourglass.operations.payer import Payer
 from hourglass.operations.review.approver_checks import KEYS_ONLY_MESSAGE, supports_contract_approvals
+from hourglass.operations.triggering import (
+    TargetPhase,
+    approval_slot,
+    load_target_phase,
+    prefix_error,
+    trigger_with_data,
+    trigger_with_inputs,
+)
 from hourglass.reasons import Reason
 from hourglass.records.approvals import multisig_conditions, parse_approvals
 from hourglass.secrets.files import decode_text
@@ -36,20 +36,10 @@ from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.conditions.approval_encoding import (
     APPROVAL_GAS,
     contract_approval,
-    decode_contract_approval,
     normalize_signature,
 )
-from hourglass.workflow.conditions.trigger_conditions import ChainEvent, DynamicCondition, MultiSig
-from hourglass.workflow.conditions.trigger_encoding import decode, encode_log
-from hourglass.workflow.conditions.trigger_rules import (
-    approvers,
-    build_trigger_data,
-    chain_events,
-    negated_approvers,
-)
-from hourglass.workflow.definition import PhaseDefinition
-from hourglass.workflow.encoding.value_codecs import INT, fits_int256
-from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Round, Tick
+from hourglass.workflow.conditions.trigger_conditions import DynamicCondition, MultiSig
+from hourglass.workflow.identifiers import Address, ExecutionId
 from hourglass.workflow.review.definition_warnings import leaf_conditions
 
 
@@ -75,39 +65,28 @@ class WalletSignature:
     """The signer's address. Required for a contract account; otherwise recovered from the signature."""
 
 
-@dataclass(frozen=True, slots=True)
-class _TargetPhase:
-    """The phase of a running execution that a command acts on."""
-
-    execution_id: ExecutionId
-    phase_index: PhaseIndex
-    definition: PhaseDefinition
-    view: PhaseView
-
-
 async def trigger_phase(
     context: Context, execution_id: ExecutionId, phase: str, given: TriggerInput
 ) -> dict[str, Any]:
     """Send a trigger transaction, with the user's `--data` or with trigger data built from the other inputs."""
     payer = await context.payer()
     target = await await_with_progress(
-        "Querying the chain", _load_target_phase(payer.chain, execution_id, phase)
+        "Querying the chain", load_target_phase(payer.chain, execution_id, phase)
     )
     if given.data is not None:
-        raw = parse_hex_option(given.data, "--data")
+        triggered = await trigger_with_data(payer, target, parse_hex_option(given.data, "--data"))
     else:
-        submitted_approvals = (
-            () if given.approvals is not None else await _fetch_submitted_approvals(payer.network, target)
+        approvals = (
+            await _fetch_submitted_approvals(payer.network, target)
+            if given.approvals is None
+            else read_approvals(given.approvals)
         )
-        raw = await await_with_progress(
-            "Building the trigger data", _build_trigger_data(payer, target, given, submitted_approvals)
-        )
-    receipt = await payer.send(Trigger(execution_id, target.phase_index, raw))
+        triggered = await trigger_with_inputs(payer, target, given.price, approvals)
     return {
         "execution": "0x" + execution_id.hex(),
         "phase": target.definition.name,
-        "data": "0x" + raw.hex(),
-        "gas used": receipt.gas_used,
+        "data": "0x" + triggered.data.hex(),
+        "gas used": triggered.gas_used,
     }
 
 
@@ -120,13 +99,13 @@ async def approve_phase(
     """
     approver = wallet or context.account
     chain = await context.chain()
-    target = await _load_target_phase(chain, execution_id, phase)
+    target = await load_target_phase(chain, execution_id, phase)
     if isinstance(approver, WalletSignature):
         signer, approval = await _verify_wallet_approval(chain, target, approver)
     else:
         signer = approver.address
         _require_signer(target, signer)
-        approval = await asyncio.to_thread(approver.sign, approval_digest(_approval_slot(chain, target)))
+        approval = await asyncio.to_thread(approver.sign, approval_digest(approval_slot(chain, target)))
     if send:
         await asyncio.to_thread(_submit_approval, context.network, target, approval)
     return {
@@ -143,22 +122,16 @@ async def build_approval_typed_data(
 ) -> dict[str, object]:
     """Return the typed data that a wallet signs to approve the phase's latest attempt."""
     chain = await context.chain()
-    return approval_typed_data(_approval_slot(chain, await _load_target_phase(chain, execution_id, phase)))
+    return approval_typed_data(approval_slot(chain, await load_target_phase(chain, execution_id, phase)))
 
 
 async def cancel_execution(context: Context, execution_id: ExecutionId) -> dict[str, Any]:
     """Cancel an execution. A schedule, insurance or renewal account that started it is asked to cancel it."""
-    payer = await context.payer()
-    receipt = await payer.progress.during(
-        "Sending the transaction", cancel(payer.chain, payer.sender, execution_id)
-    )
+    receipt = await cancel_running(await context.payer(), execution_id)
     return {"execution": "0x" + execution_id.hex(), "status": "CANCELLED", "gas used": receipt.gas_used}
 
 
-# ── Building trigger data ─────────────────────────────────────────────────────────────────────────────
-
-
-def _submit_approval(network: NetworkConfig, target: _TargetPhase, approval: bytes) -> None:
+def _submit_approval(network: NetworkConfig, target: TargetPhase, approval: bytes) -> None:
     """Submit an approval to the first aggregator that accepts it. Raises ConfigError if none does."""
     token, errors = read_access_token(network), list[str]()
     for url in network.aggregators:
@@ -170,91 +143,23 @@ def _submit_approval(network: NetworkConfig, target: _TargetPhase, approval: byt
     raise invalid_config_error(f"The approval was not submitted. {detail}")
 
 
-async def _fetch_submitted_approvals(network: NetworkConfig, target: _TargetPhase) -> tuple[bytes, ...]:
+async def _fetch_submitted_approvals(network: NetworkConfig, target: TargetPhase) -> tuple[bytes, ...]:
     if not multisig_conditions(target.definition):
         return ()
     response = await asyncio.to_thread(fetch_network_approvals, network, target.execution_id)
     return tuple(parse_approvals(response, target.phase_index).values())
 
 
-async def _build_trigger_data(
-    payer: Payer, target: _TargetPhase, given: TriggerInput, submitted_approvals: tuple[bytes, ...]
-) -> bytes:
-    chain = payer.chain
-    condition = decode(target.definition.trigger_condition, target.definition.dependencies)
-    digest = approval_digest(_approval_slot(chain, target))
-    logs = {event: await _find_event_log(chain, target, event) for event in chain_events(condition)}
-    approvals = submitted_approvals if given.approvals is None else read_approvals(given.approvals)
-    valid = await verified_approvals(
-        approvals, digest, approvers(condition), chain.is_contract_approval_valid
-    )
-    prefixed = ""
-    if ignored := set(map(normalize_signature, approvals)) - valid.keys():
-        cause = f"not a listed approver's for attempt {target.view.attempt}, or a duplicate."
-        if any(map(decode_contract_approval, ignored)) and not await supports_contract_approvals(chain):
-            cause = KEYS_ONLY_MESSAGE
-        prefixed = explain_prefixed_approval(sorted(ignored), digest, approvers(condition))
-        print_note(f"Ignored {len(ignored)} of {len(approvals)} approvals: {prefixed or cause}")
-    price = None if given.price is None else _encode_price(given.price)
-    data = build_trigger_data(condition, price, tuple(valid), logs.get, valid.get)
-    if prefixed and not await _would_trigger(payer, target, data):
-        raise _prefix_error(prefixed)
-    contracts = [
-        approval
-        for approval, signer in valid.items()
-        if decode_contract_approval(approval) is not None and signer not in negated_approvers(condition)
-    ]
-    if not contracts or await _would_trigger(payer, target, data):
-        return data
-    # A contract approver can pass the check but fail in the transaction, which invalidates the whole trigger.
-    for suspect in contracts:
-        others = tuple(approval for approval in valid if approval != suspect)
-        without = build_trigger_data(condition, price, others, logs.get, valid.get)
-        if without != data and await _would_trigger(payer, target, without):
-            print_note(
-                f"Left out the approval of {valid[suspect]}: it passes the check, but fails in a trigger."
-            )
-            return without
-    return data
-
-
-async def _would_trigger(payer: Payer, target: _TargetPhase, data: bytes) -> bool:
-    try:
-        await payer.chain.estimate_gas(Trigger(target.execution_id, target.phase_index, data), payer.address)
-    except RevertedError:
-        return False
-    return True
-
-
-def _encode_price(price: int) -> bytes:
-    if not fits_int256(price):
-        raise ConfigError(Reason.TRIGGER_DATA_INVALID, f"--price {price} does not fit into an int256.")
-    return INT.encode(price)
-
-
-async def _find_event_log(chain: EvmChain, target: _TargetPhase, event: ChainEvent) -> bytes | None:
-    """Return the first matching log since the attempt started, encoded as trigger data, or None."""
-    topics = tuple(topic if any(topic) else None for topic in event.topics)
-    read = partial(chain.logs_matching, event.emitter, topics)
-    async for _, logs in read_in_ranges(read, target.view.started_block, target.view.block):
-        if logs:
-            return encode_log(logs[0].emitter, logs[0].topics, logs[0].data)
-    return None
-
-
-# ── Approving ─────────────────────────────────────────────────────────────────────────────────────────
-
-
 async def _verify_wallet_approval(
-    chain: EvmChain, target: _TargetPhase, wallet: WalletSignature
+    chain: EvmChain, target: TargetPhase, wallet: WalletSignature
 ) -> tuple[Address, bytes]:
     """Verify a wallet's signature, and return its signer and approval. Raises ConfigError."""
-    digest, approval = approval_digest(_approval_slot(chain, target)), normalize_signature(wallet.signature)
+    digest, approval = approval_digest(approval_slot(chain, target)), normalize_signature(wallet.signature)
     recovered = recover_signer(digest, approval)
     advice = f"Sign the output of --typed-data for attempt {target.view.attempt}, as typed data (EIP-712)."
     listed = {signer for condition in multisig_conditions(target.definition) for signer in condition.signers}
     if prefixed := explain_prefixed_approval([approval], digest, listed):
-        raise _prefix_error(prefixed)
+        raise prefix_error(prefixed)
     signer = wallet.signer or recovered
     if signer is None:
         raise invalid_config_error(
@@ -279,13 +184,7 @@ async def _verify_wallet_approval(
     return signer, approval
 
 
-def _prefix_error(detail: str) -> ConfigError:
-    error = ConfigError(Reason.CONDITION_UNMET, detail)
-    error.advice = "Sign the output of `hourglass workflow approve --typed-data` as typed data (EIP-712)."
-    return error
-
-
-def _require_signer(target: _TargetPhase, signer: Address, advice: str = "") -> None:
+def _require_signer(target: TargetPhase, signer: Address, advice: str = "") -> None:
     """Raise ConfigError unless the signer is a listed approver. An unlisted signature would invalidate the trigger."""
     conditions = tuple(leaf_conditions(target.definition))
     if any(isinstance(condition, DynamicCondition) for condition in conditions):
@@ -295,32 +194,6 @@ def _require_signer(target: _TargetPhase, signer: Address, advice: str = "") -> 
         raise ConfigError(
             Reason.UNAUTHORIZED, f"{signer} is not an approver of phase {target.definition.name!r}.{advice}"
         )
-
-
-def _approval_slot(chain: EvmChain, target: _TargetPhase) -> Slot:
-    execution, phase, attempt = target.execution_id, target.phase_index, target.view.attempt
-    return Slot(chain.chain_id, chain.state_machine, execution, phase, attempt, Tick(0), Round(0))
-
-
-# ── Shared helpers ────────────────────────────────────────────────────────────────────────────────────
-
-
-async def _load_target_phase(chain: EvmChain, execution_id: ExecutionId, phase: str) -> _TargetPhase:
-    """Load a phase of an execution.
-
-    Raises ConfigError if the execution or phase is unknown, or if the phase has no condition or has not started.
-    """
-    workflow = await fetch_execution_workflow(chain, execution_id)
-    index = resolve_phase(workflow.definition, phase)
-    definition, view = workflow.definition.phases[index], await chain.phase(execution_id, index)
-    if view is None or not definition.trigger_condition:
-        raise ConfigError(
-            Reason.NOT_WAITING,
-            f"Phase {definition.name!r} is {definition.phase_type.name} and has no condition.",
-        )
-    if not view.attempt:
-        raise ConfigError(Reason.PHASE_NOT_OPEN, f"Phase {definition.name!r} has not started yet.")
-    return _TargetPhase(execution_id, index, definition, view)
 
 
 APPROVE_OUTPUT_LABELS = re.compile(

@@ -9,7 +9,7 @@ from hourglass.chain.gas_limits import GAS_MARGIN_PERCENT
 from hourglass.errors import ChainError
 from hourglass.operations.pay.credit import find_reachable_vaults
 from hourglass.operations.payer import Payer
-from hourglass.operations.progress import Confirm
+from hourglass.operations.progress import AskConsent
 from hourglass.operations.safe_mode import is_for_safe
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error
@@ -32,7 +32,7 @@ class AccountChange:
 
 
 async def change_aggregator_account(
-    admin: Payer, former: Payer, new: Address, confirm: Confirm
+    admin: Payer, former: Payer, new: Address, confirm: AskConsent
 ) -> AccountChange:
     """Take the next step of moving an aggregator from `former` to `new`. Raises ConfigError or ChainError.
 

@@ -8,13 +8,13 @@ from hourglass.chain.contracts.safe import SAFE
 from hourglass.chain.contracts.timelock import Timelock
 from hourglass.extensions.delivery.contracts.consumers import require_deliveries
 from hourglass.operations.payer import Payer
-from hourglass.operations.progress import Confirm
+from hourglass.operations.progress import AskConsent
 from hourglass.operations.timelocked import OwnerStep, choose_owner, send_as_owner
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
 
 
-async def set_paused(payer: Payer, paused: bool, confirm: Confirm) -> OwnerStep | None:
+async def set_paused(payer: Payer, paused: bool, confirm: AskConsent) -> OwnerStep | None:
     """Pause or unpause the state machine as a pauser. Return None if it is in that state already.
 
     Only a pause needs confirmation. Raises ConfigError or ChainError.
@@ -30,7 +30,7 @@ async def set_paused(payer: Payer, paused: bool, confirm: Confirm) -> OwnerStep 
 
 
 async def set_role(
-    payer: Payer, name: str, account: Address, granted: bool, confirm: Confirm
+    payer: Payer, name: str, account: Address, granted: bool, confirm: AskConsent
 ) -> OwnerStep | None:
     """Grant or revoke one of `ROLES` as an admin. Return None if nothing needs to change.
 

@@ -1,13 +1,12 @@
 """Proposes a definition to one trust policy, and changes who may propose and who may start."""
 
-from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
 from hourglass.certificate.digests import definition_hash
 from hourglass.chain.client import EvmChain
 from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
-from hourglass.operations.payer import Payer
+from hourglass.operations.payer import ConnectSource, Payer
 from hourglass.operations.policies.causes import require_safe_starters
 from hourglass.operations.policies.objections import objection_to_proposal
 from hourglass.operations.timelocked import OwnerStep, send_as_owner
@@ -32,14 +31,14 @@ async def propose_definition(
     policy: TrustPolicy,
     definition: WorkflowDefinition,
     creator: Address,
-    connect_source: Callable[[], Awaitable[EvmChain]],
+    connect_source: ConnectSource,
     *,
     allows_interval_change: bool = False,
 ) -> Proposed:
     """Propose a definition as the policy's proposer or owner, unless it is current or pending.
 
-    `connect_source` returns the state machine's chain. Raises ConfigError if the policy cannot take the definition, or
-    if its consumers would misread it. Raises ChainError.
+    Raises ConfigError if the policy cannot take the definition, or if its consumers would misread it.
+    Raises ChainError.
     """
     if await policy.read_one("workflowNameHash") != keccak(definition.name.encode()):
         raise invalid_config_error(f"Policy {policy} belongs to another workflow than {definition.name!r}.")

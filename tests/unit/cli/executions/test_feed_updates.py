@@ -7,8 +7,9 @@ import pytest
 from support.chain.stream_feeds import FeedChain
 
 from hourglass.certificate.stream_proofs import StreamProof
-from hourglass.cli.executions.feed_updates import FeedUpdater
+from hourglass.cli.common.sending import TerminalProgress
 from hourglass.errors import ChainError, ConfigError, RevertedError
+from hourglass.operations.feeds.updating import FeedUpdater
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, BasisPoints
 from hourglass.workflow.streams.feed_updates import NO_PRICE, TimedPrice, UpdateRule
@@ -40,6 +41,10 @@ def test_the_first_price_is_always_due_and_an_equal_one_never_has_moved() -> Non
     assert every_move.is_update_due(TimedPrice(8, 2), TimedPrice(7, 1))
 
 
+def payer_on(chain: FeedChain) -> Any:
+    return SimpleNamespace(chain=chain, send=chain.send, progress=TerminalProgress())
+
+
 def proof(price: int, time: int) -> Any:
     return StreamProof(1, 1, FEED, 1, 1, 0, StreamValue(time, 1, price.to_bytes(32, "big", signed=True)), b"")
 
@@ -48,7 +53,7 @@ async def test_update_relayed_by_another_account_is_not_paid_for_again(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     chain = FeedChain()
-    updates = FeedUpdater(cast("Any", SimpleNamespace(chain=chain, send=chain.send)), FEED, RULE)
+    updates = FeedUpdater(payer_on(chain), FEED, RULE)
     chain.latest = TimedPrice(-100_000, 999)
     assert not await updates.update_if_due(proof(-100_001, 1_000))
     chain.failure = ChainError(Reason.INSUFFICIENT_FUNDS, "It has no ether.")
@@ -80,7 +85,7 @@ async def test_a_feed_for_another_payload_is_rejected(accepted: bytes, given: by
 
 async def test_a_failure_that_no_later_value_can_repair_ends_the_command() -> None:
     chain = FeedChain(failure=ChainError(Reason.INSUFFICIENT_FUNDS, "It has no ether."))
-    payer = cast("Any", SimpleNamespace(chain=chain, send=chain.send))
+    payer = payer_on(chain)
     with pytest.raises(ChainError, match="no ether"):
         await FeedUpdater(payer, FEED, RULE, is_single_run=True).update_if_due(proof(1, 1))
     chain.failure = RevertedError(Reason.CALL_REFUSED, "OtherStream", "OtherStream(…)")
@@ -95,7 +100,7 @@ async def test_a_failure_that_no_later_value_can_repair_ends_the_command() -> No
 
 async def test_rejected_updates_do_not_end_a_command_that_has_updated_the_feed() -> None:
     chain = FeedChain()
-    updates = FeedUpdater(cast("Any", SimpleNamespace(chain=chain, send=chain.send)), FEED, RULE)
+    updates = FeedUpdater(payer_on(chain), FEED, RULE)
     assert await updates.update_if_due(proof(1, 1))
     chain.failure = RevertedError(Reason.CALL_REFUSED, "OtherStream", "OtherStream(…)")
     for time in range(2, 9):
@@ -106,7 +111,7 @@ async def test_rejected_updates_do_not_end_a_command_that_has_updated_the_feed()
 
 async def test_a_crash_is_sent_once_and_reported(capsys: pytest.CaptureFixture[str]) -> None:
     chain = FeedChain(latest=TimedPrice(100, 1), allowed=range(91, 111))
-    updates = FeedUpdater(cast("Any", SimpleNamespace(chain=chain, send=chain.send)), FEED, RULE)
+    updates = FeedUpdater(payer_on(chain), FEED, RULE)
     assert await updates.update_if_due(proof(50, 2))
     chain.store(TimedPrice(50, 2))
     assert not await updates.update_if_due(proof(50, 3))
@@ -118,7 +123,7 @@ async def test_a_crash_is_sent_once_and_reported(capsys: pytest.CaptureFixture[s
 
 async def test_feed_is_refilled_after_a_guard_resume() -> None:
     chain = FeedChain()
-    updates = FeedUpdater(cast("Any", SimpleNamespace(chain=chain, send=chain.send)), FEED, RULE)
+    updates = FeedUpdater(payer_on(chain), FEED, RULE)
     assert await updates.update_if_due(proof(100, 1_000))
     chain.latest = TimedPrice(100, 1_000)
     assert not await updates.update_if_due(proof(100, 1_060))

@@ -7,7 +7,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
 from hourglass.certificate.stream_proofs import StreamProof
-from hourglass.cli.common.screen import print_note
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.consumer_errors import error_text
@@ -111,7 +110,7 @@ class FeedUpdater:
                 error.detail = CallNames.of_project().explain(error_text(error.data))
             if self.is_single_run:
                 raise
-            print_note(f"Could not make the calls of {proof.signed.time}: {error}")
+            self.payer.progress.note(f"Could not make the calls of {proof.signed.time}: {error}")
         return None
 
     async def update_if_due(self, proof: StreamProof) -> StreamProof | None:
@@ -159,9 +158,11 @@ class FeedUpdater:
             if self.is_single_run:
                 raise
             if (message := str(error)) != self._last_error:
-                print_note(f"Could not update the feed with the price of {proof.signed.time}: {message}")
+                self.payer.progress.note(
+                    f"Could not update the feed with the price of {proof.signed.time}: {message}"
+                )
             self._last_error = message
-        return replace(proof, keyed=tuple(one for part in sent for one in part.keyed)) if sent else None
+        return replace(proof, keyed=tuple(entry for part in sent for entry in part.keyed)) if sent else None
 
     def _record_failure(self, error: ChainError) -> bool:
         """Record a failed update. Return True if the feed must be for another stream."""

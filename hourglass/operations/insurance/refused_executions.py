@@ -7,8 +7,8 @@ Agents then sign no tick of a stream, so the execution fails. Earlier versions o
 from collections.abc import Sequence
 
 from hourglass.chain.port import Chain
-from hourglass.cli.common.screen import print_note
 from hourglass.extensions.insurance.contract import CoverOffer
+from hourglass.operations.payer import Payer
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import WorkflowId
 from hourglass.workflow.starting_event import decode_event_payload
@@ -33,14 +33,14 @@ async def require_no_stream(chain: Chain, workflow_id: WorkflowId) -> None:
         )
 
 
-async def warn_about_streams(chain: Chain, offers: Sequence[CoverOffer]) -> None:
-    """Print a warning for each funded insurance offer on a workflow version that has a stream."""
+async def warn_about_streams(payer: Payer, offers: Sequence[CoverOffer]) -> None:
+    """Warn about each funded insurance offer on a workflow version that has a stream."""
     funded = [offer for offer in offers if offer.free_wei]
     ids = {offer.workflow_id for offer in funded}
-    with_stream = {workflow_id for workflow_id in ids if await _has_stream(chain, workflow_id)}
+    with_stream = {workflow_id for workflow_id in ids if await _has_stream(payer.chain, workflow_id)}
     for offer in funded:
         if offer.workflow_id in with_stream:
-            print_note(
+            payer.progress.note(
                 f"! Offer {offer.number} insures a stream, so any buyer can collect the payout. "
                 "Its underwriter closes it with `hourglass cover withdraw`."
             )

@@ -1,0 +1,159 @@
+"""Manages the deposit from which a sponsor reimburses feed updates and deliveries on a destination chain."""
+
+from dataclasses import dataclass
+
+from hourglass.chain.fees.gas_deposits import EARLIER_GAS_DEPOSITS, GAS_DEPOSITS, WHOLE_BALANCE, GasDeposits
+from hourglass.chain.fees.gas_reserves import GasReserve
+from hourglass.chain.fees.tokens import ETHER
+from hourglass.common.amounts import WEI_PER_GWEI
+from hourglass.operations.gas_deposits import (
+    DEFAULT_FEED_INTERVAL_S,
+    DEFAULT_GAS_PRICE_GWEI,
+    DEFAULT_MAX_GAS,
+    check_relayers,
+    send_to_deposits,
+)
+from hourglass.operations.gas_reserves import can_have_reserve, choose_reserve, read_pushed_keys, set_reserve
+from hourglass.operations.payer import ConnectSource, Payer
+from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.identifiers import Address
+
+
+@dataclass(frozen=True, slots=True)
+class GasTerms:
+    """The limits of a sponsor's deposit."""
+
+    per_day_wei: int
+    max_gas_price_wei: int
+    relayers: tuple[Address, ...]
+    """The accounts that are paid. Empty if anyone is."""
+
+
+@dataclass(frozen=True, slots=True)
+class CoverOptions:
+    """How a deposit covers one contract. None keeps the current value, or selects the initial one."""
+
+    max_gas: int | None
+    interval_s: int | None
+    reserve_wei: int | None
+    is_deliveries: bool
+    """True for a destination chain's `RemoteDeliveries`, whose calls initially need no interval."""
+
+
+async def deposit_gas(payer: Payer, sponsor: Address, wei: int) -> None:
+    """Add ether to a sponsor's deposit, in the contract that holds it. Raises ChainError."""
+    deposits = await GasDeposits.of_sponsor(payer.chain, sponsor)
+    await send_to_deposits(payer, deposits.address, "deposit", sponsor, value_wei=wei)
+
+
+async def set_gas_terms(
+    payer: Payer,
+    per_day_wei: int,
+    max_gas_price_wei: int,
+    relayers: tuple[Address, ...] | None,
+    connect_source: ConnectSource,
+) -> GasTerms:
+    """Set the limits of the payer's deposit, and return them. Raises ConfigError or ChainError.
+
+    A gas price of 0 and `relayers=None` keep the current values. The initial relayers are the network's aggregators.
+    """
+    deposits = await GasDeposits.of_sponsor(payer.chain, payer.address)
+    before = await deposits.account(payer.address)
+    price_wei = max_gas_price_wei or before.max_gas_price or DEFAULT_GAS_PRICE_GWEI * WEI_PER_GWEI
+    # Terms that exist always have a gas price.
+    if relayers is None and before.max_gas_price:
+        relayers = before.relayers
+    elif relayers is None:
+        relayers = check_relayers(await (await connect_source()).aggregators())
+    await send_to_deposits(payer, deposits.address, "setTerms", per_day_wei, price_wei, relayers)
+    return GasTerms(per_day_wei, price_wei, relayers)
+
+
+async def cover_target(
+    payer: Payer, address: Address, options: CoverOptions, connect_source: ConnectSource
+) -> None:
+    """Pay for the calls to a contract from the payer's deposit, and set a guarded feed's reserve.
+
+    Raises ConfigError if the address has no contract, or cannot have the requested reserve. Raises ChainError.
+    """
+    max_gas, interval_s, reserve_wei = options.max_gas, options.interval_s, options.reserve_wei
+    if not await payer.chain.has_code(address):
+        raise invalid_config_error(
+            f"Chain {payer.chain.chain_id} has no contract at {address}: check --chain."
+        )
+    deposits = await GasDeposits.of_sponsor(payer.chain, payer.address)
+    before = await deposits.target(payer.address, address)
+    if interval_s is None:
+        interval_s = before.interval_s if before.max_gas or options.is_deliveries else DEFAULT_FEED_INTERVAL_S
+    gas = (before.max_gas or DEFAULT_MAX_GAS) if max_gas is None else max_gas
+    current = chosen = await deposits.reserve(payer.address, address)
+    if gas and deposits.address == GAS_DEPOSITS and await can_have_reserve(payer.chain, address):
+        keys = await read_pushed_keys(await connect_source(), payer.chain, address)
+        unreserved = (await deposits.account(payer.address)).balance - current.all_reserves
+        chosen = choose_reserve(current, reserve_wei, keys, unreserved)
+    elif reserve_wei:
+        raise invalid_config_error(
+            f"{address} cannot have a reserve: expected a covered feed with a trust policy and positive prices. Omit "
+            "--reserve."
+            if deposits.address == GAS_DEPOSITS
+            else "An earlier release's contract holds this deposit, and has no reserves: run `hourglass gas move`."
+        )
+    await send_to_deposits(payer, deposits.address, "setTarget", address, gas, interval_s)
+    if chosen != current or reserve_wei:
+        await set_reserve(payer, address, chosen)
+
+
+async def withdraw_gas(payer: Payer, amount_wei: int | None, recipient: Address) -> bool:
+    """Withdraw from the payer's deposits in all releases' contracts. Return False if they are empty.
+
+    None withdraws everything. Raises ConfigError if the deposits hold less than the amount. Raises ChainError.
+    """
+    head, wei = await payer.chain.head(), WHOLE_BALANCE if amount_wei is None else amount_wei
+    balances = {
+        contract: (await GasDeposits(payer.chain, head, contract).account(payer.address)).balance
+        for contract in (*EARLIER_GAS_DEPOSITS, GAS_DEPOSITS)
+    }
+    if not (total := sum(balances.values())):
+        return False
+    if total < wei < WHOLE_BALANCE:
+        raise invalid_config_error(f"The deposit holds only {ETHER.format_amount(total)}: withdraw less.")
+    for contract, balance in balances.items():
+        if part := min(wei, balance):
+            # Relayers may be paid meanwhile, so the whole balance is not named as an amount.
+            await send_to_deposits(
+                payer, contract, "withdraw", WHOLE_BALANCE if amount_wei is None else part, recipient
+            )
+            wei -= part
+    return True
+
+
+async def move_gas_deposit(payer: Payer, connect_source: ConnectSource) -> None:
+    """Move the payer's deposit and its terms from earlier releases' contracts to this one's. Raises ChainError."""
+    in_use = await GasDeposits.of_sponsor(payer.chain, payer.address)
+    if in_use.address != GAS_DEPOSITS:
+        await _copy_terms(payer, in_use, connect_source)
+    for address in EARLIER_GAS_DEPOSITS:
+        if (await GasDeposits(payer.chain, in_use.block, address).account(payer.address)).has_terms:
+            # Otherwise ether that arrives there later is spent on terms that `gas limit` no longer changes.
+            await send_to_deposits(payer, address, "setTerms", 0, 0, ())
+        earlier = GasDeposits(payer.chain, await payer.chain.head(), address)
+        if balance := (await earlier.account(payer.address)).balance:
+            # Relayers are still paid while a Safe's owners sign the batch, so an exact amount would revert.
+            await send_to_deposits(payer, address, "withdraw", WHOLE_BALANCE, payer.address)
+            await send_to_deposits(payer, GAS_DEPOSITS, "deposit", payer.address, value_wei=balance)
+
+
+async def _copy_terms(payer: Payer, earlier: GasDeposits, connect_source: ConnectSource) -> None:
+    """Give this release's contract the covered contracts and terms of an earlier one, and the initial reserves."""
+    account, targets = await earlier.account(payer.address), await earlier.targets(payer.address)
+    for address, target in targets.items():
+        await send_to_deposits(payer, GAS_DEPOSITS, "setTarget", address, target.max_gas, target.interval_s)
+    feeds = [address for address in targets if await can_have_reserve(payer.chain, address)]
+    for feed in feeds:
+        keys = await read_pushed_keys(await connect_source(), payer.chain, feed)
+        if (reserve := choose_reserve(GasReserve(), None, keys, account.balance, len(feeds))).is_set:
+            await set_reserve(payer, feed, reserve)
+    # Aggregators switch to the new contract once it has the terms.
+    await send_to_deposits(
+        payer, GAS_DEPOSITS, "setTerms", account.per_day, account.max_gas_price, account.relayers
+    )

@@ -1,0 +1,1 @@
+"""Offers insurance for executions, and collects what it pays."""
