@@ -1,5 +1,6 @@
 """`hourglass evidence`: verifies and submits evidence of offences, and manages slashes and operator commitments."""
 
+from functools import partial
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -8,6 +9,7 @@ import typer
 from agent.config import AgentConfig
 from agent.signer.keys import operator_address
 from agent.signer.opening import open_signer
+from hourglass.avs.slashing.judging import commit_operator, require_cross_round_support, submit_evidence
 from hourglass.bls.signatures import default_backend
 from hourglass.certificate.evidence import Equivocation, Statement, is_covered_by_commitment
 from hourglass.certificate.evidence_file import MAX_FILE_BYTES, decode_evidence
@@ -75,15 +77,9 @@ async def submit(
     evidence = _read_evidence(file)
     evidence.check(default_backend())
     address, payer = _judge_address(context, judge), await context.payer()
-    contract = Judge(payer.chain, address)
-    if evidence.second_round is not None:
-        await _require_cross_round_support(contract)
-    if await contract.has_judged(evidence):
+    if (receipt := await submit_evidence(payer, address, evidence)) is None:
         show_record(output, {"operator": str(evidence.operator), "judged": "before, for this very slot"})
         raise typer.Exit(Exit.FAILED)
-    call = contract.build_judge_call(evidence)
-    await contract.check_key_owner(evidence)
-    receipt = await payer.send(call, "Submitting the evidence")
     shown = {"operator": str(evidence.operator), "judged": "guilty"}
     show_record(output, shown | {"transaction": "0x" + receipt.tx_hash.hex(), "gas used": receipt.gas_used})
 
@@ -110,20 +106,7 @@ async def commit(
         )
     operator = await _resolve_operator_address(settings)
     address, payer = _judge_address(context, judge), await context.payer()
-    if payer.address != operator:
-        raise invalid_config_error(
-            f"The account is {payer.address}, but the agent's operator is {operator}: give its key with --key."
-        )
-    contract = Judge(payer.chain, address)
-    await _require_cross_round_support(contract)
-    committed_at = await contract.committed_at(operator)
-    if committed_at is None:
-        require_consent(
-            f"Do all agents of {operator} run with `committed_to_judge`? The commitment cannot be undone.",
-            yes,
-        )
-        await payer.send(contract.build_commit_call(), "Committing")
-        committed_at = await contract.committed_at(operator)
+    committed_at = await commit_operator(payer, address, operator, partial(require_consent, yes=yes))
     show_record(
         output, {"operator": str(operator), "committed": committed_at and format_timestamp(committed_at)}
     )
@@ -147,7 +130,7 @@ async def commitments(
         await context.chain(),
     )
     contract = Judge(chain, address)
-    await _require_cross_round_support(contract)
+    await require_cross_round_support(contract)
     table = await require_table(chain, await operator_set_state(chain, set_id))
     if table is None:
         raise invalid_config_error(f"Operator set {set_id} has no operator table: check its AVS and number.")
@@ -176,14 +159,6 @@ def _judge_address(context: Context, option: str | None) -> Address:
     if address is None:
         raise invalid_config_error("The network file has no `judge` setting: pass --judge ADDRESS.")
     return parse_address_argument(address)
-
-
-async def _require_cross_round_support(contract: Judge) -> None:
-    if not await contract.supports_cross_round_evidence():
-        raise invalid_config_error(
-            f"The judge at {contract.address} is from an earlier release and does not support cross-round evidence: "
-            "ask the AVS to deploy a new EquivocationJudge."
-        )
 
 
 async def _resolve_operator_address(settings: AgentConfig) -> Address:

@@ -1,15 +1,17 @@
 """`hourglass evidence signers`: list a certificate's signers, and rule on a false result."""
 
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Annotated, Any
 
 import typer
 
-from hourglass.avs.slashing.exposure import Exposure
+from hourglass.avs.slashing.enforcing import Accusation
 from hourglass.avs.slashing.offences import Kind, rule_of
+from hourglass.avs.slashing.rulings import is_founded
 from hourglass.avs.slashing.signed_values import CertificateSearch, Claim, Findings, SignedValue
-from hourglass.avs.slashing.slasher import Slash
+from hourglass.avs.slashing.slashed_set import slash_state
 from hourglass.avs.slashing.tick_evidence import find_tick_block, with_orphaned_block
 from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import load_contract
@@ -20,7 +22,7 @@ from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.context import AccountContext
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
-from hourglass.cli.operators.slashed_set import SlashedSet, no_terms_error, slash_fields, slash_state
+from hourglass.cli.operators.slashed_set import connect_slashed_set, slash_fields, stake_payer
 from hourglass.common.amounts import format_units
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import DecodeError, HourglassError, RefusedError
@@ -133,15 +135,17 @@ async def signers(
     elif orphaned_child is not None:
         raise invalid_config_error("--orphaned-child needs its parent: also pass --orphaned-block.")
     claim, table = signed.claim, signed.table
-    slashed = await SlashedSet.open(context, claim.operator_set)
+    slashed = await connect_slashed_set(context, claim.operator_set)
+    await slashed.require_current_powers()
     citation = f"false {claim.kind} with the message hash 0x{claim.message_hash.hex()}"
     if accuse:
         place = f" in transaction {submission} on chain {chain.chain_id}" + f" to feed {address}" * bool(
             address
         )
-        await _accuse(slashed, signed, citation + place * _is_hash(submission), yes)
+        accusation = Accusation.prepare(slashed, signed, citation + place * _is_hash(submission))
+        await accusation.submit(stake_payer(context, slashed), partial(require_consent, yes=yes))
     slashes, now = await slashed.read()
-    founded = [slash for slash in slashes if _supports(signed, slash, slashed.exposure)]
+    founded = [slash for slash in slashes if is_founded(slash, signed, slashed.exposure)]
     rulings = {slash.operator: slash for slash in founded}
     others = [s for s in slashes if s.is_pending(now) and not s.is_proven and s not in founded]
     fields = {
@@ -178,17 +182,6 @@ async def signers(
             print_rows(output, "Pending rulings that this certificate does not support", unsupported)
     if any(claim.message_hash.hex() in slash.description.lower() for slash in others):
         raise typer.Exit(Exit.FAILED)
-
-
-def _supports(signed: SignedValue, slash: Slash, current: Exposure) -> bool:
-    """Return True if `--accuse` would make this ruling. Another slasher or date could take stake twice, or too late."""
-    return (
-        not signed.excuse
-        and current.terms is not None
-        and slash.operator in signed.signers
-        and (slash.slasher, slash.id) == (current.slasher.address, signed.ruling_id(slash.operator))
-        and slash.expires_at == signed.table.reference_timestamp + current.terms.evidence_lifetime_s
-    )
 
 
 async def _build_search(
@@ -346,23 +339,3 @@ def _decode_calldata(text: bytes) -> bytes:
         return bytes.fromhex(text.decode().strip().removeprefix("0x"))
     except ValueError as error:
         raise DecodeError(Reason.EVIDENCE_VOID, f"{error}.") from error
-
-
-async def _accuse(slashed: SlashedSet, signed: SignedValue, description: str, yes: bool) -> None:
-    exposure, timestamp = slashed.exposure, signed.table.reference_timestamp
-    if excuse := signed.excuse:
-        raise RefusedError(Reason.EVIDENCE_VOID, f"Nobody can be slashed for this value, because {excuse}.")
-    if exposure.terms is None:
-        raise no_terms_error(slashed.key, exposure)
-    payer = slashed.payer("arbiter", exposure.powers.arbiters if exposure.powers else None)
-    known, now = await slashed.read()
-    # The offence is dated by its table, because a signer's stake may have begun to leave at that time.
-    if now + exposure.terms.veto_window_s > (expiry := timestamp + exposure.terms.evidence_lifetime_s):
-        detail = f"The evidence expires at {format_timestamp(expiry)}, before a veto window would end."
-        raise RefusedError(Reason.EVIDENCE_VOID, detail)
-    taken = {slash.id for slash in known if slash.slasher == exposure.slasher.address}
-    if accused := [operator for operator in signed.signers if signed.ruling_id(operator) not in taken]:
-        require_consent(f"Was the value false? This accuses {', '.join(map(str, accused))}.", yes)
-    for operator in accused:
-        arguments = slashed.key, operator, signed.ruling_id(operator), timestamp, description
-        await payer.send(exposure.slasher.call("slash", *arguments), "Accusing a signer")

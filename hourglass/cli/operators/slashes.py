@@ -1,14 +1,16 @@
 """`hourglass evidence slashes`: list, veto and execute slashes."""
 
+from functools import partial
 from typing import Annotated, Any
 
 import typer
 
 from hourglass.avs.log_cache import LogCache
+from hourglass.avs.slashing.enforcing import execute_due_slashes, veto_slashes
 from hourglass.avs.slashing.payouts import Payout
 from hourglass.avs.slashing.slash_record import SlashRecord
-from hourglass.chain.calls import CallContract
-from hourglass.chain.contracts.slashing import ExecutedSlash, Stage, read_leave_deadline
+from hourglass.avs.slashing.slashed_set import SlashedSet
+from hourglass.chain.contracts.slashing import ExecutedSlash, read_leave_deadline
 from hourglass.cli.common.arguments import parse_operator_set
 from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.context import AccountContext
@@ -16,14 +18,10 @@ from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.cli.common.pending_check import CheckOption, IgnoreOption, parse_ignored, require_complete_view
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.operators.slashed_set import SlashedSet, slash_fields, slash_state
+from hourglass.cli.operators.slashed_set import connect_slashed_set, slash_fields, stake_payer
 from hourglass.common.timestamps import format_timestamp
-from hourglass.errors import RevertedError
 from hourglass.operations.safe_mode import is_for_safe
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.identifiers import (
-    Address,
-)
 
 
 async def slashes(
@@ -58,10 +56,11 @@ async def slashes(
     ignored = parse_ignored(ignore)
     # With --safe, the chain is a simulation, whose logs must not be cached.
     cache = None if is_for_safe() else LogCache.of_user(print_note)
-    slashed = await SlashedSet.connect(context, parse_operator_set(operator_set), cache)
+    slashed = await connect_slashed_set(context, parse_operator_set(operator_set), cache)
     if veto:
-        await _veto(slashed, veto, yes)
-    rejections = await _execute(slashed) if execute else []
+        await _veto(context, slashed, veto, yes)
+    failed = await execute_due_slashes(stake_payer(context, slashed), slashed) if execute else []
+    rejections = [{"step": rejection.step, "error": rejection.error} for rejection in failed]
     found, now = await slashed.read()
     fields: dict[str, Any] = {
         "slasher": str(slashed.exposure.slasher.address),
@@ -128,60 +127,15 @@ def _executed_fields(slash: ExecutedSlash) -> dict[str, Any]:
     }
 
 
-async def _veto(slashed: SlashedSet, identifiers: list[str], yes: bool) -> None:
+async def _veto(context: AccountContext, slashed: SlashedSet, identifiers: list[str], yes: bool) -> None:
     found, now = await slashed.read()
     wanted = {text.lower() for text in identifiers}
     if unknown := sorted(wanted - {"0x" + slash.id.hex() for slash in found}):
         raise invalid_config_error(
             f"Operator set {slashed.key} has no slash {unknown[0]}: omit --veto to list them."
         )
-    # The current and the pending slasher may have different vetoers, and an ID may be used in both.
-    account, exposures = (
-        slashed.context.account.address,
-        {each.slasher.address: each for each in slashed.exposures},
-    )
-    chosen, vetoers = [], set[Address]()
-    for slash in (slash for slash in found if "0x" + slash.id.hex() in wanted):
-        powers = exposures[slash.slasher].powers
-        vetoers.update(powers.vetoers if powers else [account])
-        if powers is None or account in powers.vetoers:
-            chosen.append(slash)
-    payer = slashed.payer("vetoer", tuple(sorted(vetoers)))
-    remaining = [slash for slash in chosen if slash.stage is not Stage.VETOED]
-    # An ID whose window has closed in one slasher must not block its veto in the other.
-    vetoable = [slash for slash in remaining if slash_state(slash, now) == "pending"]
-    vetoable_ids = {slash.id for slash in vetoable}
-    remaining = vetoable + [slash for slash in remaining if slash.id not in vetoable_ids]
-    if is_for_safe() and len({slash.slasher for slash in remaining}) > 1:
-        # A batch reverts as a whole, so the pending slasher could undo the vetoes in the current one.
-        remaining = [slash for slash in remaining if slash.slasher == remaining[0].slasher]
-        print_note("! This batch covers one of two slashers. Execute it, then run the command again.")
-    if remaining:
-        require_consent(f"Veto {len(remaining)} slashes? Their evidence cannot be used again.", yes)
-    for slash in remaining:
-        await payer.send(exposures[slash.slasher].slasher.call("veto", slash.id), "Vetoing")
-
-
-async def _execute(slashed: SlashedSet) -> list[dict[str, str]]:
-    """Execute the due slashes, and make the due payouts. Return the calls that reverted."""
-    payer, slasher, rejections = slashed.payer(), slashed.exposure.slasher, []
-
-    async def send(call: CallContract, label: str) -> None:
-        try:
-            await payer.send(call, label)
-        except RevertedError as error:
-            rejections.append({"step": label, "error": str(error)})
-
-    found, now = await slashed.read()
-    if (slasher.address, "slashes") in slashed.unreadable:
-        rejections.append({"step": "Reading the slashes", "error": f"{slasher.address} cannot be read."})
-    for slash in found:
-        if slash.slasher == slasher.address and slash.is_pending(now) and slash.executable_at <= now:
-            await send(slasher.call("execute", slash.id), f"Slashing {slash.operator}")
-    for payout in await slashed.payouts():
-        if payout.is_due:
-            await send(payout.call, f"Releasing the stake of slash {payout.number}")
-    return rejections
+    chosen = [slash for slash in found if "0x" + slash.id.hex() in wanted]
+    await veto_slashes(stake_payer(context, slashed), slashed, chosen, now, partial(require_consent, yes=yes))
 
 
 def _payout_fields(payout: Payout) -> dict[str, Any]:

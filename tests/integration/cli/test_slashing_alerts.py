@@ -290,13 +290,13 @@ async def test_a_change_of_terms_hides_no_accusation_and_blocks_no_veto(drill: D
     await drill.evidence(*listing, "--check", "--ignore", str(pending), code=5)
 
     await accuse(drill, "operator-3", 2)
-    with patch("hourglass.cli.operators.slashes.is_for_safe", return_value=True):
+    with patch("hourglass.avs.slashing.enforcing.is_for_safe", return_value=True):
         assert await veto(shared) == ["vetoed", "pending"]
         assert await veto(shared) == ["vetoed", "vetoed"]
 
     # An unverified pending slasher with too many proposals is left out, which the exit code shows.
     with (
-        patch("hourglass.cli.operators.slashed_set.MAX_UNVERIFIED_PROPOSALS", 1),
+        patch("hourglass.avs.slashing.slashed_set.MAX_UNVERIFIED_PROPOSALS", 1),
         patch.object(Slasher, "powers", AsyncMock(return_value=None)),
     ):
         assert await veto(await accuse(drill, "operator-4", 3)) == ["vetoed"]

@@ -1,0 +1,126 @@
+"""Accuses the signers of a false value, and vetoes and executes slashes."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Self
+
+from hourglass.avs.slashing.signed_values import SignedValue
+from hourglass.avs.slashing.slashed_set import SlashedSet, no_terms_error, slash_state
+from hourglass.avs.slashing.slasher import Slash, Terms
+from hourglass.chain.calls import CallContract
+from hourglass.chain.contracts.slashing import Stage
+from hourglass.common.timestamps import format_timestamp
+from hourglass.errors import RefusedError, RevertedError
+from hourglass.operations.payer import Payer
+from hourglass.operations.progress import AskConsent
+from hourglass.operations.safe_mode import is_for_safe
+from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import Address
+
+
+@dataclass(frozen=True, slots=True)
+class Accusation:
+    """An arbiter's ruling that a signed value was false."""
+
+    slashed: SlashedSet
+    signed: SignedValue
+    terms: Terms
+    """The current slasher's terms."""
+    description: str
+
+    @classmethod
+    def prepare(cls, slashed: SlashedSet, signed: SignedValue, description: str) -> Self:
+        """Raise RefusedError if nobody can be slashed for the value, and ConfigError if the slasher has no terms."""
+        if excuse := signed.excuse:
+            raise RefusedError(
+                Reason.EVIDENCE_VOID, f"Nobody can be slashed for this value, because {excuse}."
+            )
+        if slashed.exposure.terms is None:
+            raise no_terms_error(slashed.key, slashed.exposure)
+        return cls(slashed, signed, slashed.exposure.terms, description)
+
+    async def submit(self, payer: Payer, confirm: AskConsent) -> list[Address]:
+        """Accuse each signer that is not accused yet, and return those signers.
+
+        Raises ConfigError unless the payer is an arbiter, RefusedError if the evidence is too old, or ChainError.
+        """
+        slashed, signed, exposure = self.slashed, self.signed, self.slashed.exposure
+        if exposure.powers:
+            slashed.require_role(payer.address, "arbiter", exposure.powers.arbiters)
+        known, now = await slashed.read()
+        # The offence is dated by its table, because a signer's stake may have begun to leave at that time.
+        timestamp = signed.table.reference_timestamp
+        if now + self.terms.veto_window_s > (expiry := timestamp + self.terms.evidence_lifetime_s):
+            detail = f"The evidence expires at {format_timestamp(expiry)}, before a veto window would end."
+            raise RefusedError(Reason.EVIDENCE_VOID, detail)
+        taken = {slash.id for slash in known if slash.slasher == exposure.slasher.address}
+        if accused := [operator for operator in signed.signers if signed.ruling_id(operator) not in taken]:
+            confirm(f"Was the value false? This accuses {', '.join(map(str, accused))}.")
+        for operator in accused:
+            arguments = slashed.key, operator, signed.ruling_id(operator), timestamp, self.description
+            await payer.send(exposure.slasher.call("slash", *arguments), "Accusing a signer")
+        return accused
+
+
+@dataclass(frozen=True, slots=True)
+class Rejection:
+    """A step of `execute_due_slashes` that failed."""
+
+    step: str
+    error: str
+
+
+async def veto_slashes(
+    payer: Payer, slashed: SlashedSet, wanted: Sequence[Slash], now: int, confirm: AskConsent
+) -> list[Slash]:
+    """Veto those of the wanted slashes that the payer may veto, and return them. `now` is the chain's time.
+
+    Raises ConfigError if the payer may veto none of them. Raises ChainError.
+    """
+    # The current and the pending slasher may have different vetoers, and an ID may be used in both.
+    account, exposures = payer.address, {each.slasher.address: each for each in slashed.exposures}
+    chosen, vetoers = [], set[Address]()
+    for slash in wanted:
+        powers = exposures[slash.slasher].powers
+        vetoers.update(powers.vetoers if powers else [account])
+        if powers is None or account in powers.vetoers:
+            chosen.append(slash)
+    slashed.require_role(account, "vetoer", tuple(sorted(vetoers)))
+    remaining = [slash for slash in chosen if slash.stage is not Stage.VETOED]
+    # An ID whose window has closed in one slasher must not block its veto in the other.
+    vetoable = [slash for slash in remaining if slash_state(slash, now) == "pending"]
+    vetoable_ids = {slash.id for slash in vetoable}
+    remaining = vetoable + [slash for slash in remaining if slash.id not in vetoable_ids]
+    if is_for_safe() and len({slash.slasher for slash in remaining}) > 1:
+        # A batch reverts as a whole, so the pending slasher could undo the vetoes in the current one.
+        remaining = [slash for slash in remaining if slash.slasher == remaining[0].slasher]
+        payer.progress.note(
+            "! This batch covers one of two slashers. Execute it, then run the command again."
+        )
+    if remaining:
+        confirm(f"Veto {len(remaining)} slashes? Their evidence cannot be used again.")
+    for slash in remaining:
+        await payer.send(exposures[slash.slasher].slasher.call("veto", slash.id), "Vetoing")
+    return remaining
+
+
+async def execute_due_slashes(payer: Payer, slashed: SlashedSet) -> list[Rejection]:
+    """Execute the due slashes, and make the due payouts. Return the steps that failed. Raises ChainError."""
+    slasher, rejections = slashed.exposure.slasher, []
+
+    async def send(call: CallContract, label: str) -> None:
+        try:
+            await payer.send(call, label)
+        except RevertedError as error:
+            rejections.append(Rejection(label, str(error)))
+
+    found, now = await slashed.read()
+    if (slasher.address, "slashes") in slashed.unreadable:
+        rejections.append(Rejection("Reading the slashes", f"{slasher.address} cannot be read."))
+    for slash in found:
+        if slash.slasher == slasher.address and slash.is_pending(now) and slash.executable_at <= now:
+            await send(slasher.call("execute", slash.id), f"Slashing {slash.operator}")
+    for payout in await slashed.payouts():
+        if payout.is_due:
+            await send(payout.call, f"Releasing the stake of slash {payout.number}")
+    return rejections
