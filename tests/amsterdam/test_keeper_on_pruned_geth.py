@@ -17,11 +17,11 @@ from support.servers.pruned_geth import CHAIN_ID, Geth, start_geth
 from support.waiting import eventually
 
 from hourglass.avs.deployment import TABLE_REGISTRY
+from hourglass.avs.file_writing import write_text
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.cli.avs.init import Draft
-from hourglass.cli.avs.outputs import write_text
 from hourglass.common.keccak import keccak
 from hourglass.localnet.nats_server import free_port
 from hourglass.localnet.rehearsal import BN254_TABLES, STRATEGY

@@ -26,6 +26,7 @@ from hourglass.chain.contracts.equivocation_judge import Judge
 from hourglass.chain.encoding.codec import SELECTOR_BYTES, load_contract
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
+from hourglass.operations.payer import Payer
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, OperatorSetId
 
@@ -477,3 +478,10 @@ class Joining:
         if any(exposure.powers and exposure.powers.arbiters for exposure in exposures):
             terms += f" {describe_liability()}"
         return f"{terms} The AVS's admin can replace these terms after EigenLayer's delay."
+
+
+async def send_operator_calls(payer: Payer, calls: Sequence[OperatorCall]) -> None:
+    """Send the next calls of joining or leaving. They follow from the chain, so a second run repeats none."""
+    for step in calls:
+        await payer.send(step.call)
+        payer.progress.mark_rerun_safe()

@@ -1,5 +1,6 @@
 """`hourglass avs`: launches and changes an AVS from one file."""
 
+import logging
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -69,12 +70,14 @@ async def apply(
 
     Exits with 2 if --key can send nothing because the next transactions need another account's key.
     """
+    from hourglass.avs.applying import Applier
     from hourglass.chain.transactions.account import load_account
     from hourglass.chain.transactions.account_config import KeyConfig
     from hourglass.cli.avs import outputs
-    from hourglass.cli.avs.applying import Applier
     from hourglass.cli.avs.own_bus import prepare_bus_folder
     from hourglass.cli.avs.plan_view import print_plan, review_plan
+    from hourglass.cli.common.log_setup import set_up_lazy_logs
+    from hourglass.cli.common.sending import TerminalProgress
 
     config, record = load_avs(file)
     key_config = KeyConfig(file=key, password_file=password_file) if key else config.key
@@ -85,7 +88,9 @@ async def apply(
         outputs.read_network_settings(network_file, deployment)
         prepare_bus_folder(config, record)
         outputs.read_bus_certificate(config)
-        applier = Applier(deployment, file, account)
+        if account is not None:
+            set_up_lazy_logs(logging.ERROR)
+        applier = Applier(deployment, file, account, TerminalProgress())
         await applier.finish_previous_run()
         planned, fields = await await_with_progress("Reading the chains", review_plan(deployment, file))
         if planned.changes:

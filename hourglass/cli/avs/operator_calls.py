@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from hourglass.avs.membership.joining import OperatorCall
+from hourglass.avs.membership.joining import OperatorCall, send_operator_calls
 from hourglass.avs.networks import BUILT_IN
 from hourglass.cli.common.confirmation import require_consent
 from hourglass.cli.common.screen import print_note
@@ -25,7 +25,5 @@ async def send_with_consent(calls: Sequence[OperatorCall], payer: Payer, yes: bo
     for line in lines:
         print_note(sanitize_for_terminal(line))
     require_consent("Send these transactions?", yes)
-    for step in calls:
-        await payer.send(step.call)
-        payer.progress.mark_rerun_safe()
+    await send_operator_calls(payer, calls)
     return [step.description for step in calls]

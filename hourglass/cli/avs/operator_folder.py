@@ -11,13 +11,13 @@ import yaml
 
 from agent.config import AgentConfig
 from hourglass.avs.config import OperatorSetConfig
+from hourglass.avs.file_writing import write_text
 from hourglass.avs.membership.invitation import Invitation
 from hourglass.avs.networks import BUILT_IN
 from hourglass.bus.node_keys import new_seed
 from hourglass.chain.calls import Account, SigningAccount
 from hourglass.chain.transactions.account import load_account
 from hourglass.chain.transactions.account_config import KeyConfig
-from hourglass.cli.avs.outputs import write_text
 from hourglass.cli.common.key_files import (
     DEFAULT_FORMAT,
     KeyType,

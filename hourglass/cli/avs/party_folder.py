@@ -8,11 +8,11 @@ from urllib.parse import urlsplit
 
 import yaml
 
+from hourglass.avs.file_writing import write_text
 from hourglass.avs.membership.invitation import Invitation
 from hourglass.avs.membership.roles import Role
 from hourglass.avs.network_file import SOURCE_ROLES
 from hourglass.cli.avs.operator_folder import HEADER, Given, bus_settings, save_bus_files
-from hourglass.cli.avs.outputs import write_text
 from hourglass.settings.loading import read_raw_settings
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address

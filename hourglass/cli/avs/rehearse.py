@@ -74,7 +74,7 @@ async def _run(folder: Path, block_s: float) -> None:
 
 async def write_rehearsal_files(folder: Path, rehearsal: "Rehearsal") -> Draft:
     """Write each party's key, and the AVS file, to an absolute folder. Return the file's values. Raises ConfigError."""
-    from hourglass.cli.avs.outputs import write_text
+    from hourglass.avs.file_writing import write_text
     from hourglass.localnet.nats_server import free_port
     from hourglass.localnet.rehearsal import MORE_ACCOUNTS, STRATEGY
 

@@ -15,6 +15,7 @@ from support.guides.avs_launch import Launch, changes, join, start_launch, waits
 from support.servers.faulty_endpoint import FaultyEndpoint, faulty_endpoint
 from support.waiting import eventually
 
+from hourglass.avs.applying import Applier
 from hourglass.avs.deployment import (
     MACHINE,
     MANAGER,
@@ -33,7 +34,6 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.roles import ROLES, role_holders
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.tables.operator_sets import operator_set_state
-from hourglass.cli.avs.applying import Applier
 from hourglass.cli.avs.files import load_invitation
 from hourglass.cli.common.network import load_network
 from hourglass.errors import ChainError, ConfigError

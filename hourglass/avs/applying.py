@@ -1,12 +1,12 @@
-"""Sends the transactions that the command's account may send, and hands the others to their senders."""
+"""Sends the transactions that one account may send, and hands the others to their senders."""
 
 import glob
-import logging
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
 from hourglass.avs.deployment import AvsDeployment, AvsSite
+from hourglass.avs.file_writing import write_record
 from hourglass.avs.planning.changes import Change
 from hourglass.avs.planning.next_calls import Turn, next_turn
 from hourglass.avs.record import record_path
@@ -17,13 +17,9 @@ from hourglass.chain.contracts.safe import SafeCall
 from hourglass.chain.transactions.nonces import NonceTracker
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import SpendingLimits
-from hourglass.cli.avs.outputs import write_record
-from hourglass.cli.common.log_setup import set_up_lazy_logs
-from hourglass.cli.common.progress import await_with_progress
-from hourglass.cli.common.safe_run import batch_fields
-from hourglass.cli.common.screen import print_note
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ChainError, RevertedError
+from hourglass.operations.progress import Progress
 from hourglass.operations.safe.files import write_batch
 from hourglass.operations.safe.simulation import Batch, is_safe, verify_calls
 from hourglass.reasons import Reason
@@ -38,6 +34,7 @@ class Applier:
     deployment: AvsDeployment
     avs_file: Path
     account: SigningAccount | None
+    progress: Progress
     sent: list[dict[str, Any]] = field(default_factory=list)
     waiting: list[dict[str, Any]] = field(default_factory=list)
     batches: list[dict[str, Any]] = field(default_factory=list)
@@ -50,7 +47,6 @@ class Applier:
         """Wait for the account's pending transactions, whose effects a plan would not see. Raises ChainError."""
         if self.account is None:
             return
-        set_up_lazy_logs(logging.ERROR)
         for site in self.deployment.sites.values():
             sender = self._senders[site.chain_id] = TransactionSender(
                 site.chain,
@@ -60,7 +56,7 @@ class Applier:
                 spending=SpendingLimits(max_fee_gwei=site.config.max_fee_gwei),
             )
             label = f"Waiting for pending transactions on chain {site.chain_id}"
-            await await_with_progress(label, sender.finish_previous_run())
+            await self.progress.during(label, sender.finish_previous_run())
 
     async def run(self, plan: Plan) -> Plan:
         """Take every chain as far as this account can, and return the remaining plan. Raises HourglassError."""
@@ -110,9 +106,9 @@ class Applier:
                 f"On chain {site.chain_id}, the call to {change.description} was mined but had no effect."
             )
             raise ChainError(Reason.TRANSACTION_FAILED, detail)
-        print_note(f"On chain {site.chain_id}: {change.description}")
+        self.progress.note(f"On chain {site.chain_id}: {change.description}")
         try:
-            receipt = await await_with_progress("Sending", self._senders[site.chain_id].send(change.call))
+            receipt = await self.progress.during("Sending", self._senders[site.chain_id].send(change.call))
         except RevertedError:
             # Someone else may have sent the same deployment first, which has the same result.
             if change.creates is None or not await site.chain.has_code(change.creates):
@@ -141,7 +137,7 @@ class Applier:
             for change in turn.transactions
         ]
         if await is_safe(chain.rpc, sender):
-            batches = await await_with_progress("Verifying the batch", verify_calls(chain, sender, calls))
+            batches = await self.progress.during("Verifying the batch", verify_calls(chain, sender, calls))
             how = "Import {} into the Safe's Transaction Builder, and execute the calls in order."
         else:
             batches = [Batch(site.chain_id, calls, gas=0, block=0, part=1, parts=1)]
@@ -149,8 +145,12 @@ class Applier:
             how = "Pass that account's key with --key, or send the calls in {} from it."
         files = [self._batch_file(batch) for batch in batches]
         for batch, file in zip(batches, files, strict=True):
-            written = batch_fields(write_batch(batch, sender, file))
-            shown = {name: written[name] for name in ("file", "calldata file", "caveats")}
+            written = write_batch(batch, sender, file)
+            shown = {
+                "file": str(written.file),
+                "calldata file": str(written.calldata_file),
+                "caveats": list(written.caveats),
+            }
             self.batches.append({"chain": site.chain_id, "sender": str(sender), **shown})
         actions = "; ".join(change.description for change in turn.transactions)
         detail = f"{sender} must {actions}. {how.format(' and then '.join(map(str, files)))}"
