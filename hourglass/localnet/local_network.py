@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Literal
 
+from hourglass.avs.direct.mailbox import TaskTerms
 from hourglass.chain.calls import Account
 from hourglass.localnet.anvil import DEFAULT_CHAIN_ID, Anvil
 from hourglass.localnet.deployment import (
@@ -36,7 +37,7 @@ from hourglass.localnet.nats_server import (
 from hourglass.localnet.node_files import NodeFolder, OperatorSecrets, new_account
 from hourglass.localnet.node_processes import NodeProcess
 from hourglass.localnet.second_chain import SecondChain, start_destination_chain
-from hourglass.localnet.task_mailbox import TaskTerms, deploy_mailbox
+from hourglass.localnet.task_mailbox import deploy_mailbox
 from hourglass.runtime.open_files import raise_open_file_limit
 from hourglass.workflow.identifiers import Address, OperatorSetId
 from messages.subjects import agent_consumer_name, aggregator_consumer_name

@@ -1,8 +1,6 @@
 """Deploys a TaskMailbox on a local chain with its operator sets, and creates tasks."""
 
-from dataclasses import dataclass
-
-from hourglass.certificate.operator_table import CurveType
+from hourglass.avs.direct.mailbox import MAILBOX, TaskTerms
 from hourglass.chain.calls import CallContract
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.tasks.mailbox import EvmTaskMailbox
@@ -10,36 +8,7 @@ from hourglass.chain.tasks.values import TaskCreated, TaskHash
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.localnet.deployment import SETUP_GAS, Deployment, DeploymentScript
 from hourglass.localnet.development_chain import DevelopmentChain
-from hourglass.workflow.encoding.abi import encode as abi_encode
-from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BasisPoints, OperatorSetId
-
-MAILBOX = "TaskMailbox"
-TWO_THIRDS = BasisPoints(6_667)
-NONE, STAKE_PROPORTION_THRESHOLD = 0, 1
-"""Values of the TaskMailbox's `ConsensusType` enum."""
-
-
-@dataclass(frozen=True, slots=True)
-class TaskTerms:
-    """The TaskMailbox configuration of an operator set."""
-
-    sla_s: int = 120
-    threshold: BasisPoints | None = TWO_THIRDS
-    """The share of stake that must sign. None accepts any valid certificate."""
-    curve: CurveType = CurveType.BN254
-    fee: int = 0
-    """The price of a task, in units of the fee token."""
-    fee_token: Address = ZERO_ADDRESS
-    fee_collector: Address = ZERO_ADDRESS
-
-    def as_tuple(self, hook: Address) -> tuple[object, ...]:
-        """The contract's struct `ExecutorOperatorSetTaskConfig`."""
-        if self.threshold is None:
-            consensus: tuple[int, bytes] = (NONE, b"")
-        else:
-            consensus = (STAKE_PROPORTION_THRESHOLD, abi_encode(["uint16"], [self.threshold]))
-        addresses = (str(self.fee_token), int(self.curve), str(self.fee_collector))
-        return (str(hook), self.sla_s, *addresses, consensus, b"")
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, OperatorSetId
 
 
 async def deploy_mailbox(

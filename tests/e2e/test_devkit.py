@@ -27,12 +27,12 @@ from support.projects.devkit_project import (
 )
 from support.waiting import eventually
 
+from hourglass.avs.direct.mailbox import TaskTerms
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.deployment import DeploymentScript
 from hourglass.localnet.nats_server import free_port
-from hourglass.localnet.task_mailbox import TaskTerms
 from hourglass.workflow.identifiers import Address
 
 pytestmark = [

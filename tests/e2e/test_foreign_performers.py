@@ -11,6 +11,7 @@ import pytest
 from support.nodes.local_network_driver import WEIGHTS, WORKFLOWS, LocalNetworkDriver, Witnessing
 from support.servers.foreign_performer import command
 
+from hourglass.avs.direct.mailbox import TaskTerms
 from hourglass.chain.client import EvmChain
 from hourglass.chain.tasks.mailbox import EvmTaskMailbox, open_mailbox
 from hourglass.chain.tasks.values import TaskHash, TaskStatus, TaskView
@@ -18,7 +19,7 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.localnet.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.localnet.nats_server import free_port
-from hourglass.localnet.task_mailbox import TaskTerms, create_task
+from hourglass.localnet.task_mailbox import create_task
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import BasisPoints, ExecutionId, OperatorSetId
 

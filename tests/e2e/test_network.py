@@ -13,6 +13,7 @@ import pytest_asyncio
 from support.nodes.local_network_driver import WORKFLOWS, LocalNetworkDriver, Witness
 from support.waiting import TIMEOUT_S
 
+from hourglass.avs.direct.mailbox import TaskTerms
 from hourglass.bus.nats import NatsBus
 from hourglass.chain.client import EvmChain
 from hourglass.chain.tasks.mailbox import open_mailbox
@@ -22,7 +23,7 @@ from hourglass.cli.common.network import load_network
 from hourglass.localnet.deployment import OperatorSetRef
 from hourglass.localnet.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.localnet.nats_server import free_port
-from hourglass.localnet.task_mailbox import TaskTerms, create_task
+from hourglass.localnet.task_mailbox import create_task
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.streams.series import decode_series
 from messages.subjects import RESPONSES

@@ -13,6 +13,7 @@ from support import commands
 from support.nodes.local_network_driver import LocalNetworkDriver, Start
 from support.waiting import TIMEOUT_S
 
+from hourglass.avs.direct.mailbox import TaskTerms
 from hourglass.certificate.operator_table import CurveType
 from hourglass.chain.client import EvmChain
 from hourglass.chain.tasks.mailbox import open_mailbox
@@ -20,7 +21,7 @@ from hourglass.chain.tasks.values import TaskStatus
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.localnet.local_network import NetworkPlan, OperatorPlan, start_local
-from hourglass.localnet.task_mailbox import TaskTerms, create_task
+from hourglass.localnet.task_mailbox import create_task
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId
 from hourglass.workflow.streams.series import decode_series

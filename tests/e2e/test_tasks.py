@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 from support.nodes.local_network_driver import WEIGHTS, WORKFLOWS, LocalNetworkDriver, Witnessing
 
+from hourglass.avs.direct.mailbox import TaskTerms
 from hourglass.certificate.operator_table import CurveType
 from hourglass.chain.client import EvmChain
 from hourglass.chain.tasks.mailbox import EvmTaskMailbox, open_mailbox
@@ -16,7 +17,7 @@ from hourglass.chain.tasks.values import TaskHash, TaskStatus, TaskVerified, Tas
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.localnet.local_network import NetworkPlan, OperatorPlan, start_local
-from hourglass.localnet.task_mailbox import TaskTerms, create_task
+from hourglass.localnet.task_mailbox import create_task
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import BlockNumber, ExecutionId, OperatorSetId
 

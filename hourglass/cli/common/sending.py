@@ -17,7 +17,7 @@ from hourglass.cli.common.log_setup import set_up_lazy_logs
 from hourglass.cli.common.network import load_paying_account
 from hourglass.cli.common.progress import show_progress, update_progress
 from hourglass.cli.common.screen import print_note
-from hourglass.operations.network_config import NetworkConfig
+from hourglass.operations.network_config import NetworkConfig, network_of
 from hourglass.operations.payer import Payer, ReportingSender
 from hourglass.operations.progress import Progress
 from hourglass.operations.safe.sender import SafeAccount, SafeSender
@@ -37,12 +37,16 @@ RERUN_SAFE_FUNCTIONS = frozenset(
 """Names of the contract functions that a command does not call a second time when the user runs it again."""
 
 
-class TerminalProgress(Progress):
-    """Prints an operation's messages and spinners on standard error."""
+class NoteProgress(Progress):
+    """Prints an operation's messages on standard error."""
 
     def note(self, text: str) -> None:
         """Print a message."""
         print_note(text)
+
+
+class TerminalProgress(NoteProgress):
+    """Also prints a workflow's warnings in colour, and shows spinners."""
 
     def findings(self, findings: Sequence[Finding], definition: WorkflowDefinition) -> None:
         """Print the warnings in colour."""
@@ -116,9 +120,19 @@ def create_payer(
     return Payer(network, chain, kind.for_network(chain, network, account, progress))
 
 
+def create_script_payer(account: SigningAccount, chain: EvmChain) -> Payer:
+    """Create a payer for a chain without a network file. It has the default limits, and prints only messages."""
+    return Payer(network_of(chain), chain, ReportingSender(chain, account, progress=NoteProgress()))
+
+
+def create_silent_payer(account: SigningAccount, chain: EvmChain, network: NetworkConfig) -> Payer:
+    """Create a payer with the network's transaction limits that does not print its calls."""
+    return Payer(network, chain, ReportingSender.for_network(chain, network, account, TerminalProgress()))
+
+
 @asynccontextmanager
 async def open_silent_payer(network: NetworkConfig) -> AsyncIterator[Payer]:
-    """Yield a payer for the network file's account that does not print its calls. Raises ConfigError or ChainError."""
+    """Yield a silent payer for the network file's account. Raises ConfigError or ChainError."""
     account = load_paying_account(network)
     async with network.connect(monotonic=True) as chain:
-        yield Payer(network, chain, ReportingSender.for_network(chain, network, account, TerminalProgress()))
+        yield create_silent_payer(account, chain, network)

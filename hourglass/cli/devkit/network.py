@@ -7,6 +7,7 @@ from typing import Any
 import yaml
 
 from hourglass.cli.common.network import DEFAULT_NETWORK_FILE
+from hourglass.cli.devkit.accounts import parse_private_key
 from hourglass.cli.devkit.context import (
     DELIVERIES,
     GUARD,
@@ -15,7 +16,6 @@ from hourglass.cli.devkit.context import (
     DevkitContext,
     ProjectSettings,
 )
-from hourglass.cli.devkit.wallet import parse_private_key
 from hourglass.errors import ConfigError
 from hourglass.project.trusted_files import trust
 from hourglass.secrets.files import write_secret

@@ -10,10 +10,10 @@ import yaml
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.screen import print_note
+from hourglass.cli.devkit.accounts import parse_private_key
 from hourglass.cli.devkit.context import TASK_MAILBOX, DevkitContext, DevkitOperator, ProjectSettings
 from hourglass.cli.devkit.keystores import find_keystore
 from hourglass.cli.devkit.network import RUN_FOLDER, chain_settings, write_network
-from hourglass.cli.devkit.wallet import parse_private_key
 from hourglass.localnet.nats_server import NatsServer
 from hourglass.localnet.node_processes import NodeProcess
 from hourglass.secrets.files import write_secret

@@ -3,14 +3,15 @@
 import asyncio
 from typing import Any
 
+from hourglass.avs.direct.mailbox import GET_TASK_CONFIG, MAILBOX, submit_task
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.encoding.decoding import decode_log
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.screen import print_note
+from hourglass.cli.devkit.accounts import open_context_payer
 from hourglass.cli.devkit.context import TASK_MAILBOX, DevkitContext, ProjectSettings
-from hourglass.cli.devkit.mailbox import GET_TASK_CONFIG
-from hourglass.cli.devkit.wallet import Wallet
-from hourglass.localnet.task_mailbox import MAILBOX
+from hourglass.cli.devkit.mailbox import executor_set
+from hourglass.operations.payer import Payer
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
 
@@ -33,19 +34,19 @@ async def run_task(
             "chain that has EigenLayer's TaskMailbox, or with workflow.verifier set to `local`."
         )
     set_key = context.avs.address, project.executor.operatorSetId
-    async with Wallet.open(context.chains.l2, context.app_private_key, "app_private_key") as wallet:
-        sent = await wallet.call(MAILBOX, mailbox, "createTask", (str(wallet.address), set_key, payload))
-        receipt = await wallet.chain.rpc.request("eth_getTransactionReceipt", "0x" + sent.tx_hash.hex())
+    async with open_context_payer(context.chains.l2, context.app_private_key, "app_private_key") as payer:
+        sent = await submit_task(payer, mailbox, executor_set(context, project), payload)
+        receipt = await payer.chain.rpc.request("eth_getTransactionReceipt", "0x" + sent.tx_hash.hex())
         (created,) = _decode_events("TaskCreated", receipt["logs"], mailbox)
         task_hash = "0x" + created["taskHash"].hex()
         print_note(f"Task {task_hash} was created. Waiting for its result.")
         # Use the on-chain deadline: the project's settings apply only if the mailbox had no task configuration.
-        ((_, sla_s, *_),) = await wallet.chain.view(load_contract(MAILBOX), mailbox, GET_TASK_CONFIG, set_key)
+        ((_, sla_s, *_),) = await payer.chain.view(load_contract(MAILBOX), mailbox, GET_TASK_CONFIG, set_key)
         timeout_s = sla_s + GRACE_S
         try:
             async with asyncio.timeout(timeout_s):
                 return await _wait_for_verification(
-                    wallet, mailbox, task_hash, receipt["blockNumber"]
+                    payer, mailbox, task_hash, receipt["blockNumber"]
                 ), Exit.FINE
         except TimeoutError:
             print_note(
@@ -63,7 +64,7 @@ def _decode_events(name: str, logs: list[dict[str, Any]], mailbox: Address) -> l
 
 
 async def _wait_for_verification(
-    wallet: Wallet, mailbox: Address, task_hash: str, block: str
+    payer: Payer, mailbox: Address, task_hash: str, block: str
 ) -> dict[str, Any]:
     event_topic = load_contract(MAILBOX).event_topic("TaskVerified")
     log_filter = {
@@ -73,7 +74,7 @@ async def _wait_for_verification(
     }
     while not (
         events := _decode_events(
-            "TaskVerified", await wallet.chain.rpc.request("eth_getLogs", log_filter), mailbox
+            "TaskVerified", await payer.chain.rpc.request("eth_getLogs", log_filter), mailbox
         )
     ):
         await asyncio.sleep(POLL_S)

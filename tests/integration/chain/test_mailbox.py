@@ -9,6 +9,7 @@ from support.chain.transported_tables import SET, keys, operator
 from support.servers.faulty_endpoint import faulty_endpoint
 
 from aggregator.sources.tasks import TaskResultSender
+from hourglass.avs.direct.mailbox import TaskTerms
 from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.certification import signers_of
@@ -28,7 +29,7 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import ChainError, RevertedError
 from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.deployment import OperatorRegistration, deploy_local
-from hourglass.localnet.task_mailbox import TaskTerms, create_task, deploy_mailbox
+from hourglass.localnet.task_mailbox import create_task, deploy_mailbox
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime
 

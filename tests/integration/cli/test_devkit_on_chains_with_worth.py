@@ -7,9 +7,9 @@ from support.chain.shared_chain import SharedChain
 from support.projects.devkit_project import KEYS, TEMPLATE, context
 from support.servers.faulty_endpoint import faulty_endpoint
 
+from hourglass.avs.direct.anvil_accounts import reject_anvil_accounts
 from hourglass.cli.devkit.context import load_devkit_settings, read_context
 from hourglass.cli.devkit.deployment import deploy_l2
-from hourglass.cli.devkit.wallet import reject_anvil_accounts
 from hourglass.errors import ConfigError
 
 OWN_KEY = "0x" + "5a" * 32

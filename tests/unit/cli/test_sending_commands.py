@@ -14,7 +14,9 @@ SENDS = {
     "context.payer",
     "create_payer",
     "open_silent_payer",
-    "TransactionSender",
+    "create_silent_payer",
+    "create_script_payer",
+    "Applier",
     "TransactionSender.from_config",
 }
 FINDS_WORKFLOW = {

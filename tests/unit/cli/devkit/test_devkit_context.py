@@ -9,6 +9,7 @@ import yaml
 from eth_abi.abi import decode
 from support.projects.devkit_project import AVS, KEYS, OPERATORS, TEMPLATE, context
 
+from hourglass.cli.devkit.accounts import parse_private_key
 from hourglass.cli.devkit.context import (
     DevkitContext,
     ProjectSettings,
@@ -17,7 +18,6 @@ from hourglass.cli.devkit.context import (
     operator_sets,
     read_context,
 )
-from hourglass.cli.devkit.wallet import parse_private_key
 from hourglass.errors import ConfigError
 from hourglass.workflow.identifiers import Address
 

@@ -1,0 +1,26 @@
+"""Deploys a new state machine with its extensions, and a new registrar."""
+
+import secrets
+
+from hourglass.avs.deployment import AvsSite
+from hourglass.avs.direct.transactions import deploy_anew
+from hourglass.avs.planning.direct import DirectSetup, plan_direct
+from hourglass.operations.payer import Payer
+from hourglass.workflow.identifiers import WORD_BYTES, Address
+
+REGISTRAR = "WorkflowAVSRegistrar"
+
+
+async def deploy_core(payer: Payer, setup: DirectSetup) -> AvsSite:
+    """Deploy and configure a state machine and its extensions. Raises ConfigError or ChainError."""
+    # Use a random salt, so that an earlier deployment, with its old state, is not reused.
+    site, changes = await plan_direct(payer.chain, setup, secrets.token_bytes(WORD_BYTES))
+    for change in changes:
+        payer.progress.note(f"On chain {change.chain_id}: {change.description}")
+        await payer.send(change.call)
+    return site
+
+
+async def deploy_registrar(payer: Payer, allocation_manager: Address, avs: Address) -> Address:
+    """Deploy the contract through which EigenLayer admits an AVS's operators. Raises ConfigError or ChainError."""
+    return await deploy_anew(payer, REGISTRAR, str(allocation_manager), str(avs))

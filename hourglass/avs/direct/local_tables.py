@@ -1,0 +1,67 @@
+"""Deploys operator tables that their owner publishes, in place of EigenLayer's certificate verifiers."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Generic, TypeVar
+
+from hourglass.avs.direct.transactions import call_contract, deploy_anew
+from hourglass.bls.signatures import SecretKey, default_backend, sign
+from hourglass.certificate.digests import key_registration_digest
+from hourglass.operations.payer import Payer
+from hourglass.workflow.identifiers import Address, OperatorSetId
+
+TABLE, ECDSA_TABLE = "OperatorTable", "EcdsaOperatorTable"
+NO_STALENESS_LIMIT = 0
+Key = TypeVar("Key")
+
+
+@dataclass(frozen=True, slots=True)
+class LocalTables:
+    """The table contract of each curve."""
+
+    bn254: Address
+    ecdsa: Address
+
+
+@dataclass(frozen=True, slots=True)
+class TableMember(Generic[Key]):
+    """An operator with its weight, and its BLS secret key or its ECDSA signer's address."""
+
+    operator: Address
+    weight: int
+    key: Key
+
+
+async def deploy_bn254_set(
+    payer: Payer, key: OperatorSetId, members: Sequence[TableMember[SecretKey]]
+) -> LocalTables:
+    """Deploy both tables, and publish a set that signs with BLS keys. Raises ConfigError or ChainError."""
+    tables, set_key, backend = await _deploy_tables(payer), (str(key.avs), key.number), default_backend()
+    call = partial(call_contract, payer, TABLE, tables.bn254)
+    await call("configureOperatorSet", set_key, NO_STALENESS_LIMIT)
+    for member in members:
+        key_data = member.key.public_key(backend).key_data
+        digest = key_registration_digest(tables.bn254, payer.chain.chain_id, member.operator, key, key_data)
+        proof = sign(member.key, digest, backend).to_bytes()
+        await call("registerOperator", set_key, str(member.operator), key_data, proof, [member.weight])
+    await call("publishTable", set_key)
+    return tables
+
+
+async def deploy_ecdsa_set(
+    payer: Payer, key: OperatorSetId, members: Sequence[TableMember[Address]]
+) -> LocalTables:
+    """Deploy both tables, and publish a set that signs with ECDSA keys. Raises ConfigError or ChainError."""
+    tables, set_key = await _deploy_tables(payer), (str(key.avs), key.number)
+    call = partial(call_contract, payer, ECDSA_TABLE, tables.ecdsa)
+    await call("configureOperatorSet", set_key, NO_STALENESS_LIMIT)
+    await call(
+        "publishTable", set_key, [(str(each.operator), str(each.key), [each.weight]) for each in members]
+    )
+    return tables
+
+
+async def _deploy_tables(payer: Payer) -> LocalTables:
+    owner = str(payer.address)
+    return LocalTables(await deploy_anew(payer, TABLE, owner), await deploy_anew(payer, ECDSA_TABLE, owner))
