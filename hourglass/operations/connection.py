@@ -3,13 +3,14 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field, replace
-from typing import Any, TypeVar
+from typing import Any, Self, TypeVar
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.endpoints.rpc import RpcConnection
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError, ConfigError
+from hourglass.operations.payer import Payer
 from hourglass.operations.safe.sender import SafeSender
 from hourglass.operations.safe_mode import is_for_safe
 from hourglass.reasons import RETRYABLE_RPC_REASONS, Reason
@@ -40,6 +41,11 @@ class Connection:
     confirmations: int = 0
     sources: Sources = field(default_factory=Sources)
     """Aggregator status APIs, queried for failure explanations, stream values and cross-chain reports."""
+
+    @classmethod
+    def of_payer(cls, payer: Payer, poll_interval_s: float, sources: Sources) -> Self:
+        """Return a connection that sends from the payer's account, and waits for no confirmations."""
+        return cls(payer.chain, payer.sender, poll_interval_s, sources=sources)
 
     @property
     def confirmed_chain(self) -> EvmChain:

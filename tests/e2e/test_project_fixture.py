@@ -8,8 +8,8 @@ from support.folders import ROOT
 from support.guides.pages import blocks
 from support.waiting import TIMEOUT_S
 
-from hourglass.cli.local.fixed_addresses import compile_if_changed
 from hourglass.errors import ConfigError
+from hourglass.localnet.project.fixed_addresses import compile_if_changed
 
 pytestmark = pytest.mark.processes
 

@@ -35,13 +35,13 @@ from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.cli.app import app
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.sending import open_silent_payer
-from hourglass.cli.local.feeds import register_with_feeds
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.execution_numbers import read_execution_count
 from hourglass.extensions.delivery.contracts.stream_feed import build_update_call
 from hourglass.localnet.deployment import Deployment
 from hourglass.localnet.development_chain import DevelopmentChain
+from hourglass.localnet.project.feeds import register_with_feeds
 from hourglass.operations.project.resolved import ResolvedProject
 from hourglass.operations.project.settings import load_project
 from hourglass.operations.project.templates import ARTIFACTS, templates, write_project

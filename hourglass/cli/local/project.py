@@ -51,8 +51,8 @@ class LocalProject:
         """Deploy the project's contracts and run `prepare` from `story.py`. Must run before the nodes read the
         addresses.
         """
-        from hourglass.cli.local.contracts import deploy_locally
         from hourglass.client.progress import ClientProgress
+        from hourglass.localnet.project.contracts import deploy_locally
 
         progress = ClientProgress(lambda note: self.say(escape(note)))
         for contract in await deploy_locally(self.folder, network, self.outlines, progress):
@@ -74,7 +74,7 @@ class LocalProject:
 
     async def register(self, payer: "Payer", workflow: "Workflow") -> "list[DeclaredFeed]":
         """Register a workflow, and deploy, connect and return its declared feeds. Raises ConfigError or ChainError."""
-        from hourglass.cli.local.feeds import register_with_feeds
+        from hourglass.localnet.project.feeds import register_with_feeds
 
         feeds = await register_with_feeds(payer, workflow, self.folder)
         for feed in feeds:
@@ -98,7 +98,7 @@ class LocalProject:
 
     async def watch_contracts(self, network: "LocalNetwork") -> None:
         """Watch the project's files until cancelled, and report contracts that differ from their deployment."""
-        from hourglass.cli.local.contracts import read_local_references, resolve_locally
+        from hourglass.localnet.project.contracts import read_local_references, resolve_locally
         from hourglass.operations.project.changes import changed_contracts
         from hourglass.operations.project.settings import load_project
 

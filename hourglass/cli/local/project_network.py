@@ -10,18 +10,17 @@ from pathlib import Path
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
-from hourglass.cli.common.sending import TerminalProgress
+from hourglass.cli.common.sending import create_silent_payer
 from hourglass.cli.local.declared_schedules import start_declared_schedules
 from hourglass.cli.local.dev import MAX_OPERATORS, SCHEDULE_DEPOSIT_ETHER, network_plan, required_stake_of
-from hourglass.cli.local.fixed_addresses import compile_if_changed, deploy_at_known_addresses
 from hourglass.cli.local.handler_access import with_access, with_sandbox
 from hourglass.cli.local.project import LocalProject
 from hourglass.client.execution import Execution
 from hourglass.localnet.local_network import POLL_INTERVAL_S, LocalNetwork, start_local
+from hourglass.localnet.project.fixed_addresses import compile_if_changed, deploy_at_known_addresses
 from hourglass.operations.connection import Connection
-from hourglass.operations.payer import Payer, ReportingSender
 from hourglass.operations.project.settings import load_project
-from hourglass.operations.starting import start
+from hourglass.operations.starting import start_own_workflow
 from hourglass.project.workflow_files import load_workflow
 from hourglass.records.sources import Sources
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
@@ -61,11 +60,9 @@ class ProjectNetwork:
         Raises:
             ConfigError: The project has no such workflow.
         """
-        chain, sender = self._connection.chain, self._connection.required_sender
-        registered = await chain.latest_workflow(sender.account.address, workflow.name)
-        if registered is None:
+        if (execution_id := await start_own_workflow(self._connection, workflow.name, payload)) is None:
             raise unknown_name_error(f"Workflow {workflow.name!r} is not in `workflows` of hourglass.yaml.")
-        return Execution(await start(chain, sender, registered, payload), workflow, self._connection)
+        return Execution(execution_id, workflow, self._connection)
 
     async def advance(self, duration: int | str | timedelta) -> None:
         """Move the chain's clock forward.
@@ -130,16 +127,16 @@ async def start_project_network(
         nodes = await stack.enter_async_context(start_local(plan, prepare=prepare))
         config = load_network(nodes.network_file)
         chain = await stack.enter_async_context(EvmChain.connect(config.chain))
-        sender = ReportingSender.for_network(chain, config, nodes.deployment.admin, TerminalProgress())
+        payer = create_silent_payer(nodes.deployment.admin, chain, config)
         for workflow in workflows:
             if schedules and workflow.runs_by_itself:
                 await start_declared_schedules(config, workflow, SCHEDULE_DEPOSIT_ETHER, project)
             else:
-                await project.register(Payer(config, chain, sender), workflow)
+                await project.register(payer, workflow)
         sources = Sources(
             config.aggregators, "", {str(address): name for address, name in config.names.items()}
         )
-        connection = Connection(chain, sender, POLL_INTERVAL_S, sources=sources)
+        connection = Connection.of_payer(payer, POLL_INTERVAL_S, sources)
         local = replace(LocalChain.from_anvil(nodes.anvil, print), feeds=project.feeds)
         running = ProjectNetwork(local, http, nodes, connection)
         yield running

@@ -37,7 +37,6 @@ from hourglass.chain.fees.pools import Pools, PoolTable
 from hourglass.chain.port import PhaseView
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import SpendingLimits as SenderLimits
-from hourglass.cli.local.feeds import register_with_feeds
 from hourglass.devtools.bench.gas_meter import ETHER, FIRST_PHASE, ROUND_0, read_new_slots
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
@@ -53,6 +52,7 @@ from hourglass.localnet.deployment import (
     deploy_local,
     republish_operator_table,
 )
+from hourglass.localnet.project.feeds import register_with_feeds
 from hourglass.operations.declared.feed import with_feeds
 from hourglass.operations.gas_deposits import DEFAULT_MAX_GAS
 from hourglass.operations.network_config import NetworkConfig

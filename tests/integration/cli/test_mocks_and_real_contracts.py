@@ -16,14 +16,14 @@ from support.guides.avs_launch import start_launch
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.create2 import FACTORY
 from hourglass.chain.local_networks import is_local_network
-from hourglass.cli.local.contracts import local_chain_config
-from hourglass.cli.local.fixed_addresses import deploy_at_known_addresses
 from hourglass.cli.local.project import LocalProject
 from hourglass.client.progress import ClientProgress
 from hourglass.errors import ChainError, ConfigError
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
 from hourglass.localnet.deployment import Deployment
 from hourglass.localnet.development_chain import DevelopmentChain
+from hourglass.localnet.project.contracts import local_chain_config
+from hourglass.localnet.project.fixed_addresses import deploy_at_known_addresses
 from hourglass.operations.network_config import network_of
 from hourglass.operations.payer import ReportingSender
 from hourglass.operations.project.changes import changed_contracts, review_contracts

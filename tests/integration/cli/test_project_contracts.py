@@ -11,12 +11,12 @@ from hourglass.bls.signatures import SecretKey
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.cli.local.contracts import deploy_locally
 from hourglass.client.progress import ClientProgress
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
 from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.deployment import OperatorRegistration, deploy_local
+from hourglass.localnet.project.contracts import deploy_locally
 from hourglass.localnet.second_chain import start_destination_chain
 from hourglass.operations.feeds.consumers import ConsumerDeployer
 from hourglass.operations.feeds.site import DeploymentSite

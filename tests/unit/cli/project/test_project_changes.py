@@ -82,9 +82,11 @@ async def test_a_running_network_says_what_to_compile_and_to_restart(
 ) -> None:
     monkeypatch.setattr(local_project, "POLL_INTERVAL_S", 0.01)
     said: list[str] = []
-    monkeypatch.setattr("hourglass.cli.local.contracts.read_local_references", AsyncMock(return_value=NAMED))
+    monkeypatch.setattr(
+        "hourglass.localnet.project.contracts.read_local_references", AsyncMock(return_value=NAMED)
+    )
     resolved = AsyncMock(return_value=ResolvedProject.offline(project))
-    monkeypatch.setattr("hourglass.cli.local.contracts.resolve_locally", resolved)
+    monkeypatch.setattr("hourglass.localnet.project.contracts.resolve_locally", resolved)
     network = cast("Any", SimpleNamespace(anvil=SimpleNamespace(chain_id=LOCAL_CHAIN), deployment=None))
     telling = asyncio.create_task(LocalProject(project, said.append).watch_contracts(network))
 

@@ -10,9 +10,9 @@ import warnings
 from pathlib import Path
 
 from hourglass.chain.contracts.create2 import FACTORY, SALT, compute_create2_address
-from hourglass.cli.local.contracts import read_local_references, resolve_locally
 from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.deployment import Deployment
+from hourglass.localnet.project.contracts import read_local_references, resolve_locally
 from hourglass.operations.project.artifacts import compiled_contract
 from hourglass.operations.project.contracts import creation_code
 from hourglass.operations.project.mocks import constructing_at

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from hourglass.chain.fees.at_cost import AtCostVault
-from hourglass.cli.local.feeds import apply_locally
+from hourglass.localnet.project.feeds import apply_locally
 from hourglass.operations.declared.feed import DeclaredFeed, with_feeds
 from hourglass.operations.declared.gas import find_covered, plan_gas
 from hourglass.operations.declared.plan import Plan

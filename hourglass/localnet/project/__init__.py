@@ -1,0 +1,1 @@
+"""Sets up a project's contracts, feeds, funding and schedules on a local network."""
