@@ -71,9 +71,9 @@ class Context:
     def account(self) -> "SigningAccount":
         """The account from --safe, --key or the network file. Raises ConfigError if none provides an account."""
         if self._safe is not None:
-            from hourglass.operations.safe.sender import SafeAccount
+            from hourglass.cli.common.sending import safe_account
 
-            return SafeAccount(self._safe)
+            return safe_account(self._safe)
         return load_paying_account(self.network, self._key, self._password_file)
 
     @property

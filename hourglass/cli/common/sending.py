@@ -1,4 +1,4 @@
-"""Sends a command's transactions, and prints each transaction before sending it.
+"""Creates the payers that commands pass to operations. Most print each transaction before it is sent.
 
 If the command later fails, the user is shown which transactions were already mined. With `--safe`, the account is a
 `SafeAccount`, and the same functions add the calls to the Safe's batch instead (see `hourglass.operations.safe`).
@@ -22,6 +22,7 @@ from hourglass.operations.payer import Payer, ReportingSender
 from hourglass.operations.progress import Progress
 from hourglass.operations.safe.sender import SafeAccount, SafeSender
 from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.identifiers import Address
 from hourglass.workflow.review.definition_warnings import Finding
 
 RERUN_SAFE_FUNCTIONS = frozenset(
@@ -103,6 +104,11 @@ class CommandProgress(TerminalProgress):
             else "Running the command again would repeat these transactions."
         )
         return f"These transactions were already mined:\n{lines}\n→ {advice}"
+
+
+def safe_account(address: Address) -> SigningAccount:
+    """Return the account of `--safe`, whose payers add their calls to the Safe's batch."""
+    return SafeAccount(address)
 
 
 def create_payer(
