@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from support.nodes.local_network_driver import LocalNetworkDriver, Start
 
-from hourglass.cli.local.dev import EXAMPLES, FEED_SEED
+from hourglass.cli.local.examples import EXAMPLES, FEED_SEED
 from hourglass.testing.price_feed import NOISE_CENTS, SERIES_CENTS, serve_prices
 from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 

@@ -17,7 +17,8 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.sending import open_silent_payer
-from hourglass.cli.local.dev import network_plan, serve_example_prices
+from hourglass.cli.local.examples import serve_example_prices
+from hourglass.cli.local.plan import network_plan
 from hourglass.cli.local.project import LocalProject
 from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.local_network import LocalNetwork, start_local

@@ -17,15 +17,9 @@ from hourglass.cli.common.network import load_network
 from hourglass.cli.common.screen import err, out, parse_markup
 from hourglass.cli.common.signals import run_until_signal
 from hourglass.cli.local.demo_progress import ExecutionProgress, progress_lines
-from hourglass.cli.local.dev import (
-    SCHEDULE_DEPOSIT_ETHER,
-    SHUTDOWN_GRACE_S,
-    WEIGHTS,
-    link_network_file,
-    network_plan,
-    require_no_running_network,
-    serve_example_prices,
-)
+from hourglass.cli.local.examples import serve_example_prices
+from hourglass.cli.local.network_link import link_network_file, require_no_running_network
+from hourglass.cli.local.plan import SCHEDULE_DEPOSIT_ETHER, SHUTDOWN_GRACE_S, WEIGHTS, network_plan
 from hourglass.cli.local.project import LocalProject
 from hourglass.localnet.forked_nodes import preload
 from hourglass.operations.project.templates import complete_template_name, templates, write_project

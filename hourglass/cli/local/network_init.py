@@ -13,7 +13,7 @@ from hourglass.cli.bus.saved_options import DEFAULT_HOSTS, LOOPBACK, BusOptions,
 from hourglass.cli.common.arguments import parse_assignments
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import out
-from hourglass.cli.local.dev import WEIGHTS, operator_sets_of
+from hourglass.cli.local.plan import WEIGHTS, operator_sets_of
 
 if TYPE_CHECKING:
     from hourglass.localnet.remote_network import RemoteNetworkPlan

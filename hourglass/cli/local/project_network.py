@@ -12,8 +12,8 @@ from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.sending import create_silent_payer
 from hourglass.cli.local.declared_schedules import start_declared_schedules
-from hourglass.cli.local.dev import MAX_OPERATORS, SCHEDULE_DEPOSIT_ETHER, network_plan, required_stake_of
 from hourglass.cli.local.handler_access import with_access, with_sandbox
+from hourglass.cli.local.plan import MAX_OPERATORS, SCHEDULE_DEPOSIT_ETHER, network_plan, required_stake_of
 from hourglass.cli.local.project import LocalProject
 from hourglass.client.execution import Execution
 from hourglass.localnet.local_network import POLL_INTERVAL_S, LocalNetwork, start_local

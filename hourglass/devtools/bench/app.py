@@ -17,7 +17,7 @@ from hourglass.cli.common.log_setup import set_up_lazy_logs
 from hourglass.cli.common.output import Format, Output, print_rows
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.signals import run_until_signal
-from hourglass.cli.local.dev import SHUTDOWN_GRACE_S
+from hourglass.cli.local.plan import SHUTDOWN_GRACE_S
 from hourglass.workflow.streams.observation_limits import keys_that_fit
 
 app = typer.Typer()

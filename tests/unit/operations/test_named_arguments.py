@@ -10,7 +10,7 @@ import pytest
 from earlier_templates import write_guarded_upkeep_project
 
 from hourglass import Context, Workflow
-from hourglass.cli.local.dev import network_plan, required_stake_of
+from hourglass.cli.local.plan import network_plan, required_stake_of
 from hourglass.cli.workflow.review import review_workflow
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError, DefinitionError

@@ -14,7 +14,7 @@ from hourglass.cli.common.network import (
     load_paying_account,
 )
 from hourglass.cli.common.secret_references import secret_references
-from hourglass.cli.local.dev import link_network_file
+from hourglass.cli.local.network_link import link_network_file
 from hourglass.errors import ConfigError
 from hourglass.localnet.local_network import temporary_folder
 from hourglass.operations.network_config import NetworkConfig

@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from hourglass.cli.local.dev import _describe_timing, network_plan, parse_stakes, require_known_operator_sets
+from hourglass.cli.local.dev_output import describe_timing
+from hourglass.cli.local.plan import network_plan, parse_stakes, require_known_operator_sets
 from hourglass.errors import ConfigError
 
 WORKFLOW = f"{Path(__file__).parents[4]}/examples/price_agreement/workflow.py:oracle"
@@ -52,7 +53,7 @@ def test_nodes_code_is_being_read_before_the_command_loads_much_itself(command: 
     ],
 )
 def test_when_a_schedule_starts_is_part_of_a_sentence(every: str, read: str) -> None:
-    assert _describe_timing(every) == read
+    assert describe_timing(every) == read
 
 
 def test_an_operator_set_may_have_members_of_its_own() -> None:

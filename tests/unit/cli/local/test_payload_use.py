@@ -1,7 +1,8 @@
 """`hourglass dev` suggests `--input` only for workflows that read it, and `--no-wait` only for streams."""
 
 from hourglass import Context, Workflow
-from hourglass.cli.local.dev import DEFAULT_WORKFLOW, execute_command
+from hourglass.cli.local.dev_output import execute_command
+from hourglass.cli.local.examples import DEFAULT_WORKFLOW
 from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.authoring.authored_phase import Handler
 
