@@ -96,18 +96,8 @@ async def check_callers(
         async with Fork.start(chain.rpc, chain.chain_id) as fork:
             for index, (creation, address) in enumerate(planned):
                 if creation.name in pending:
-                    try:
-                        await _create_libraries(fork, creator, creation)
-                        if await _depends_on_caller(fork, creator, creation.code, address):
-                            check.dependent.append(creation.name)
-                        elif not await fork.has_code(address):
-                            # The comparison may have run the constructor without a real creation's limits.
-                            await _simulate_creation(fork.rpc, creator, creation)
-                    except SIMULATION_ERRORS as error:
-                        is_certain = _is_revert(error) and await _always_reverts(
-                            chain, creator, creation, [earlier for _, earlier in planned[:index]]
-                        )
-                        (check.reverting if is_certain else check.unchecked)[creation.name] = _describe(error)
+                    earlier = [known for _, known in planned[:index]]
+                    await _check_constructor(check, fork, chain, creator, planned[index], earlier)
                     pending.remove(creation.name)
                 if not pending:
                     break
@@ -117,6 +107,28 @@ async def check_callers(
     except SIMULATION_ERRORS as error:
         check.unchecked |= dict.fromkeys(pending, _describe(error))
     return check
+
+
+async def _check_constructor(
+    check: CallerCheck,
+    fork: Fork,
+    chain: EvmChain,
+    creator: Address,
+    planned: tuple[Creation, Address],
+    earlier: Sequence[Address],
+) -> None:
+    """Add the outcome of one constructor to `check`. The fork already has the `earlier` contracts."""
+    creation, address = planned
+    try:
+        await _create_libraries(fork, creator, creation)
+        if await _depends_on_caller(fork, creator, creation.code, address):
+            check.dependent.append(creation.name)
+        elif not await fork.has_code(address):
+            # The comparison may have run the constructor without a real creation's limits.
+            await _simulate_creation(fork.rpc, creator, creation)
+    except SIMULATION_ERRORS as error:
+        is_certain = _is_revert(error) and await _always_reverts(chain, creator, creation, earlier)
+        (check.reverting if is_certain else check.unchecked)[creation.name] = _describe(error)
 
 
 def _is_revert(error: Exception) -> bool:

@@ -1,0 +1,109 @@
+"""Keeps an old schedule until the trust policies that list it as a starter also list its successor."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from functools import partial
+
+from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
+from hourglass.extensions.schedules.contracts.holds import is_held
+from hourglass.operations.declared.plan import Plan, Step
+from hourglass.operations.declared.successors import find_successor
+from hourglass.operations.declared.triggers import OldSchedule, Rule, TriggerChanges
+from hourglass.operations.policies.causes import objection_to_starter
+from hourglass.operations.policies.starters import allow_in_policies, find_workflow_policies
+from hourglass.operations.safe_mode import is_for_safe
+from hourglass.operations.schedules.account import ScheduleAccount
+from hourglass.workflow.identifiers import Address
+
+
+@dataclass(slots=True)
+class StarterListings:
+    """The listings that the replacement of a project's schedules needs."""
+
+    plan: Plan
+    account: ScheduleAccount
+    changes: TriggerChanges
+    creates_all: bool
+    """True if other steps create every missing schedule."""
+    steps: dict[Address, Step] = field(default_factory=dict)
+    """The step for each existing successor that one of the creator's own policies does not list yet."""
+    _listed: set[Address] = field(default_factory=set)
+    """The old schedules that such a policy lists."""
+
+    async def hand_over(self, old: OldSchedule) -> bool:
+        """List the successor of a listed schedule. Return False, with a note, if a policy cannot be read."""
+        # A chain can fail between the plan and the listing.
+        is_listed = old.overview.schedule in self._listed and not is_for_safe()
+        if old.successor is not None and is_listed and (unread := await self._list(old.successor)):
+            self.account.progress.note(_describe_unread(old, unread))
+            return False
+        return True
+
+    async def is_needed_by_policy(self, old: OldSchedule) -> bool:
+        """Return True, with a note, if consumers accept this schedule but not yet those that the project declares.
+
+        A policy that cannot be read may be such a policy.
+        """
+        account, name, address = self.account, old.overview.workflow, old.overview.schedule
+        rules = [rule for rule in self.changes.rules if rule.workflow == name]
+        successors = [
+            rule.schedule for rule in rules if rule.existing or self.creates_all or rule == old.successor
+        ]
+        if not successors or not old.overview.is_active:
+            return False
+        unread: list[int] = []
+        async with find_workflow_policies(
+            account.chain, account.network, account.address, name, account.progress, account.project, unread
+        ) as policies:
+            if unread:
+                self.plan.notes.append(_describe_unread(old, unread))
+                return True
+            for policy in policies:
+                if not await policy.read_one("isStarter", address):
+                    continue
+                owner = await policy.read_one("owner")
+                if owner == account.address:
+                    self._listed.add(address)
+                    await self._plan_listings(old, policy)
+                    continue
+                if is_held(old.overview.limits) or all(
+                    [each and await policy.read_one("isStarter", each) for each in successors]
+                ):
+                    continue
+                self.plan.notes.append(
+                    f"! Schedule {address} of {name} keeps running, because policy {policy} does not list its "
+                    f"successor. Have {owner} list the new schedule and remove the old one in one batch, with "
+                    "`hourglass policy allow-starter`, and then run this command again. Until then, both schedules "
+                    "start executions, and consumers without that policy act on both."
+                )
+                return True
+        return False
+
+    async def _plan_listings(self, old: OldSchedule, policy: TrustPolicy) -> None:
+        """Plan what an earlier run left out, because it was interrupted or could not reach the policy."""
+        for rule in self.changes.rules:
+            is_heir = (
+                rule.workflow == old.overview.workflow if old.successor is None else rule is old.successor
+            )
+            if not is_heir or (address := rule.schedule) is None:
+                continue
+            if await policy.read_one("isStarter", address):
+                continue
+            if not await objection_to_starter(self.account.chain, address):
+                text = f"List the schedule {address} of {rule.workflow} as a starter in your trust policies."
+                self.steps[address] = Step(self.account.chain.chain_id, text, partial(self._list, rule))
+
+    async def _list(self, rule: Rule) -> list[int]:
+        """List a rule's schedule in the creator's policies. Return the chains whose policies cannot be read."""
+        latest = await self.account.chain.latest_workflow(self.account.address, rule.workflow)
+        assert latest is not None
+        address = rule.schedule or (await find_successor(self.account, rule)).schedule
+        return await allow_in_policies(self.account, latest, address)
+
+
+def _describe_unread(old: OldSchedule, chain_ids: Sequence[int]) -> str:
+    return (
+        f"! Schedule {old.overview.schedule} of {old.overview.workflow} is not ended, because the trust policies on "
+        f"chain {', '.join(map(str, chain_ids))} cannot be read, and may not list its successor. Run this command "
+        "again once they can. Until then, both schedules can start executions."
+    )
