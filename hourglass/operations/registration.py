@@ -136,12 +136,12 @@ async def _check_tables(payer: Payer, definition: WorkflowDefinition) -> None:
     Other phases get only a warning, because earlier releases registered them.
     """
     sets = await operator_sets_of(payer.chain, definition)
-    limits = {one: await table_limits(payer.chain, one) for one in dict.fromkeys(sets)}
-    findings = check_table_lifetimes(definition, [limits[one] for one in sets])
+    limits = {set_id: await table_limits(payer.chain, set_id) for set_id in dict.fromkeys(sets)}
+    findings = check_table_lifetimes(definition, [limits[set_id] for set_id in sets])
     for finding in findings:
         if finding.phase is not None and alarm_plan_of(phase := definition.phases[finding.phase]):
             raise ConfigError(Reason.INVALID_CONFIG, f"Phase {phase.name!r}: {finding.text} ({finding.rule})")
-    payer.progress.findings([replace(one, severity=Severity.WARNING) for one in findings], definition)
+    payer.progress.findings([replace(finding, severity=Severity.WARNING) for finding in findings], definition)
 
 
 async def _replaceable_version(

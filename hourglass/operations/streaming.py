@@ -486,8 +486,8 @@ class _Readers:
         self._held[task] = proof
         try:
             await asyncio.sleep(MISSING_KEY_GRACE_S)
-            rivals = (one for one in self._held.values() if (one.version, one.signed.time) == tick)
-            return max(rivals, key=lambda one: len(one.keyed))
+            rivals = (held for held in self._held.values() if (held.version, held.signed.time) == tick)
+            return max(rivals, key=lambda rival: len(rival.keyed))
         finally:
             del self._held[task]
 

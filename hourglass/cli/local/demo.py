@@ -42,7 +42,7 @@ import workflow
 from hourglass import Workflow
 from hourglass.testing.faulty_handlers import make_faulty
 
-broken = make_faulty(next(one for one in vars(workflow).values() if isinstance(one, Workflow)))
+broken = make_faulty(next(value for value in vars(workflow).values() if isinstance(value, Workflow)))
 """
 AGGREGATOR_TIMING = {"gather_any_s": 0.25, "grace_s": 3.0}
 """The aggregator waits for the faulty operator, whose dissent would otherwise come too late on a busy machine."""
