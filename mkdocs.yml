@@ -78,30 +78,27 @@ nav:
           - developers/test-a-workflow.md
           - developers/releases.md
           - developers/run-a-service.md
-      - Services:
-          - developers/start-a-project.md
+      - Keepers and monitors:
           - developers/keepers.md
+          - developers/rehearse-a-release.md
           - developers/alarms.md
-          - developers/write-a-service.md
           - developers/read-the-chain.md
-          - developers/schedules.md
-          - developers/pay-for-gas.md
       - Phases:
           - developers/configure-phases.md
           - developers/conditions.md
           - developers/combine-observations.md
+          - developers/schedules.md
           - developers/http-and-secrets.md
-          - developers/approvals.md
-      - Code and releases:
+      - Projects:
+          - developers/start-a-project.md
+          - developers/write-a-service.md
           - developers/libraries.md
-          - developers/from-a-uv-project.md
-          - developers/manage-releases.md
-          - developers/close-a-service.md
+          - developers/pay-for-gas.md
           - developers/replay.md
-          - developers/performers.md
       - Migrate:
           - from-hourglass.md
           - developers/devkit.md
+          - developers/performers.md
           - from-chainlink.md
   - Use results:
       - Path to production:
@@ -109,12 +106,9 @@ nav:
           - developers/streams.md
       - More guides:
           - developers/trust-policies.md
-          - developers/deliveries.md
-          - developers/python-client.md
           - developers/keyed-streams.md
-          - developers/stream-api.md
+          - developers/python-client.md
           - developers/other-chains.md
-          - developers/unguarded-consumers.md
   - Own an AVS:
       - Path to production:
           - developers/launch.md
@@ -126,7 +120,6 @@ nav:
           - developers/sepolia.md
           - developers/replace-an-operator.md
           - developers/slashing-and-rewards.md
-          - operators/other-chains.md
           - operators/participation.md
           - operators/leave-bn254.md
   - Operate:
@@ -135,24 +128,17 @@ nav:
           - operators/join-an-avs.md
       - Run the agent:
           - operators/run-an-agent.md
-          - operators/configure-a-node.md
           - operators/keys.md
           - operators/rpc-endpoints.md
-          - operators/rpc-requests.md
-          - operators/leave-an-avs.md
-      - Run authors' code:
           - operators/releases.md
-          - operators/release-policy.md
-          - operators/sandbox.md
           - operators/secrets-and-egress.md
-          - operators/local-workflow-files.md
+          - operators/leave-an-avs.md
       - Deploy:
           - operators/systemd.md
           - operators/docker.md
           - operators/kubernetes.md
       - Monitor:
           - operators/watch-a-node.md
-          - operators/console.md
           - operators/find-out-why.md
           - operators/on-call.md
   - Security:
@@ -164,36 +150,67 @@ nav:
       - Workflows:
           - Python API: reference/python.md
           - Phase types and limits: reference/phases.md
+          - reference/phase-options.md
           - reference/reducers.md
+          - reference/conditions.md
           - Trigger conditions: reference/triggers.md
+          - reference/schedules.md
+          - reference/monitors.md
+          - reference/forwarders.md
           - reference/handlers.md
           - reference/contract-objects.md
-          - reference/forwarders.md
-          - reference/stream-behaviour.md
-          - reference/project-file.md
-          - reference/service-health.md
+          - reference/http.md
           - reference/decimals.md
-          - reference/bundles.md
-      - Nodes:
+      - Projects and releases:
           - reference/commands.md
-          - reference/configuration.md
+          - reference/project-file.md
+          - reference/libraries.md
+          - reference/bundles.md
+          - reference/publishing.md
+          - reference/gas-deposits.md
+          - reference/service-health.md
+          - reference/local-networks.md
+          - reference/recordings.md
+          - reference/performers.md
+          - reference/devkit.md
+          - reference/untrusted-files.md
+      - Results:
+          - reference/consumers.md
+          - reference/trust-policies.md
+          - reference/stream-behaviour.md
+          - reference/stream-api.md
+          - reference/stream-readers.md
+          - reference/python-client.md
+          - reference/other-chains.md
+          - reference/feed-audit.md
+      - AVSs:
           - reference/avs-file.md
           - reference/avs-apply.md
           - reference/avs-checks.md
-          - reference/local-networks.md
           - reference/rehearsals.md
           - reference/safe-batches.md
-          - reference/bus.md
-          - reference/aggregator.md
-          - reference/feed-audit.md
-          - reference/earlier-vaults.md
-          - Reason codes: reasons.md
-          - reference/metrics.md
+          - reference/slashing.md
           - reference/participation.md
-          - reference/bounds.md
+          - reference/scores-and-rewards.md
+      - Nodes:
+          - reference/configuration.md
+          - reference/settings-files.md
+          - reference/agent.md
+          - reference/aggregator.md
+          - reference/bus.md
+          - reference/keystores.md
+          - reference/rpc.md
+          - reference/release-acceptance.md
+          - reference/sandbox.md
+          - reference/egress.md
           - reference/secret-protection.md
-          - reference/stream-readers.md
-          - reference/untrusted-files.md
+          - reference/local-workflow-files.md
+          - reference/helm-chart.md
+          - reference/monitoring.md
+          - reference/metrics.md
+          - reference/console.md
+          - Reason codes: reasons.md
+          - reference/bounds.md
       - Contracts:
           - Overview: contracts.md
           - Functions: reference/contracts.md
@@ -201,6 +218,14 @@ nav:
       - Protocol:
           - protocol.md
           - reference/messages.md
+      - Earlier forms:
+          - reference/earlier/index.md
+          - reference/earlier/vaults.md
+          - reference/earlier/consumers.md
+          - reference/earlier/keepers.md
+          - reference/earlier/project-files.md
+          - reference/earlier/nodes.md
+          - reference/earlier/networks.md
       - Versions and performance:
           - upgrade.md
           - compatibility.md

@@ -81,6 +81,11 @@ PATHS = (
             "developers/check-an-avs.md",
         ),
     ),
+    RolePath(
+        "Keeper of an existing contract, to a rehearsal",
+        4_000,
+        ("../README.md", "tutorial.md", "developers/keepers.md", "developers/rehearse-a-release.md"),
+    ),
     RolePath("First keeper on Sepolia", 1_000, (INSTALLATION, "developers/sepolia.md")),
     RolePath("Threat model and guarantees", 4_000, ("security.md", "guarantees.md")),
 )

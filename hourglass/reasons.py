@@ -736,7 +736,7 @@ class Reason(Enum):
         "sandbox_unavailable", Fault.OPERATOR,
         "The code must run in the sandbox, which this host cannot provide.",
         "Landlock, seccomp or libseccomp is missing or disabled, or a system call filter around the agent blocks it.",
-        "Use Linux 5.13 or later with Landlock enabled, and install libseccomp2. See docs/operators/sandbox.md.",
+        "Use Linux 5.13 or later with Landlock enabled, and install libseccomp2. See docs/reference/sandbox.md.",
     )
     SANDBOX_EXPOSES_SECRET = (
         "sandbox_exposes_secret", Fault.OPERATOR,

@@ -64,9 +64,9 @@ TYPE_NAMES: dict[Any, str] = {
 }
 INTRODUCTION = """\
 Each node reads one YAML file and rejects unknown settings. Environment variables override the file: for example,
-`HOURGLASS_BUS__URL` sets `bus.url`. [Configure a node](../operators/configure-a-node.md) shows how to validate a file
+`HOURGLASS_BUS__URL` sets `bus.url`. [Settings files](../reference/settings-files.md) shows how to validate a file
 and print the effective values. All files read
-[amounts, durations and shares](../operators/configure-a-node.md#amounts-durations-and-shares) in the same way.
+[amounts, durations and shares](../reference/settings-files.md#amounts-durations-and-shares) in the same way.
 
 JSON schemas are available for editors and other tools: [agent](schemas/agent.json), [signer](schemas/signer.json),
 [aggregator](schemas/aggregator.json), [network](schemas/network.json), [project](schemas/project.json) and
