@@ -215,6 +215,7 @@ nav:
           - Overview: contracts.md
           - Functions: reference/contracts.md
           - reference/errors.md
+          - reference/gas-estimates.md
       - Protocol:
           - protocol.md
           - reference/messages.md

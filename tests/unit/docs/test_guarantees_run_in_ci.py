@@ -64,7 +64,9 @@ def test_ci_runs_every_suite_without_a_filter() -> None:
 
 
 def test_no_end_to_end_or_container_test_is_left_to_the_soak_suite() -> None:
-    """The exceptions repeat a test of CI: on each Debian release, and with the real pandas and OpenAI SDK."""
+    """The exceptions repeat tests of CI: on each Debian release, with the real pandas and OpenAI SDK, and with
+    a keeper guide's own contract in place of the template's.
+    """
     sources = [path for folder in ("e2e", "containers") for path in (ROOT / "tests" / folder).rglob("*.py")]
     marked = {path.name for path in sources if "mark.soak" in path.read_text("utf-8")}
-    assert marked == {"test_debian.py", "test_uv_project_guide.py"}
+    assert marked == {"test_debian.py", "test_keeper_guides.py", "test_uv_project_guide.py"}
