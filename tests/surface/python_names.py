@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from enum import Enum
 from pathlib import Path
-from typing import Any, Unpack, get_args, get_origin
+from typing import Any
 
 from surface.entries import REQUIRES, read_snapshot
 from surface.sources import is_project_code, stable_repr
@@ -118,4 +118,6 @@ def _signature(name: str, function: Any) -> Iterator[tuple[str, str]]:
 
 def _unpacked(annotation: Any) -> list[str]:
     """Return the keywords of `**options: Unpack[SomeTypedDict]`."""
-    return list(get_args(annotation)[0].__annotations__) if get_origin(annotation) is Unpack else []
+    return [
+        key for kind in getattr(annotation, "__args__", ()) for key in getattr(kind, "__annotations__", ())
+    ]
