@@ -46,8 +46,8 @@ class UnsignedAttestation:
     follows_alarm: bool | None = field(default=None, compare=False)
     """True if the inputs contain an alarm. Its time limits speculation, so no deferral has to."""
     conflicts_from: ChainTime | None = field(default=None, compare=False)
-    """A tighter bound than `began`, from `agent.rules.signing_times`. It counts only if it follows the signer's restart.
-    Signers up to release 0.7.0 cannot check that, and ignore the field.
+    """A tighter bound than `began`, from `agent.rules.signing_times`. It counts only if it follows the signer's
+    restart. Signers up to release 0.7.0 cannot check that, and ignore the field.
     """
     stream_began: ChainTime | None = field(default=None, compare=False)
     """Set for a tick of a stream with `until`: the attempt's start."""

@@ -214,4 +214,4 @@ EVENT = FieldCodec(
     _read_event,
     {"type": "array", "minItems": 2, "maxItems": 2},
 )
-"""Encodes an event as its contract name, followed by its fields in the order of `hourglass.workflow.execution.events`."""
+"""Encodes an event as its contract name, then its fields in the order of `hourglass.workflow.execution.events`."""

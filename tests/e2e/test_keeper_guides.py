@@ -120,9 +120,7 @@ def test_a_rehearsed_release_calls_the_copy_of_the_contract(
             elif command.endswith("&"):
                 wait_for_output(stack.enter_context(terminal.running(command[:-1])), "ready")
             else:
-                output += terminal.run(
-                    f"{command} || test $? = 4" if "--no-wait" in command else f"{command}\n"
-                )
+                output += terminal.run(f"{command}\n")
             for name in re.findall(r"\$(\w+)", printed):
                 (values[name],) = re.findall(PRINTED[name], output, re.MULTILINE)
                 monkeypatch.setenv(name, values[name])

@@ -23,6 +23,7 @@ from hourglass.cli.local.plan import SCHEDULE_DEPOSIT_ETHER
 from hourglass.cli.local.project import LocalProject
 from hourglass.project.contract_addresses import FORK_CHAIN
 from hourglass.project.workflow_files import load_workflow
+from hourglass.workflow.streams.actions import ACTION
 
 if TYPE_CHECKING:
     from hourglass.localnet.local_network import LocalNetwork, NetworkPlan
@@ -98,12 +99,14 @@ async def _create_schedules(
     for spec, workflow in workflows.items():
         if workflow.runs_by_itself:
             schedules[spec] = set()
+            is_keeper = any(phase.value_type is ACTION for phase in workflow.phases)
+            verb = "keeps checking, and restarts" if is_keeper else "runs"
             for schedule in await start_declared_schedules(
                 load_network(network.network_file), workflow, SCHEDULE_DEPOSIT_ETHER, project
             ):
                 schedules[spec].add(schedule["schedule"])
                 descriptions.append(
-                    f"{workflow.name} runs {describe_timing(schedule['every'])}, by schedule {schedule['schedule']}."
+                    f"{workflow.name} {verb} {describe_timing(schedule['every'])}, by schedule {schedule['schedule']}."
                 )
         elif project is not None and project.has_feeds_for(workflow):
             async with open_silent_payer(load_network(network.network_file)) as payer:
