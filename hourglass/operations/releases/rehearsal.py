@@ -15,7 +15,6 @@ from contextlib import suppress
 from pathlib import Path
 
 import hourglass
-from hourglass.common.logger import Logger
 from hourglass.errors import ReleaseError
 from hourglass.project.contract_addresses import CHAIN, LOCAL_CHAIN
 from hourglass.project.provided_modules import library_folders, provided_modules
@@ -35,7 +34,9 @@ INCOMPLETE = re.compile(r"\b(ModuleNotFound|Import|FileNotFound|Permission)Error
 """The exceptions that no setting of an operator can prevent."""
 MISSING_MODULE = re.compile(r"ModuleNotFoundError: No module named ('[\w.]+')")
 
-log = Logger()
+
+class _LoaderError(Exception):
+    """Raised if the agent's loader ends without a verdict."""
 
 
 def installation_folder(dependencies: Sequence[Dependency]) -> Path:
@@ -78,12 +79,15 @@ async def load_bundle(bundle: Bundle, packages: Path | None, chain_id: int | Non
         folder = await asyncio.to_thread(Path(temporary).resolve)
         code, packages = folder / "code", packages or folder / "packages"
         await asyncio.to_thread(unpack, bundle, code)
-        failure = await _load_confined(bundle, code, packages, environment)
+        try:
+            failure, warning = await _load_confined(bundle, code, packages, environment), None
+        except _LoaderError as error:
+            failure, warning = None, f"The release was not test-loaded in the sandbox: {error}"
         if failure is None:
             failure = await _load_unconfined(bundle, code, packages, environment)
         failure = failure.removeprefix(f"{', '.join(bundle.manifest.specs(code))}: ")
     if not (failure := failure.replace(f"{code}{os.sep}", "").replace(f"{packages}{os.sep}", "")):
-        return None
+        return warning
     if INCOMPLETE.search(failure):
         # The author has the module installed, so Python's own message would mislead.
         failure = MISSING_MODULE.sub(r"the module \1 is neither bundled nor locked", failure)
@@ -120,10 +124,11 @@ async def _load_confined(
         with suppress(ProcessLookupError):
             process.kill()
         await process.wait()
-    if process.returncode != 0:
-        log.debug("the sandbox's loader did not run", output=errors.decode(errors="replace"))
-        return None
-    failure: str | None = json.loads(output)
+    try:
+        failure: str | None = json.loads(output)
+    except ValueError:
+        cause = errors.decode(errors="replace").strip().rpartition("\n")[2]
+        raise _LoaderError(cause or f"its loader exited with {process.returncode}.") from None
     return failure
 
 

@@ -154,6 +154,17 @@ def test_project_with_its_own_agent_module_is_loaded_in_the_sandbox(tmp_path: Pa
     assert "PermissionError" in error_message(run("release", "build", cwd=folder))
 
 
+@pytest.mark.parametrize(
+    ("rival", "cause"), [("", "agent.releases"), ("print('hello'); raise SystemExit", "exited with 0")]
+)
+async def test_loader_that_ends_without_a_verdict_gets_a_warning(tmp_path, monkeypatch, rival, cause):
+    (tmp_path / "agent.py").write_text(rival)
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path))
+    warning = await rehearsal.load_bundle(release("", code=source("b''")), None, 1)
+    assert "not test-loaded in the sandbox" in warning
+    assert cause in warning
+
+
 async def test_system_without_a_sandbox_hides_the_same_packages(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(rehearsal, "_load_confined", AsyncMock(return_value=None))
     assert await rehearsal.load_bundle(release("", code="import httpx\n" + source("b''")), None, 1) is None
