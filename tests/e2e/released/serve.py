@@ -13,7 +13,8 @@ from typing import Any
 
 import yaml
 
-from hourglass.localnet.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
+# This program runs with the code of a release, which has these names here.
+from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 
 STAKES = (400, 300, 300)
 MOVED = ("operator", "operator_key", "journal", "operator_sets")

@@ -8,7 +8,8 @@ prints the network's folder, and serves until standard input ends.
 import asyncio
 import sys
 
-from hourglass.localnet.local_network import NetworkPlan, OperatorPlan, start_local
+# This program runs with the code of a release, which has these names here.
+from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 
 
 async def main(workflow: str) -> None:
