@@ -32,7 +32,7 @@ async def test_nodes_recount_refund_pay_and_correct_across_restarts(
     shared_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for delay in DELAYS:
-        monkeypatch.setattr(f"hourglass.extensions.fees.{delay}", 0)
+        monkeypatch.setattr(f"aggregator.extensions.fees.{delay}", 0)
     async with shared_chain.as_deployed() as (anvil, deployed), open_anvil_chain(anvil, deployed) as world:
         vault = (await AtCost.install(world)).vault
         for account in ACCOUNTS:
