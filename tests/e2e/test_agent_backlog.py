@@ -26,7 +26,7 @@ EXPIRED_S = 2
 """Replaces the agent's minute, because the bus server's clock measures a request's age and cannot be advanced."""
 AN_HOUR_AHEAD = (
     "import runpy, time; now = time.time; time.time = lambda: now() + 3600; "
-    f"import agent.expired_requests; agent.expired_requests.EXPIRED_S = {EXPIRED_S}; "
+    f"from agent.rules import expired_requests; expired_requests.EXPIRED_S = {EXPIRED_S}; "
     "runpy.run_module('hourglass.cli', run_name='__main__')"
 )
 
