@@ -59,7 +59,7 @@ from hourglass.extensions.schedules.contracts.port import (
     StartRejection,
 )
 from hourglass.extensions.schedules.contracts.port import SpendingLimits as SpendingLimits
-from hourglass.extensions.schedules.contracts.sponsors import MAX_READS_PER_PAGE, Sponsors
+from hourglass.extensions.schedules.contracts.sponsors import Sponsors
 from hourglass.reasons import Reason
 from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.definition import RegisteredWorkflow
@@ -350,9 +350,7 @@ class EvmSchedules(LogBasedSchedules):
     async def _read_served_page(
         self, addresses: Sequence[Address], for_events: bool
     ) -> tuple[ScheduleOverview, ...]:
-        return await self.sponsors.apply(
-            await self._read_overview_page(addresses, for_events), MAX_READS_PER_PAGE
-        )
+        return await self.sponsors.apply(await self._read_overview_page(addresses, for_events), is_poll=True)
 
     async def _read_overview_page(
         self, addresses: Sequence[Address], for_events: bool

@@ -76,10 +76,16 @@ class Sponsors:
         return self._sponsored.get(account, (NEVER, False))[1]
 
     async def apply(
-        self, overviews: Sequence[ScheduleOverview], max_reads: int = PAGE_SIZE, is_fresh: bool = False
+        self, overviews: Sequence[ScheduleOverview], is_poll: bool = False, is_fresh: bool = False
     ) -> tuple[ScheduleOverview, ...]:
-        """Add their owners' accounts to a page of schedules. Beyond `max_reads`, the latest readings are reused."""
-        if not overviews or (vault := await self.vault()) is None:
+        """Add their owners' accounts to a page of schedules.
+
+        A poll reuses the latest readings beyond `MAX_READS_PER_PAGE`. It looks for a new vault only together with the
+        sponsorships, which is at once if a schedule has no funds.
+        """
+        max_reads = MAX_READS_PER_PAGE if is_poll else PAGE_SIZE
+        keeps_vault = not overviews or (is_poll and not any(map(self._is_outdated, overviews)))
+        if (vault := self._vault if keeps_vault else await self.vault()) is None or not overviews:
             return tuple(overviews)
         if not is_fresh and any(
             self._is_outdated(overview) and self._has_funds(overview) for overview in overviews

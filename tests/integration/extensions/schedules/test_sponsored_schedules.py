@@ -13,6 +13,7 @@ from hourglass.chain.calls import CallContract
 from hourglass.chain.contracts.builds import Build
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.at_cost import AtCostVault
+from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.transactions.storage_costs import STANDARD_PRICES
 from hourglass.cli.common.schedule_rows import schedule_row, warn_about_low_deposits
@@ -176,6 +177,19 @@ async def test_schedules_that_share_a_balance_shorten_each_others_forecast(scene
     shared, _ = await scene.schedules.refine_forecasts(await scene.schedules.list_timed_overviews())
     assert alone.lasts_until is not None
     assert shared.lasts_until == pytest.approx(now + (alone.lasts_until - now) / 2, abs=HOUR_S)
+
+
+async def test_a_poll_looks_for_a_new_vault_only_if_a_sponsorship_is_outdated(scene: Scene) -> None:
+    await scene.fees.fund(10 * ETHER)
+    schedule = await scene.create()
+    overviews, sponsors = await scene.schedules.list_timed_overviews(), scene.schedules.sponsors
+
+    with patch.object(FeeVault, "find", side_effect=FeeVault.find) as find:
+        await sponsors.apply(overviews, is_poll=True)
+        assert find.call_count == 0
+        sponsors.expire(schedule)
+        await sponsors.apply(overviews, is_poll=True)
+        assert find.call_count == 1
 
 
 @pytest.mark.parametrize(("refuses_batches", "single_reads"), [(False, 1), (True, 3)])
