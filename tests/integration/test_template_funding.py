@@ -19,7 +19,7 @@ from hourglass.chain.fees.at_cost import PayerAccount
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS, GasDeposits, build_call
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.workflow.funding_forecast import review_funding
-from hourglass.devtools.bench.template_service import Step, TemplateService
+from hourglass.devtools.bench.template_service import Execution, Step, TemplateService
 from hourglass.errors import RevertedError
 from hourglass.extensions.schedules.contracts.status import is_deposit_low
 from hourglass.operations.review.forecast import Forecast, Service
@@ -62,6 +62,13 @@ async def upkeep(service: TemplateService, after_s: int) -> None:
     await execution.finish(after_s)
 
 
+async def start_and_await_midnight(service: TemplateService) -> Execution:
+    """A `watch` starts at the time of day at which the test runs, but daily limits reset at midnight UTC."""
+    execution = await service.start()
+    await next_day(service)
+    return execution
+
+
 async def test_a_keeper_with_until_makes_the_forecast_actions_until_its_budget_is_spent(
     tmp_path: Path,
 ) -> None:
@@ -100,7 +107,8 @@ async def test_the_shipped_funding_pays_one_aggregator_for_actions_at_100_gwei(t
 
 async def test_one_aggregator_makes_the_forecast_actions_and_resumes_after_midnight(tmp_path: Path) -> None:
     async with open_funded(tmp_path / "service", "keeper", gwei=20) as service:
-        execution, found = await service.start(), await forecast_of(service)
+        execution = await start_and_await_midnight(service)
+        found = await forecast_of(service)
         (forecast,) = review_funding(str(tmp_path / "service" / "workflow.py"), found, 1, None).as_json()[
             "forwarders"
         ]
@@ -166,7 +174,7 @@ async def test_the_advised_gas_limit_pays_one_aggregator_for_an_action_every_fiv
             )
             await author.send(build_call(GAS_DEPOSITS, "deposit", creator, value_wei=advised))
         assert (advised > account.per_day) == (gwei == 20), "the shipped funding suffices at the usual price"
-        execution, day = await service.start(), await now(service) // DAY_S
+        execution, day = await start_and_await_midnight(service), await now(service) // DAY_S
         for _ in range(DAY_S // 300):
             assert await act(execution)
         assert await now(service) // DAY_S == day
@@ -178,7 +186,7 @@ async def test_the_advised_gas_limit_pays_one_aggregator_for_an_action_every_fiv
 async def test_a_template_runs_for_90_days_with_a_top_up_at_each_alert(tmp_path: Path, template: str) -> None:
     folder = tmp_path / "service"
     async with open_until_keeper(folder) if template == "until" else open_funded(folder, template) as service:
-        initial, end, top_ups, count = await account_of(service), await now(service) + 90 * DAY_S, 0, 0
+        initial, end, top_ups, count = await account_of(service), await now(service) + 90 * DAY_S, [], 0
         assert not await runs_dry(service)
         while await now(service) < end:
             count += 1
@@ -186,6 +194,7 @@ async def test_a_template_runs_for_90_days_with_a_top_up_at_each_alert(tmp_path:
             if template == "until":
                 await upkeep(service, HOUR_S if count % 54 >= 30 else DAY_S)
             elif template == "keeper":
+                await service.renew_weekly_table()
                 execution = await service.start()
                 for day in range(4):
                     await set_base_fee(service, 100 if (4 * count + day) % 30 == 0 else 1)
@@ -196,5 +205,8 @@ async def test_a_template_runs_for_90_days_with_a_top_up_at_each_alert(tmp_path:
                 await (await service.start()).finish(4 * DAY_S if template == "yield" else None)
             if await runs_dry(service):
                 await fund(service, initial.budget, initial.balance)
-                top_ups += 1
-        assert top_ups <= 2
+                top_ups.append(count)
+        if template == "until":
+            # Its forecast reserves six executions at the current price: 1.5 ether in a spike, with a deposit of 1.
+            assert all(count % 30 == 0 for count in top_ups), "only a gas spike raises the alert"
+        assert len(top_ups) <= (3 if template == "until" else 2)
