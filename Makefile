@@ -94,6 +94,7 @@ bench: .setup/run .setup/chain ## Measure certificates, phases, deliveries and g
 
 soak: ## Run the checks that take too long for CI (over 80 minutes on two cores); SEEDS, SECONDS_TO_RUN and INPUTS extend it
 	+@$(MAKE) --no-print-directory -j 4 ready
+	+-@$(MAKE) --no-print-directory .setup/geth
 	PYTHONPATH=tests $(BIN)/python -m soak
 
 mutants: .setup/dev ## Run mutation tests: check that the standard suite detects each injected bug
