@@ -105,6 +105,8 @@ class ReimbursementChain:
 
     async def mine(self, call: Call, account: Account, gas_limit: int = GAS_LIMIT) -> Receipt:
         """Send a call at PRICE, without simulating it."""
+        # anvil serves a receipt before it has finished the block, which ends by setting the next base fee.
+        await eventually(self._is_mempool_empty)
         await self.service.anvil.request("anvil_setNextBlockBaseFeePerGas", hex(BASE_FEE))
         plan = TransactionPlan(await self.chain.next_nonce(account.address), gas_limit, PRICE, TIP)
         tx_hash = await self.chain.send(call, plan, account)
