@@ -1,4 +1,4 @@
-"""What a test does to an in-memory network: starts executions, emits events, approves, and advances the clock."""
+"""Starts executions, emits events, approves phases and advances the clock of an in-memory network."""
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence

@@ -1,1 +1,1 @@
-"""How parties join and leave an AVS."""
+"""The steps by which parties join and leave an AVS."""

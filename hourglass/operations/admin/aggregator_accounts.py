@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from hourglass.chain.calls import CallContract
+from hourglass.chain.contracts.roles import ROLES, has_role
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.gas_limits import GAS_MARGIN_PERCENT
 from hourglass.errors import ChainError
@@ -13,10 +14,7 @@ from hourglass.operations.progress import AskConsent
 from hourglass.operations.safe_mode import is_for_safe
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.identifiers import WORD_BYTES, Address
-
-ADMIN_ROLE = bytes(WORD_BYTES)
-"""The state machine's `DEFAULT_ADMIN_ROLE`, which is 32 zero bytes."""
+from hourglass.workflow.identifiers import Address
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,7 +22,7 @@ class AccountChange:
     """The step that `change_aggregator_account` took."""
 
     admin_call: CallContract | None
-    """The change of the aggregator list that an admin must send, if the payer is no admin."""
+    """The change of the aggregator list that an admin must send, if the payer is not an admin."""
     moved_wei: int | None = None
     """The ether that the second step moved. None in the first step."""
     has_pooled_pay: bool = False
@@ -58,10 +56,7 @@ async def _set_aggregators(admin: Payer, aggregators: Sequence[Address]) -> Call
     chain = admin.chain
     data = chain.machine.encode_call("setAggregators", [str(address) for address in aggregators])
     call = CallContract(chain.state_machine, data)
-    (is_admin,) = await chain.view(
-        chain.machine, chain.state_machine, "hasRole", ADMIN_ROLE, str(admin.address)
-    )
-    if not is_admin:
+    if not await has_role(chain, ROLES["admin"], admin.address):
         return call
     receipt = await admin.send(call, "Updating the aggregator list")
     block = await chain.block(receipt.block)

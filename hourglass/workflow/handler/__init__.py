@@ -1,1 +1,1 @@
-"""What a handler receives when it runs: its context, its chain reader and its HTTP client."""
+"""A handler's context, chain reader and HTTP client."""

@@ -1,4 +1,4 @@
-"""Which rulings a certificate supports."""
+"""The rulings that a certificate supports."""
 
 from dataclasses import replace
 from types import SimpleNamespace

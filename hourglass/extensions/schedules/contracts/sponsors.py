@@ -83,10 +83,12 @@ class Sponsors:
         A poll reuses the latest readings beyond `MAX_READS_PER_PAGE`. It looks for a new vault only together with the
         sponsorships, which is at once if a schedule has no funds.
         """
-        max_reads = MAX_READS_PER_PAGE if is_poll else PAGE_SIZE
-        keeps_vault = not overviews or (is_poll and not any(map(self._is_outdated, overviews)))
-        if (vault := self._vault if keeps_vault else await self.vault()) is None or not overviews:
+        if not overviews:
+            return ()
+        keeps_vault = is_poll and not any(map(self._is_outdated, overviews))
+        if (vault := self._vault if keeps_vault else await self.vault()) is None:
             return tuple(overviews)
+        max_reads = MAX_READS_PER_PAGE if is_poll else PAGE_SIZE
         if not is_fresh and any(
             self._is_outdated(overview) and self._has_funds(overview) for overview in overviews
         ):
