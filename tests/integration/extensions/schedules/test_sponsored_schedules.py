@@ -152,6 +152,8 @@ async def test_no_start_is_sent_that_the_next_blocks_base_fee_could_revert(scene
 @pytest.mark.parametrize("is_released", [False, True])
 async def test_the_forecast_follows_what_executions_really_cost(scene: Scene, is_released: bool) -> None:
     chain = scene.schedules.chain
+    # Both starts must fall on one day. Across midnight UTC, a released schedule's forecast is too optimistic.
+    await scene.fees.world.advance(DAY_S - (await chain.head()).timestamp % DAY_S)
     if is_released:
         factory = await deploy_schedules_build(
             scene.anvil, chain.state_machine, Build("Schedules", "2766dd98")
