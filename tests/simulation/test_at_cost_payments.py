@@ -16,6 +16,7 @@ from hourglass.devtools.simulator import payouts
 from hourglass.devtools.simulator import simulate as simulation
 from hourglass.devtools.simulator.adversary import fees
 from hourglass.devtools.simulator.network import ADMIN, SimulatedNetwork
+from hourglass.devtools.simulator.oracle.vault import PAYOUT_WEI, least_earnings
 from hourglass.devtools.simulator.paid_streams import Script
 from hourglass.devtools.simulator.plan import FaultKind, Plan
 from hourglass.devtools.simulator.schedules import ETHER
@@ -104,6 +105,16 @@ def test_an_absent_operator_earns_nothing_although_the_aggregators_restart(
     outcome = miss_an_operator(monkeypatch, operator_set)
     assert outcome.ok, outcome.violations
     assert outcome.counts.payouts == 1
+
+
+@pytest.mark.parametrize(
+    ("fees", "proven_fees", "expected"),
+    [(0, 0, 0), (1, 0, 0), (1, 1, 0), (100, 0, 0), (100, 52, 37)],
+)
+def test_the_oracle_demands_pay_only_for_proven_work_in_a_pool_that_covers_its_payout(
+    fees: int, proven_fees: int, expected: int
+) -> None:
+    assert least_earnings(fees * PAYOUT_WEI, proven_fees * PAYOUT_WEI, 1_000) == expected * PAYOUT_WEI
 
 
 def test_both_vaults_pay_correctly_after_a_swap_under_a_running_stream(

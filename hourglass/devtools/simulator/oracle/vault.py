@@ -189,7 +189,6 @@ class VaultOracle:
         protocol_bps = self._state.at_cost.terms[-1].protocol_bps
         # Renewals pay the aggregators no share.
         most = fees * (BASIS_POINTS - protocol_bps) // BASIS_POINTS + len(pool.fees)
-        least = fees * (BASIS_POINTS - protocol_bps - AGGREGATORS_BPS) // BASIS_POINTS - PAYOUT_WEI
         has_honest_report = self.byzantine_aggregators.isdisjoint(self._state.aggregators)
         for operator in table.members:
             paid, (weight, *_), total = (
@@ -200,8 +199,8 @@ class VaultOracle:
             label = f"Operator {operator} got {paid} wei from table {table.reference_timestamp}"
             if paid > most * weight // total:
                 yield f"{label}, which is more than its share."
-            part = proven[operator] - fees * TOLERANCE_BPS // BASIS_POINTS
-            if operator not in self.byzantine_operators and paid * fees < least * weight // total * part:
+            least = least_earnings(fees, proven[operator], protocol_bps)
+            if operator not in self.byzantine_operators and paid < least * weight // total:
                 yield f"{label}, which is less than it has earned."
             is_known = operator in self.absentees and has_honest_report and self._has_sample(pool, payout)
             if is_known and paid > most * weight // total * TOLERANCE_BPS // BASIS_POINTS:
@@ -277,6 +276,13 @@ class VaultOracle:
     def _tick_price(self, stream: Stream) -> int:
         terms = self._state.at_cost.terms[-1]
         return terms.tick_fee + self._interval_s(stream) * terms.second_fee
+
+
+def least_earnings(fees: int, proven_fees: int, protocol_bps: int) -> int:
+    """Return the wei that a pool owes an operator with all of the stake, who provably worked for `proven_fees`."""
+    shared = fees * (BASIS_POINTS - protocol_bps - AGGREGATORS_BPS) // BASIS_POINTS - PAYOUT_WEI
+    part = proven_fees - fees * TOLERANCE_BPS // BASIS_POINTS
+    return shared * part // fees if shared > 0 and part > 0 else 0
 
 
 def _debts(vault: VaultState) -> Iterator[int]:
