@@ -225,14 +225,15 @@ def estimate_depletion_time(
 ) -> int | None:
     """Estimate the Unix time at which the deposit runs out. Return None if it lasts more than ten years.
 
-    The estimate uses the recorded daily spending. Until a full day has been recorded, it uses `expected_wei` per day
-    instead. `limit_wei` is the daily spending limit. `stream_s` is the time for which a start holds off the next.
+    The estimate uses the recorded daily spending, but at least `expected_wei` per day, because the record may cover
+    only the end of its first day, or include a pause or an outage. `limit_wei` is the daily spending limit.
+    `stream_s` is the time for which a start holds off the next.
     """
     if spent.day_before:
         daily_wei = (spent.wei + spent.wei_before) / (now / DAY_S - spent.day_before)
     else:
-        daily_wei = max(expected_wei, spent.wei * DAY_S / max(DAY_S, stream_s, now - spent.day * DAY_S))
-    daily_wei = min(daily_wei, limit_wei)
+        daily_wei = spent.wei * DAY_S / max(DAY_S, stream_s, now - spent.day * DAY_S)
+    daily_wei = min(max(daily_wei, expected_wei), limit_wei)
     if daily_wei <= 0 or balance_wei > daily_wei * MAX_FORECAST_DAYS:
         return None
     return now + int(balance_wei / daily_wei * DAY_S)

@@ -44,6 +44,19 @@ def test_a_new_schedule_is_judged_by_its_rhythm() -> None:
     )
 
 
+@pytest.mark.parametrize(
+    "spent",
+    [
+        pytest.param(RecentSpending(20_000, 250, 19_999, 20), id="created before midnight"),
+        pytest.param(RecentSpending(20_000, 20, 19_970, 500), id="resumed after a pause"),
+        pytest.param(RecentSpending(19_991, 100, 19_990, 500), id="topped up after running dry"),
+        pytest.param(RecentSpending(20_000, 20, 19_999, 100), id="after an outage"),
+    ],
+)
+def test_time_without_starts_does_not_lengthen_the_forecast(spent: RecentSpending) -> None:
+    assert estimate_depletion_time(1_000, spent, LIMIT, NOON, 500) == NOON + 2 * DAY_S
+
+
 def test_the_first_start_of_a_long_stream_is_spread_over_its_days() -> None:
     spent = RecentSpending(20_000, 500)
     assert estimate_depletion_time(1_000, spent, LIMIT, NOON, 0, 5 * DAY_S) == NOON + 10 * DAY_S

@@ -150,10 +150,12 @@ async def test_no_start_is_sent_that_the_next_blocks_base_fee_could_revert(scene
 
 
 @pytest.mark.parametrize("is_released", [False, True])
-async def test_the_forecast_follows_what_executions_really_cost(scene: Scene, is_released: bool) -> None:
+@pytest.mark.parametrize("hour", [0, 22.5], ids=["on one day", "across midnight"])
+async def test_the_forecast_follows_what_executions_really_cost(
+    scene: Scene, is_released: bool, hour: float
+) -> None:
     chain = scene.schedules.chain
-    # Both starts must fall on one day. Across midnight UTC, a released schedule's forecast is too optimistic.
-    await scene.fees.world.advance(DAY_S - (await chain.head()).timestamp % DAY_S)
+    await scene.fees.world.advance(DAY_S - (await chain.head()).timestamp % DAY_S + int(hour * HOUR_S))
     if is_released:
         factory = await deploy_schedules_build(
             scene.anvil, chain.state_machine, Build("Schedules", "2766dd98")
@@ -165,6 +167,7 @@ async def test_the_forecast_follows_what_executions_really_cost(scene: Scene, is
     before = await scene.schedules.get_overview(schedule)
     await scene.run_once(schedule)
     after = await scene.schedules.get_overview(schedule)
+    assert bool(after.usage.spent.day_before) == bool(hour)
     assert (after.sponsor is None) == is_released, "a released schedule ignores its sponsorship"
     cost_wei = before.funds_wei + before.credit_wei - after.funds_wei - after.credit_wei
     true_s, now = after.funds_wei * DAY_S / (24 * cost_wei), (await chain.head()).timestamp
