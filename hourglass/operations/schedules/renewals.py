@@ -167,7 +167,10 @@ async def explain_missing_cover(
     if (renewals := open_renewals(chain, network.chain)) is None:
         return f"{gap}, because the network file lacks `chain.schedules` or `chain.deliveries`."
     if (account := await renewals.account_of(creator)) is None:
-        return f"{gap}. As {creator}, run {command}."
+        return (
+            f"{gap}, because there is no renewal account yet. `hourglass release publish` creates one for a project "
+            f"with `funding.deposit`. Otherwise, as {creator}, run {command}."
+        )
     if account.obstacle:
         remedy = f"`hourglass schedule resume {account.address}`" if account.is_paused else command
         return f"{gap}, because the renewal account {account.address} {account.obstacle}. Run {remedy}."
