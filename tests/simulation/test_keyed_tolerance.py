@@ -12,6 +12,7 @@ from simulation.unequal_network import Chooser, first_round_of, propose_first, u
 from simulation.virtual_http import on_virtual_time_with_http
 from support.waiting import on_virtual_time
 
+from aggregator.attempt.responses import SlotResponses
 from hourglass import Context, Workflow
 from hourglass.cli.executions.recorder import record
 from hourglass.devtools.bench.distant_network import BLOCK_S
@@ -24,7 +25,9 @@ from hourglass.testing.fakes.bus import MemoryBus
 from hourglass.testing.handlers import agreed, context_for
 from hourglass.testing.network import memory_network
 from hourglass.testing.virtual_time import run_simulated
+from hourglass.workflow.execution.aggregator_order import round_leader
 from hourglass.workflow.streams.decimals import scale_items
+from messages.types import Observation
 
 STAKES = {33: (33, 17, 17, 17, 16), 34: (34, 17, 16, 17, 16), 60: (60, 10, 10, 10, 10)}
 TRUE = {"ETH": 5_000, "BTC": 9}
@@ -53,6 +56,7 @@ class Served(NamedTuple):
     values: dict[str, int]
     delay_s: float
     has_honest_leader: bool
+    round: int
 
 
 def serve(
@@ -68,7 +72,7 @@ def serve(
                 proof = value.proof
                 values = dict(zip(proof.tree.keys.names, proof.tree.values, strict=True))
                 is_honest = not second or first_round_of(network, second, proof.tick) == 1
-                served[proof.tick] = Served(values, network.now - value.time, is_honest)
+                served[proof.tick] = Served(values, network.now - value.time, is_honest, proof.round)
 
             attack = second and asyncio.create_task(propose_first(network, second, collude))
             await asyncio.sleep(BLOCK_S + 0.5)
@@ -143,6 +147,35 @@ def test_a_late_quorum_does_not_wait_beyond_the_end_of_a_long_tick() -> None:
 def test_a_colluding_backup_drops_no_key_while_the_leader_waits() -> None:
     for tick in serve(racing(TRUE | {"ETH": 1}), 33, {3: {}}.get):
         assert tick.values == (TRUE if tick.has_honest_leader else {"BTC": 9})
+
+
+@pytest.mark.parametrize("interval_s", [1, 6])
+@pytest.mark.parametrize("leader_awaits", ["a key", "a quorum"])
+def test_a_backups_complete_proposal_does_not_overtake_a_leader_that_lacks_an_observation(
+    monkeypatch: pytest.MonkeyPatch, leader_awaits: str, interval_s: int
+) -> None:
+    """In the ticks that the honest aggregator leads, the largest operator sends its observation only to the backup."""
+    add_observation = SlotResponses.add_observation
+
+    def withhold(responses: SlotResponses, message: Observation) -> Any:
+        terms, slot = responses.terms, message.slot
+        is_leader = round_leader(terms.aggregators, slot.execution_id, 0, 0, slot.tick) == terms.me
+        is_byzantine = 4 * terms.table.weight_of([message.operator])[0] > terms.table.total_weights[0]
+        return () if is_leader and is_byzantine else add_observation(responses, message)
+
+    monkeypatch.setattr(SlotResponses, "add_observation", withhold)
+    if leader_awaits == "a key":
+        observed = [*[TRUE] * 4, TRUE | {"ETH": 1}]
+        workflows, collude = [markets(prices, interval=interval_s) for prices in observed], {5: {}}.get
+    else:
+        workflows, collude = racing(TRUE, late_s=0.65 * interval_s, interval=interval_s), {3: {}}.get
+    assert [tick.round for tick in serve(workflows, 33, collude, interval_s)] == [0] * len(TICKS)
+
+
+@pytest.mark.parametrize(("interval_s", "limit_s"), [(1, 1.3), (6, 3), (30, 3)])
+def test_agents_stop_waiting_for_the_keys_of_a_leader_that_is_down(interval_s: int, limit_s: float) -> None:
+    ticks = serve([markets(TRUE, interval=interval_s)] * 5, 33, lambda _: None, interval_s)
+    assert max(tick.delay_s for tick in ticks[-2:]) < limit_s
 
 
 @pytest.mark.parametrize("interval_s", [4, 6, 10])
