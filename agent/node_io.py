@@ -21,7 +21,6 @@ from agent.reading.slot_reader import SlotReader
 from agent.reading.tick_reads import TickReads
 from agent.releases.port import ReleaseId
 from agent.rules.checks import ChainSnapshot, Identity, Rejection, ReportSnapshot
-from agent.rules.fallback_hold import ProposerPresence
 from agent.rules.proposal_conflicts import ProposalConflict, ProposalConflicts
 from agent.self_check.missed_phases import MissedPhases
 from agent.self_check.missed_ticks import MissedTicks
@@ -117,7 +116,6 @@ class NodeIO:
     metrics: AgentMetrics = field(default_factory=AgentMetrics)
     refusals: RefusalLog = field(default_factory=RefusalLog)
     conflicts: ProposalConflicts = field(default_factory=ProposalConflicts)
-    proposers: ProposerPresence = field(default_factory=ProposerPresence)
     missed_phases: MissedPhases = field(init=False)
     missed_ticks: MissedTicks = field(init=False)
     outdated_peers: OutdatedPeers = field(default_factory=lambda: OutdatedPeers(loop_time))

@@ -6,7 +6,7 @@ original result was decided.
 """
 
 from collections.abc import Iterable
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from typing import Self
 
 from agent.conditions.condition import ConditionMet
@@ -14,7 +14,6 @@ from agent.duty import Duty, Response
 from agent.handlers import Handlers, Invocation
 from agent.releases.port import ReleaseId
 from agent.rules.checks import ChainSnapshot, Identity, Rejection
-from agent.rules.fallback_hold import ProposerPresence
 from agent.rules.proposal_conflicts import ProposalConflict
 from agent.rules.series_checks import build_tick_scope
 from agent.signer.port import SigningHistory
@@ -180,7 +179,6 @@ class ReplayIO:
     tools: ReplayTools
     result: bytes | None = None
     """The result that the duty reduced, or for which it requested a signature."""
-    proposers: ProposerPresence = field(default_factory=ProposerPresence)
 
     async def read_signed_history(self, slot: ObservationSlot) -> SigningHistory:
         """Report that nothing was signed before, because a replay has no journal."""

@@ -9,7 +9,6 @@ from support import samples
 from agent.conditions.condition import ConditionMet
 from agent.duty import Duty, Response
 from agent.rules.checks import AggregatorMessage, ChainSnapshot, Identity, Rejection
-from agent.rules.fallback_hold import ProposerPresence
 from agent.signer.port import SigningHistory
 from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
 from agent.ticks.stream_values import StreamCount
@@ -64,7 +63,6 @@ class Operator:
         """The outcome of `check_cause`."""
         self.origins = []
         self.conflicts = []
-        self.proposers = ProposerPresence()
         self.waits_s = []
         """The delays with which the duty scheduled ticks."""
         self.steps: list[Step] = []

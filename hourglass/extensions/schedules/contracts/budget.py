@@ -16,6 +16,7 @@ from hourglass.extensions.fees.earlier.meter import StreamRate
 from hourglass.extensions.schedules.contracts.measured_gas import EVENT_START
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution.watching import is_watcher
+from hourglass.workflow.review.critical_path import max_duration_s
 from hourglass.workflow.schedules.terms import (
     DAY_S,
     MAX_FORECAST_DAYS,
@@ -208,7 +209,9 @@ def forecast_depletion(balance_wei: int, next_at: int | None, usage: Usage, fund
     if spare_wei < 0:
         return usage.now + wait_s
     idle_s = 0 if timing is None or timing.overlap is Overlap.START else _idle_s(funding.definition)
-    expected_wei = 0 if timing is None else estimate_starts_per_day(timing, idle_s) * start_wei
+    # Long executions skip occurrences, so a record is overruled only by the starts that no execution can hold off.
+    busy_s = max_duration_s(funding.definition) if spent.day_before else idle_s
+    expected_wei = 0 if timing is None else estimate_starts_per_day(timing, busy_s) * start_wei
     # The recorded spending and the limit include refundable amounts, so the balance is scaled to match.
     gross_wei = spare_wei * start_wei // max(kept_wei, 1)
     until = estimate_depletion_time(gross_wei, spent, usage.per_day_wei, usage.now, expected_wei, idle_s)

@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 
 import pytest
 
+from hourglass import Context, Workflow
 from hourglass.extensions.fees.earlier.meter import StreamRate
 from hourglass.extensions.schedules.contracts.budget import (
     START_GAS,
@@ -19,7 +20,7 @@ from hourglass.extensions.schedules.contracts.status import LOW_DEPOSIT_WARNING_
 from hourglass.operations.project.templates import TEMPLATES, templates
 from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.execution.watching import acts_on_alarms
-from hourglass.workflow.schedules.terms import DAY_S, RecentSpending
+from hourglass.workflow.schedules.terms import DAY_S, RecentSpending, build_schedule
 
 NOW = 20_000 * DAY_S
 GWEI, PHASE_FEE_WEI = 10**9, 5 * 10**16
@@ -77,3 +78,17 @@ def test_the_alert_comes_while_several_starts_are_left(service: Service) -> None
     if timing is not None and 2 * timing.interval_s > LOW_DEPOSIT_WARNING_S:
         left = 1  # which runs for several days
     assert service.is_low(left * service.start_wei())
+
+
+@pytest.mark.parametrize("starts_yesterday", [1, 24])
+def test_the_forecast_omits_the_occurrences_that_a_long_series_skips(starts_yesterday: int) -> None:
+    workflow, start_wei, noon = Workflow("average"), START_GAS * GWEI, NOW + DAY_S // 2
+
+    @workflow.continuous(operator_set=1, threshold="66.67%", interval=60, timeout="1h")
+    async def price(ctx: Context) -> int:
+        return 1
+
+    spent = RecentSpending(20_000, 12 * start_wei, 19_999, starts_yesterday * start_wei)
+    usage = Usage(noon, build_schedule("1m"), spent, 10**20, GWEI)
+    until = forecast_depletion(30 * 24 * start_wei, noon, usage, Funding(workflow.compile()))
+    assert (until - noon) / DAY_S == pytest.approx(30, abs=0.1)
