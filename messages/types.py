@@ -44,7 +44,8 @@ class PhaseRequest:
     wanted: tuple[Address, ...]
     """The operators that should respond. An empty list means all operators."""
     aggregator: Address
-    """The sending aggregator's address, used only for logs."""
+    """The sending aggregator's address. It is unsigned, so agents use it only for logs and to wait for a tick's leader.
+    """
     certified: tuple[PhaseCertificate, ...] | None = None
     """The unmined certificates that will start this phase, in submission order. The field is present only in
     speculative requests, which are sent before the phase has started on-chain.

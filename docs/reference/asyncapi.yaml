@@ -245,7 +245,8 @@ components:
               aggregator:
                 allOf:
                 - $ref: '#/components/schemas/address'
-                description: The sending aggregator's address, used only for logs.
+                description: The sending aggregator's address. It is unsigned, so agents use it only for logs and
+                  to wait for a tick's leader.
               certified:
                 allOf:
                 - $ref: '#/components/schemas/phase_certificates'

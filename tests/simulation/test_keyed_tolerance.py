@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Sequence
+from functools import reduce
 from typing import Any, NamedTuple
 
 import httpx
@@ -12,6 +13,7 @@ from simulation.unequal_network import Chooser, first_round_of, propose_first, u
 from simulation.virtual_http import on_virtual_time_with_http
 from support.waiting import on_virtual_time
 
+from agent.rules.fallback_hold import MAX_SENDERS, TickSenders
 from aggregator.attempt.responses import SlotResponses
 from hourglass import Context, Workflow
 from hourglass.cli.executions.recorder import record
@@ -26,6 +28,7 @@ from hourglass.testing.handlers import agreed, context_for
 from hourglass.testing.network import memory_network
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.execution.aggregator_order import round_leader
+from hourglass.workflow.identifiers import Address
 from hourglass.workflow.streams.decimals import scale_items
 from messages.types import Observation
 
@@ -154,14 +157,18 @@ def test_a_colluding_backup_drops_no_key_while_the_leader_waits() -> None:
 def test_a_backups_complete_proposal_does_not_overtake_a_leader_that_lacks_an_observation(
     monkeypatch: pytest.MonkeyPatch, leader_awaits: str, interval_s: int
 ) -> None:
-    """In the ticks that the honest aggregator leads, the largest operator sends its observation only to the backup."""
+    """The honest aggregator misses the first tick that it leads, and the largest operator's observation in the rest."""
     add_observation = SlotResponses.add_observation
 
     def withhold(responses: SlotResponses, message: Observation) -> Any:
         terms, slot = responses.terms, message.slot
         is_leader = round_leader(terms.aggregators, slot.execution_id, 0, 0, slot.tick) == terms.me
         is_byzantine = 4 * terms.table.weight_of([message.operator])[0] > terms.table.total_weights[0]
-        return () if is_leader and is_byzantine else add_observation(responses, message)
+        return (
+            ()
+            if is_leader and (is_byzantine or slot.tick < TICKS.start)
+            else add_observation(responses, message)
+        )
 
     monkeypatch.setattr(SlotResponses, "add_observation", withhold)
     if leader_awaits == "a key":
@@ -173,9 +180,25 @@ def test_a_backups_complete_proposal_does_not_overtake_a_leader_that_lacks_an_ob
 
 
 @pytest.mark.parametrize(("interval_s", "limit_s"), [(1, 1.3), (6, 3), (30, 3)])
-def test_agents_stop_waiting_for_the_keys_of_a_leader_that_is_down(interval_s: int, limit_s: float) -> None:
+def test_agents_do_not_wait_for_the_keys_of_a_leader_that_is_down(interval_s: int, limit_s: float) -> None:
     ticks = serve([markets(TRUE, interval=interval_s)] * 5, 33, lambda _: None, interval_s)
-    assert max(tick.delay_s for tick in ticks[-2:]) < limit_s
+    assert max(tick.delay_s for tick in ticks) < limit_s
+
+
+@pytest.mark.parametrize("interval_s", [1, 6, 12])
+def test_no_value_is_lost_if_each_ticks_leader_fails_after_its_request(
+    monkeypatch: pytest.MonkeyPatch, interval_s: int
+) -> None:
+    monkeypatch.setattr(TickSenders, "__contains__", lambda *_: True)
+    for tick in serve([markets(TRUE, interval=interval_s)] * 5, 33, lambda _: None, interval_s):
+        assert (tick.values, tick.round) == (TRUE, 0 if tick.has_honest_leader else 1)
+
+
+def test_false_senders_do_not_displace_a_ticks_leader() -> None:
+    *false, leader = (Address(number.to_bytes(20)) for number in range(2 * MAX_SENDERS))
+    senders = reduce(TickSenders.including, (*false, leader), TickSenders())
+    assert leader in senders
+    assert len(senders.named) == MAX_SENDERS
 
 
 @pytest.mark.parametrize("interval_s", [4, 6, 10])
