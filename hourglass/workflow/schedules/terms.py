@@ -8,6 +8,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from enum import IntEnum
+from itertools import product
+from math import ceil
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.definition import MAX_PAYLOAD_BYTES, WorkflowDefinition
@@ -249,6 +251,21 @@ def estimate_starts_per_day(schedule: Schedule, stream_s: int) -> float:
     if schedule.overlap is Overlap.START or not stream_s:
         return occurrences_per_day(schedule)
     return min(occurrences_per_day(schedule), DAY_S / stream_s)
+
+
+def least_starts_per_day(schedule: Schedule, duration_s: int) -> float:
+    """Return the number of starts if each execution lasts this long, and skips the occurrences within that time."""
+    cron = schedule.cron
+    if schedule.overlap is Overlap.START:
+        return occurrences_per_day(schedule)
+    if cron is None:
+        return DAY_S / (max(1, ceil(duration_s / schedule.interval_s)) * schedule.interval_s)
+    starts = free_at = 0
+    for hour, minute in product(range(24), range(60)):
+        due_at = 3_600 * hour + 60 * minute
+        if cron.hours >> hour & cron.minutes >> minute & 1 and due_at >= free_at:
+            starts, free_at = starts + 1, due_at + duration_s
+    return min(starts * _fraction_of_matching_days(cron), estimate_starts_per_day(schedule, duration_s))
 
 
 def occurrences_per_day(schedule: Schedule) -> float:

@@ -7,6 +7,7 @@ from hourglass.workflow.schedules.terms import (
     RecentSpending,
     build_schedule,
     estimate_depletion_time,
+    least_starts_per_day,
     occurrences_per_day,
 )
 
@@ -28,6 +29,21 @@ LIMIT = 10**18
 )
 def test_a_rhythm_is_so_many_a_day(when: str, a_day: float) -> None:
     assert occurrences_per_day(build_schedule(when)) == pytest.approx(a_day, rel=0.01)
+
+
+@pytest.mark.parametrize(
+    ("when", "hours", "starts"),
+    [
+        ("1m", 1, 24),
+        ("2h", 1, 12),
+        ("2h", 3, 6),
+        ("*/5 9 * * *", 1, 1),
+        ("0 9-16 * * 1", 2, 4 / 7),
+        ("0 9 * * *", 48, 0.5),
+    ],
+)
+def test_a_running_execution_skips_occurrences(when: str, hours: int, starts: float) -> None:
+    assert least_starts_per_day(build_schedule(when), hours * 3_600) == pytest.approx(starts)
 
 
 def test_recent_spending_predicts_how_long_the_balance_lasts() -> None:

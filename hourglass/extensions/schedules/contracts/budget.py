@@ -25,6 +25,7 @@ from hourglass.workflow.schedules.terms import (
     Schedule,
     estimate_depletion_time,
     estimate_starts_per_day,
+    least_starts_per_day,
     longest_stream_s,
     occurrences_per_day,
 )
@@ -209,12 +210,15 @@ def forecast_depletion(balance_wei: int, next_at: int | None, usage: Usage, fund
     if spare_wei < 0:
         return usage.now + wait_s
     idle_s = 0 if timing is None or timing.overlap is Overlap.START else _idle_s(funding.definition)
-    # Long executions skip occurrences, so a record is overruled only by the starts that no execution can hold off.
-    busy_s = max_duration_s(funding.definition) if spent.day_before else idle_s
-    expected_wei = 0 if timing is None else estimate_starts_per_day(timing, busy_s) * start_wei
+    starts = 0 if timing is None else estimate_starts_per_day(timing, idle_s)
+    if timing is not None and spent.day_before:
+        # A record is overruled only by the starts that no execution can hold off.
+        starts = least_starts_per_day(timing, max_duration_s(funding.definition))
     # The recorded spending and the limit include refundable amounts, so the balance is scaled to match.
     gross_wei = spare_wei * start_wei // max(kept_wei, 1)
-    until = estimate_depletion_time(gross_wei, spent, usage.per_day_wei, usage.now, expected_wei, idle_s)
+    until = estimate_depletion_time(
+        gross_wei, spent, usage.per_day_wei, usage.now, starts * start_wei, idle_s
+    )
     return None if until is None else until + wait_s
 
 
