@@ -12,6 +12,8 @@ from messages.types import Proposal
 
 MAX_SENDERS = 64
 """Twice the number of aggregators that the contract can list."""
+MAX_AGE_FOR_LEADER_S = 20
+"""The tick's age at which a running leader loses its priority. A gas deposit pays for an update only within 30 s."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +67,8 @@ def running_leader_hold_s(slot: Slot, snapshot: ChainSnapshot, senders: TickSend
     if key_tolerance_of(snapshot.phase) is None or not any(aggregator in senders for aggregator in preceding):
         return 0.0
     elapsed_s = snapshot.tick_time - snapshot.schedule.due_time(slot.tick)
-    spare_s = interval_s - elapsed_s - fallback_hold_s(Round(1), len(listed), interval_s)
-    return fallback_hold_s(slot.round, len(listed), interval_s) + min(
-        key_wait_s(elapsed_s, interval_s), spare_s
+    spare_s = (
+        min(interval_s, MAX_AGE_FOR_LEADER_S) - elapsed_s - fallback_hold_s(Round(1), len(listed), interval_s)
     )
+    wait_s = min(key_wait_s(elapsed_s, interval_s), spare_s)
+    return fallback_hold_s(slot.round, len(listed), interval_s) + wait_s

@@ -9,7 +9,13 @@ import httpx
 import pytest
 from simulation.injected.stage import Stage
 from simulation.test_replay import running
-from simulation.unequal_network import Chooser, first_round_of, propose_first, unequal_network
+from simulation.unequal_network import (
+    Chooser,
+    certified_ticks,
+    first_round_of,
+    propose_first,
+    unequal_network,
+)
 from simulation.virtual_http import on_virtual_time_with_http
 from support.waiting import on_virtual_time
 
@@ -192,6 +198,30 @@ def test_no_value_is_lost_if_each_ticks_leader_fails_after_its_request(
     monkeypatch.setattr(TickSenders, "__contains__", lambda *_: True)
     for tick in serve([markets(TRUE, interval=interval_s)] * 5, 33, lambda _: None, interval_s):
         assert (tick.values, tick.round) == (TRUE, 0 if tick.has_honest_leader else 1)
+
+
+def test_a_silent_leader_leaves_time_for_a_reimbursed_feed_update(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(TickSenders, "__contains__", lambda *_: True)
+    ticks = serve([markets(TRUE, 18, interval=60)] * 5, 33, lambda _: None, 60)
+    assert max(tick.delay_s for tick in ticks) < 21
+
+
+@on_virtual_time
+async def test_a_request_in_a_failed_leaders_name_lets_no_backup_overtake_an_earlier_one(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """The second backup proposes without ETH after 3 s, and the honest first backup with ETH after 5 s."""
+    monkeypatch.setattr(TickSenders, "__contains__", lambda *_: True)
+    delayed = [(TRUE | {"ETH": 1}, 3), (TRUE, 0), (TRUE, 0), (TRUE, 4), (TRUE, 4)]
+    workflows, others = [markets(*each, interval=30) for each in delayed], (new_account(), new_account())
+    async with unequal_network(workflows, STAKES[33], others[0], third=others[1]) as network:
+        await asyncio.sleep(BLOCK_S + 0.5)
+        tick = next(tick for tick in TICKS if first_round_of(network, network.submitter, tick) == 1)
+        attacker = next(other for other in others if first_round_of(network, other, tick) == 2)
+        attack = asyncio.create_task(propose_first(network, attacker, {3: {}}.get))
+        await asyncio.sleep(30 * tick)
+        attack.cancel()
+        assert certified_ticks(network)[tick].certified.round == 1
 
 
 def test_false_senders_do_not_displace_a_ticks_leader() -> None:

@@ -39,13 +39,16 @@ async def unequal_network(
     stakes: Sequence[int] = (20,) * 5,
     second: Account | None = None,
     keys: Sequence[OperatorKeys] = (),
+    third: Account | None = None,
 ) -> AsyncIterator[DistantNetwork]:
-    """Execute the last operator's workflow with one honest aggregator. `second` is listed too, but runs no node."""
+    """Execute the last operator's workflow with one honest aggregator. `second` and `third` run no node."""
     admin, honest = new_account(), new_account()
     backend = AcceptAllBackend(default_backend())
     settings = StateMachineSettings(ChainId(31_337), Address(b"\xaa" * 20), AVS, admin.address, backend)
     ledger = LongLedger(
-        settings, tuple(aggregator.address for aggregator in (honest, second) if aggregator), auto_mine=False
+        settings,
+        tuple(aggregator.address for aggregator in (honest, second, third) if aggregator),
+        auto_mine=False,
     )
     keys = keys or [operator_keys(new_account(), [SET], ()) for _ in stakes]
     ledger.publish_table(SET, operator_table_rows(SET, stakes, keys))
@@ -78,13 +81,13 @@ def first_round_of(network: DistantNetwork, aggregator: Account, tick: int) -> R
     (execution,) = state.executions
     return next(
         round
-        for round in map(Round, (0, 1))
+        for round in map(Round, range(len(state.aggregators)))
         if round_leader(state.aggregators, execution, 0, round, Tick(tick)) == aggregator.address
     )
 
 
 async def propose_first(network: DistantNetwork, me: Account, choose: Chooser) -> None:
-    """Propose in every slot without waiting, in round 0 or 1, whichever `me` leads. Runs until cancelled."""
+    """Propose in every slot without waiting, in the first round that `me` leads. Runs until cancelled."""
     bus, seen = DistantBus(network.hub, link=Link(delay_s=(0.01, 0.01))), defaultdict(list)
     await asyncio.sleep(1)
     async with (
@@ -93,13 +96,15 @@ async def propose_first(network: DistantNetwork, me: Account, choose: Chooser) -
     ):
         async for delivery in deliveries:
             await delivery.ack()
-            one = decode(delivery.data)
-            assert isinstance(one, Observation)
-            if one.observation in seen[one.slot]:
+            observed = decode(delivery.data)
+            assert isinstance(observed, Observation)
+            if observed.observation in seen[observed.slot]:
                 continue
-            seen[one.slot].append(one.observation)
-            if (fields := choose(len(seen[one.slot]))) is not None:
-                slot = one.slot.in_round(first_round_of(network, me, one.slot.tick))
-                proposal = Proposal(slot, SET, one.inputs_hash, tuple(seen[one.slot]), me.address, b"")
+            seen[observed.slot].append(observed.observation)
+            if (fields := choose(len(seen[observed.slot]))) is not None:
+                slot = observed.slot.in_round(first_round_of(network, me, observed.slot.tick))
+                proposal = Proposal(
+                    slot, SET, observed.inputs_hash, tuple(seen[observed.slot]), me.address, b""
+                )
                 proposal = replace(proposal, signature=me.sign(proposal_signing_digest(proposal)), **fields)
                 group.create_task(bus.publish(str(subject_of(proposal)), encode(proposal)))
