@@ -20,6 +20,7 @@ import sys
 import traceback
 from contextlib import suppress
 from dataclasses import asdict, dataclass, field
+from pathlib import Path
 from typing import NoReturn
 
 PRELOADED_MODULES = (
@@ -34,6 +35,7 @@ PRELOADED_MODULES = (
     "encodings.idna",
     "hourglass.bls.signatures",
     "hourglass.bus.nats",
+    "hourglass.certificate.operator_set_checks",
     "hourglass.chain.client",
     "hourglass.chain.endpoints.http",
     "hourglass.extensions.delivery.contracts.consumer_errors",
@@ -164,6 +166,7 @@ def preload_libraries() -> None:
     """Load everything below the CLI that all nodes have in common."""
     for module in PRELOADED_MODULES:
         importlib.import_module(module)
+    import aggregator
     from agent.config import AgentConfig
     from aggregator.config import AggregatorConfig
     from aggregator.console.rendering import precompile_templates
@@ -177,7 +180,7 @@ def preload_libraries() -> None:
     AggregatorConfig.model_rebuild()
     # The cipher's library is loaded at its first use.
     aes_128_ctr(bytes(IV_BYTES), bytes(IV_BYTES), b"")
-    precompile_templates()
+    precompile_templates(Path(aggregator.__file__).parent.glob("extensions/*/templates/*.html"))
     for name in PRELOADED_CONTRACTS:
         load_contract(name)
 

@@ -17,9 +17,11 @@ from pathlib import Path
 from typing import Any
 
 PRELOADED_PACKAGES = tuple(
-    f"hourglass.{name}" for name in ("avs", "chain", "extensions", "operations", "records", "releases")
+    f"hourglass.{name}"
+    for name in ("avs", "chain", "checks", "client", "extensions", "operations", "records", "releases")
 )
 PRELOADED_MODULES = (
+    "aggregator.extensions.registry",
     "hourglass.localnet.local_network",
     "hourglass.testing.story",
     "eth_account",
@@ -27,6 +29,7 @@ PRELOADED_MODULES = (
     "rich.live",
     "rich.table",
     "typer",
+    "uvloop",
     "yaml",
 )
 STARTUP_VARIABLES = ("PYTHON", "LANG", "LC_", "TZ", "LD_", "SSL_")
