@@ -7,6 +7,8 @@ import sys
 from pathlib import Path
 
 import pytest
+from tiers import Tier
+from tiers.resources import may_have_tier
 
 pytestmark = pytest.mark.processes
 
@@ -95,3 +97,17 @@ def test_the_report_fails_until_the_tiers_have_run_every_test(tmp_path):
     assert run_tier(tmp_path, "network").keys() == {"test_network"}
     report = run(tmp_path, "tiers")
     assert (report.returncode, report.stdout.splitlines()[-1]) == (0, "The tiers ran 5 of 5 tests.")
+
+
+@pytest.mark.parametrize(
+    ("source", "tiers"),
+    [
+        ("", {"quick", "integration"}),
+        ("@pytest.mark.slow", {"quick", "slow", "integration"}),
+        ("pytestmark = pytest.mark.slow", {"slow", "integration"}),
+        ("pytestmark = [pytest.mark.network, pytest.mark.timeout(600)]", {"network"}),
+        ("pytestmark = pytest.mark.network\n@pytest.mark.smoke", {"quick", "network"}),
+    ],
+)
+def test_a_file_is_imported_only_for_the_tiers_that_its_marks_allow(source: str, tiers: set[str]) -> None:
+    assert {tier for tier in Tier if may_have_tier(source, tier)} == tiers

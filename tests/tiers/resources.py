@@ -21,6 +21,7 @@ ALLOWED_BY = {
 """The marks that allow each resource."""
 PROCESS_EVENTS = frozenset(("subprocess.Popen", "os.posix_spawn", "os.fork", "os.forkpty", "os.system"))
 NETWORK_COMMAND = re.compile(r"\bhourglass(\.cli)? (dev|demo|aggregator run)( (?!--help)|$)")
+MARK, FILE_MARKS = re.compile(r"\bmark\.(\w+)"), re.compile(r"^pytestmark = .*", re.MULTILINE)
 SYSTEM_PROBES = ("ctypes.util", "platform")
 """Modules that run a program once per process, in whichever test first imports a library that calls them."""
 
@@ -73,10 +74,18 @@ def pytest_configure() -> None:
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """Few files have these tiers' marks, so skip importing the others. `python -m tiers` would report a missed test."""
-    if (tier := config.getoption("tier")) in (Tier.SLOW, Tier.NETWORK) and collection_path.match("test_*.py"):
-        return f"mark.{tier}" not in collection_path.read_text("utf-8") or None
+    """Skip importing the files that have no test of the tier. `python -m tiers` would report a missed test."""
+    if (tier := config.getoption("tier")) and collection_path.match("test_*.py"):
+        return not may_have_tier(collection_path.read_text("utf-8"), tier) or None
     return None
+
+
+def may_have_tier(source: str, tier: Tier) -> bool:
+    """Return False if the marks in a test file's text rule out the tier."""
+    on_every_test = MARK.findall("".join(FILE_MARKS.findall(source)))
+    # A fixture can imply `processes`.
+    on_some_tests = {"", "processes", *MARK.findall(source)}
+    return any(tier_of({*on_every_test, mark}) == tier for mark in on_some_tests)
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
