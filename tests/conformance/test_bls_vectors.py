@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 from eth_hash.auto import keccak
-from support.nodes.bls_backends import BACKENDS
+from support.nodes.bls_backends import MCL_BUILDS, REFERENCE
 from support.nodes.bn254 import verify_sum
 from support.vectors import load, raw
 
@@ -26,7 +26,11 @@ HASHES = load("bn254_hash_to_g1_try_and_increment")
 KEYS = load("bn254_keys_and_signatures")
 SOUND = ("valid", "G1 key of another operator (rogue apk)")
 """Outcomes whose signature does verify against its key in G2; of the second, the key in G1 is somebody else's."""
-each_backend = pytest.mark.parametrize("backend", BACKENDS, ids=lambda backend: backend.name)
+each_backend = pytest.mark.parametrize(
+    "backend",
+    [*MCL_BUILDS, pytest.param(REFERENCE, marks=pytest.mark.slow)],
+    ids=lambda backend: backend.name,
+)
 
 
 def g1(pair: list[str]) -> G1Point:

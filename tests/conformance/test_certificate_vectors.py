@@ -7,7 +7,7 @@ import pytest
 from eth_abi.abi import encode
 from eth_hash.auto import keccak
 from support.cases.certificates import verifier_accepts
-from support.nodes.bls_backends import BACKENDS, MCL_BUILDS
+from support.nodes.bls_backends import MCL_BUILDS, REFERENCE
 from support.vectors import load, raw
 
 from hourglass.bls.curve import Backend, G1Point
@@ -38,7 +38,11 @@ SETS: dict[int, dict[str, Any]] = {
     operator_set["id"]: operator_set for operator_set in VECTORS["operator_sets"]
 }
 FLOW = VECTORS["mailbox_flow"]
-each_backend = pytest.mark.parametrize("backend", BACKENDS, ids=lambda backend: backend.name)
+each_backend = pytest.mark.parametrize(
+    "backend",
+    [*MCL_BUILDS, pytest.param(REFERENCE, marks=pytest.mark.slow)],
+    ids=lambda backend: backend.name,
+)
 
 
 def operator(index: int) -> Address:

@@ -25,6 +25,8 @@ from hourglass.devtools.simulator.workflows import BN254_SET, ECDSA_SET
 from hourglass.testing.fakes.chain.at_cost.balances import Balances
 from hourglass.testing.fakes.chain.at_cost.state import Account
 
+pytestmark = pytest.mark.slow
+
 SEED = 6
 """A seed with paid streams, in which an operator and an aggregator can be Byzantine."""
 SCRIPT = Script(
@@ -127,7 +129,6 @@ def test_both_vaults_pay_correctly_after_a_swap_under_a_running_stream(
     assert outcome.counts.payouts > 0
 
 
-@pytest.mark.slow
 def test_a_spent_budget_starts_nothing_and_the_oracle_detects_a_vault_that_forgets_it(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -156,7 +157,6 @@ BUGS: dict[str, tuple[Plant, Play, str]] = {
 }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("bug", BUGS)
 def test_the_oracle_detects_a_planted_bug(bug: str, monkeypatch: pytest.MonkeyPatch) -> None:
     plant, run, symptom = BUGS[bug]

@@ -23,6 +23,8 @@ from messages.subjects import PHASES, RESPONSES
 from messages.types import Observation
 from messages.wire import decode
 
+pytestmark = pytest.mark.slow
+
 FAR = Distances()
 
 
@@ -52,7 +54,6 @@ def test_a_tick_takes_three_hops_with_or_without_an_absent_operator() -> None:
     run(script)
 
 
-@pytest.mark.slow
 def test_a_stream_survives_an_outage_of_all_endpoints_for_a_bounded_time() -> None:
     async def script(network: DistantNetwork) -> None:
         assert 30 <= await steps.survive_outage(network) <= LEAD_S
@@ -138,7 +139,6 @@ def test_an_old_stream_resumes_at_once_after_all_nodes_restart() -> None:
     run(script, age_s=6 * 86_400)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("series", "limit_s"),
     [

@@ -12,6 +12,8 @@ from simulation.fault_points import FaultPoint, FaultPointSweep
 
 from hourglass.devtools.simulator.crashes import AGENT_CRASH_POINTS, AGGREGATOR_CRASH_POINTS, CrashPoint
 
+pytestmark = pytest.mark.slow
+
 AGENT, AGGREGATORS = "agent 0", ("aggregator 0", "aggregator 1")
 WORKFLOWS = {0: "five types", 1: "agree then act", 2: "two curves", 3: "update then validate"}
 """By the seed that chooses it."""
@@ -59,7 +61,6 @@ def test_node_crash_at_any_fault_point_loses_no_work(seed: int, node: str, step:
         survives_a_death(seed, FaultPoint(node, step, passage))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", AGGREGATORS)
 def test_an_aggregator_that_dies_as_it_sends_starts_what_is_due_once(name: str) -> None:
     points = sendings(name)

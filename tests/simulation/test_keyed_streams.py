@@ -30,6 +30,8 @@ from hourglass.replay.new_code import rerun
 from hourglass.testing.fakes.bus import MemoryBus
 from hourglass.testing.network import memory_network
 
+pytestmark = pytest.mark.slow
+
 
 def perps(values: dict[str, object], **options: int) -> Workflow:
     workflow = Workflow("perps")
@@ -132,7 +134,6 @@ def test_keyed_ticks_withstand_the_adversary(served: dict[bytes, set[int]]) -> N
         assert served
 
 
-@pytest.mark.slow
 def test_the_oracle_accepts_a_narrow_tolerance_and_catches_its_absence(
     served: dict[bytes, set[int]], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -13,6 +13,8 @@ from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain import delivery_rules
 from hourglass.testing.fakes.chain.cover_rules import CoverCall
 
+pytestmark = pytest.mark.slow
+
 OPPONENTS = ECONOMIC_ATTACKS | {FaultKind.SCHEDULES}
 
 
@@ -28,7 +30,6 @@ def test_economic_attacks_violate_no_invariant(seed: int) -> None:
     assert {fault.kind for fault in outcome.faults} & ECONOMIC_ATTACKS
 
 
-@pytest.mark.slow
 def test_an_event_that_was_started_too_early_and_never_again_is_noticed(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -50,7 +51,6 @@ def test_an_event_that_was_started_too_early_and_never_again_is_noticed(
     )
 
 
-@pytest.mark.slow
 def test_a_third_party_result_that_a_contract_acts_on_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(delivery_rules, "_check_cre_receiver_rules", lambda *_: None)
     violations = simulate(plan(FaultKind.STRANGERS_RESULTS), 1).violations

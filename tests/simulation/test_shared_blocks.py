@@ -19,6 +19,8 @@ from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.network import memory_network
 from messages.types import Refusal
 
+pytestmark = pytest.mark.slow
+
 
 def watch(
     is_short: Callable[[int], bool],

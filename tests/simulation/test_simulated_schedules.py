@@ -12,6 +12,8 @@ from hourglass.extensions.schedules.contracts.events import LogBasedSchedules
 from hourglass.extensions.schedules.contracts.port import EventScan
 from hourglass.workflow.execution.events import PhaseCompleted
 
+pytestmark = pytest.mark.slow
+
 CALM = frozenset({FaultKind.SCHEDULES})
 BURST = 8
 
@@ -48,7 +50,6 @@ def test_schedules_delay_no_phase(seed: int) -> None:
         assert beside - usual <= BLOCK_S, "whether a block was just missed, chance decides"
 
 
-@pytest.mark.slow
 def test_unwatched_event_is_reported_as_a_violation(monkeypatch: pytest.MonkeyPatch) -> None:
     happened = LogBasedSchedules.scan_events
 
@@ -71,7 +72,6 @@ def test_work_for_an_event_that_never_happened_is_noticed(monkeypatch: pytest.Mo
     assert any("never happened" in violation for violation in simulate(plan, 1).violations)
 
 
-@pytest.mark.slow
 def test_a_command_from_before_there_were_schedules_repeats_the_same_story() -> None:
     before = Plan(4, 2, 2, ALL - CALM - {FaultKind.FALSE_START, FaultKind.WORKLOADS, FaultKind.TICK_RACES})
     outcome = simulate(before, 3)

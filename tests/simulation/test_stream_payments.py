@@ -27,6 +27,8 @@ from hourglass.testing.fakes.chain.fee_state import FeeState
 from hourglass.testing.fakes.chain.meter_rules import MeterCall
 from hourglass.testing.fakes.chain.renewal_rules import RenewalCall
 
+pytestmark = pytest.mark.slow
+
 PLAN = Plan(4, 2, 1, frozenset({FaultKind.WORKLOADS}))
 SEED = 178
 """A seed in which the creator's stream is renewed once, and no other workload runs."""
@@ -203,7 +205,6 @@ BUGS: dict[str, Plant] = {
 }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("symptom", BUGS)
 def test_the_oracle_detects_a_planted_bug(symptom: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(simulation, "REFUND_TIMEOUT_S", 120.0)
