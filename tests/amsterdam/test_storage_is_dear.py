@@ -13,6 +13,7 @@ from hourglass.chain.calls import ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.chain.transactions.measured_gas import NON_SIGNER, STORE_HASHES, execution_gas, submission_gas
 from hourglass.chain.transactions.storage_costs import StoragePrices, read_storage_prices
+from hourglass.devtools.bench import action_blocks
 from hourglass.devtools.bench import gas as bench_gas
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.measured_gas import DELIVER, SET_CONSUMER
@@ -121,3 +122,11 @@ async def test_before_the_fork_a_valid_certificate_that_takes_too_much_gas_is_ca
             await opened.send(call)
         assert refused.value.reason is Reason.TOO_MUCH_GAS
         assert (await opened.send(await opened.submission(b"result", absent=100))).succeeded
+
+
+async def test_the_gas_benchmark_says_that_it_omits_the_real_nodes(
+    on_fork: Callable[[str], None], capsys: pytest.CaptureFixture[str]
+) -> None:
+    on_fork("amsterdam")
+    assert await action_blocks.measure() == [{}]
+    assert "anvil_impersonateAccount" in capsys.readouterr().err

@@ -12,13 +12,16 @@ from tempfile import TemporaryDirectory
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.fees.gas_deposits import CONTRACT, GAS_DEPOSITS
 from hourglass.cli.common.network import load_network
+from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import open_silent_payer
 from hourglass.cli.local.project_network import start_project_network
 from hourglass.devtools.bench.gas_meter import FIRST_PHASE
 from hourglass.devtools.bench.monthly_gas import open_auction
 from hourglass.devtools.bench.template_service import cover_consumer
+from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.operations.project.templates import write_project
 from hourglass.project.contract_addresses import placeholder_address
@@ -34,7 +37,16 @@ OPERATORS, ACTIONS, MAX_BLOCKS = 5, 6, 20
 
 
 async def measure() -> list[dict[str, int]]:
-    """Return one row with the most blocks that one of a few actions took, and their median gas after the first."""
+    """Return one row with the most blocks that one of a few actions took, and their median gas after the first.
+
+    The row is empty if the local chain cannot impersonate the account that deploys the template's mock.
+    """
+    async with Anvil.start() as anvil:
+        try:
+            await anvil.rpc.request("anvil_impersonateAccount", str(anvil.accounts[0].address))
+        except RpcRefusedError as error:
+            print_note(f"The keeper does not run on real nodes, because that needs anvil itself: {error}")
+            return [{}]
     with TemporaryDirectory(prefix="hourglass-") as parent:
         write_project(folder := Path(parent) / "service", "keeper")
         async with (
