@@ -34,6 +34,8 @@ from messages.fields import UINT32_FIELD, WORD, FieldCodec, list_codec, optional
 from messages.types import TickCertificate
 from messages.wire import MESSAGE_CODECS, Message
 
+pytestmark = pytest.mark.slow
+
 MAX_DECKS = 30
 
 
@@ -134,7 +136,6 @@ def test_an_unknown_schema_construct_is_an_error() -> None:
         layout_from_schema(FieldCodec(bool, bool, {"type": "boolean"}))
 
 
-@pytest.mark.slow
 def test_honest_quorums_finish_every_workload_under_the_adversary(monkeypatch: pytest.MonkeyPatch) -> None:
     """Without other faults, the simulator fails a seed in which any legitimate attempt times out."""
     monkeypatch.setattr(workloads, "WORKLOAD_PROBABILITY", 1.0)

@@ -52,6 +52,8 @@ from hourglass.devtools.simulator.simulate import (
 from hourglass.workflow.execution.events import PhaseCompleted
 from hourglass.workflow.identifiers import Digest, Round
 
+pytestmark = pytest.mark.slow
+
 SMALL = Plan(operators=4, aggregators=2, phases=4)
 BRIEF = replace(SMALL, faults=ALL - {FaultKind.TICK_RACES})
 SEEDS, CHUNK = share(300), 5
@@ -83,9 +85,7 @@ def plan_of(seed: int) -> Plan:
     return Plan(operators, 1 + seed % 3, phases=4, faults=BRIEF.faults if operators == 7 else ALL)
 
 
-@pytest.mark.parametrize(
-    "first", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(CHUNK, SEEDS, CHUNK))]
-)
+@pytest.mark.parametrize("first", range(0, SEEDS, CHUNK))
 def test_invariants_hold_under_every_fault(first: int) -> None:
     for seed in range(first, first + CHUNK):
         outcome = simulate(plan_of(seed), seed)
@@ -163,7 +163,6 @@ def test_reverting_or_missing_consumer_delays_no_phase(seed: int) -> None:
             assert abs(expected - actual) <= BLOCK_S, "whether a block was just missed, chance decides"
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_repeated_aggregator_crashes_rarely_cause_duplicate_transactions() -> None:
     tally = CampaignTotals()
@@ -185,7 +184,6 @@ def brief_outcome(seed: int) -> SeedResult:
     return simulate(BRIEF, seed, keep_trace=True)
 
 
-@pytest.mark.slow
 def test_the_same_seed_gives_the_same_trace_and_another_one_another() -> None:
     first, again, other = brief_outcome(3), simulate(BRIEF, 3, keep_trace=True), brief_outcome(5)
     assert first.trace == again.trace
@@ -210,7 +208,6 @@ def test_also_in_other_processes_with_other_hash_seeds() -> None:
     assert digests == {simulate(SMALL, 17).trace_digest + "\n"}
 
 
-@pytest.mark.slow
 def test_leaving_a_fault_out_moves_no_other() -> None:
     faults = brief_outcome(5).faults
     kept = tuple(fault for fault in faults if fault.number % 2)
@@ -240,7 +237,6 @@ def test_shrinking_finds_exactly_the_faults_that_matter(numbers: set[int], data:
     assert runs <= MAX_SHRINK_RUNS + 2
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_violation_is_minimized_and_reported_with_its_reproduction_command(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
@@ -284,7 +280,6 @@ def command(*arguments: str) -> tuple[int, str]:
     return result.exit_code, result.output + str(result.exception or "")
 
 
-@pytest.mark.slow
 def test_the_command_runs_one_seed_and_writes_its_trace(tmp_path: Path) -> None:
     code, said = command(
         "--seed", "3", "--operators", "4", "--phases", "4", "--trace", str(tmp_path / "trace"), "-o", "json"
@@ -317,7 +312,6 @@ def test_the_command_runs_many_seeds_and_faults_by_name() -> None:
     assert "earthquake" in said
 
 
-@pytest.mark.slow
 def test_the_report_names_what_happened() -> None:
     tally = CampaignTotals()
     tally.add(brief_outcome(3))

@@ -33,6 +33,8 @@ from hourglass.reasons import Reason
 from hourglass.records.stream_health import StreamHealth, describe_problems
 from hourglass.testing.virtual_time import run_simulated
 
+pytestmark = pytest.mark.slow
+
 HOSTILE = "<img src=x>\u202e[red]"
 STALLED, ABSENT = "HourglassStreamStalled", "HourglassStreamOperatorAbsent"
 MISSES = "HourglassAgentMissesTicks"
@@ -184,8 +186,8 @@ def test_hanging_sources_raise_alerts_within_30_s_and_leave_the_node_ready(run: 
 @pytest.mark.parametrize(
     ("fault", "interval_s", "expected"),
     [
-        pytest.param("hangs", 1, "observations (handler_timed_out)", marks=pytest.mark.slow),
-        pytest.param("fails often", 1, "observations (handler_failed)", marks=pytest.mark.slow),
+        ("hangs", 1, "observations (handler_timed_out)"),
+        ("fails often", 1, "observations (handler_failed)"),
         ("fails", 5, "observations (handler_failed)"),
         ("cannot sign", 5, "signatures (journal_unavailable)"),
     ],
@@ -243,7 +245,6 @@ def test_an_agent_ignores_a_stream_that_ended_or_that_nobody_serves(run: Run, se
     run(script, interval_s=2, serves=serves)
 
 
-@pytest.mark.slow
 def test_a_stale_key_is_explained_and_its_name_stays_text(run: Run) -> None:
     async def script(scene: Scene) -> None:
         working = scene.values[0]
@@ -277,7 +278,6 @@ def test_a_stale_key_is_explained_and_its_name_stays_text(run: Run) -> None:
     run(script)
 
 
-@pytest.mark.slow
 def test_a_disputed_key_raises_an_alert_that_names_the_cause(run: Run) -> None:
     async def script(scene: Scene) -> None:
         assert await scene.alerts_after(25) == {"HourglassStreamKeyStale"}
@@ -357,7 +357,6 @@ def test_a_key_that_every_operator_drops_is_explained(run: Run) -> None:
     run(script, values=[{"BTC": 10**23, "PEPE": 1}] * 5)
 
 
-@pytest.mark.slow
 def test_a_closed_market_is_idle_until_its_sources_fail(run: Run) -> None:
     async def script(scene: Scene) -> None:
         await asyncio.sleep(3)

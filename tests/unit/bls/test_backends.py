@@ -23,6 +23,8 @@ from hourglass.bls.reference import bn128
 from hourglass.bls.signatures import SecretKey, sign, verify
 from hourglass.errors import ConfigError, PointError
 
+pytestmark = pytest.mark.slow
+
 scalars = st.integers(1, SUBGROUP_ORDER - 1)
 digests = st.binary(min_size=32, max_size=32)
 DIGEST = bytes(range(32))
@@ -91,7 +93,6 @@ def test_a_signature_verifies_and_every_change_of_it_does_not(backend: Backend) 
     assert not verify(G2_IDENTITY, DIGEST, G1_IDENTITY, backend)
 
 
-@pytest.mark.slow
 @settings(max_examples=200)
 @given(st.lists(scalars, min_size=1, max_size=5, unique=True), digests)
 def test_a_sum_of_signatures_verifies_under_the_sum_of_keys(values: list[int], digest: bytes) -> None:
