@@ -74,7 +74,8 @@ FROM runtime AS node
 # Serve health, metrics and status by default, since the container's owner controls access to the port. No host is set,
 # so the API listens on all addresses, including IPv6, which may be all that a pod has.
 ENV HOURGLASS_API='{"host": "", "port": 9000}'
-HEALTHCHECK --interval=10s --timeout=3s --start-period=30s CMD ["python3", "-IS", "/opt/hourglass/probe.py"]
+# The timeout covers the probe's own 5 s and its start, which takes seconds on a busy host.
+HEALTHCHECK --interval=10s --timeout=15s --start-period=30s CMD ["python3", "-IS", "/opt/hourglass/probe.py"]
 
 FROM node AS agent
 ENTRYPOINT ["tini", "--", "hourglass", "agent", "run"]

@@ -36,8 +36,8 @@ x-nats: &nats
   stop_grace_period: 130s
   healthcheck:
     test: ["CMD", "python3", "-IS", "/opt/hourglass/probe.py", "http://127.0.0.1:8222/healthz"]
-    interval: 5s
-    timeout: 6s
+    interval: 10s
+    timeout: 15s
     start_period: 30s
 
 x-agent: &agent
