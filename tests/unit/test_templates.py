@@ -114,6 +114,22 @@ def test_earlier_project_file_resolves_to_the_same_contracts_as_before(
     assert keccak(arguments).hex()[:16] == expected
 
 
+@pytest.mark.parametrize(
+    ("template", "file"),
+    [
+        ("price-oracle", "workflow.py"),
+        ("price-oracle", "markets.py"),
+        ("keeper", "workflow.py"),
+        ("security-monitor", "workflow.py"),
+        ("yield", "workflow.py"),
+    ],
+)
+def test_a_templates_stream_pays_only_for_storing_the_hash_of_its_result(template, file, tmp_path):
+    write_project(folder := tmp_path / "my-service", template)
+    phases = Outlines(folder).find(file).definition.phases
+    assert [phase.hash_only for phase in phases if phase.is_stream] == [True]
+
+
 def test_the_oracles_declared_feed_has_the_terms_and_the_stream_of_the_earlier_one(tmp_path: Path) -> None:
     write_project(new := tmp_path / "new" / "my-service", "price-oracle")
     write_earlier_project(earlier := tmp_path / "earlier" / "my-service", "price-oracle")

@@ -17,6 +17,7 @@ markets = Workflow("service-name-markets", operator_set=1, threshold="66.67%", h
     tolerance="1%",  # a tick has only the prices that two thirds of the stake observed this closely
     interval="1s",
     keep="latest",
+    stored="hash",
     timeout="1d2m",  # overlaps with the next daily execution, so that the stream has no gap
     max_keys=100,
 )

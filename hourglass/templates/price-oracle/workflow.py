@@ -38,6 +38,7 @@ async def my_price(ctx: Context, pair: str = "ETH-USD", wait_s: float = 2) -> De
     tolerance="1%",  # an operator signs only a price this near its own
     interval="6s",
     keep="latest",
+    stored="hash",  # saves gas: no contract reads the result from the state machine
     timeout="1d2m",  # overlaps with the next daily execution, so that the stream has no gap
     sign_definition=True,  # lets the feed ask its trust policy about each value
     deliver_when=moved_by("0.5%", or_older_than="1h"),  # only these updates cost gas
