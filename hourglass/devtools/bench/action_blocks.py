@@ -5,7 +5,7 @@ while no tick is due.
 """
 
 import asyncio
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from pathlib import Path
 from statistics import median_low
 from tempfile import TemporaryDirectory
@@ -17,7 +17,8 @@ from hourglass.chain.fees.gas_deposits import CONTRACT, GAS_DEPOSITS
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import open_silent_payer
-from hourglass.cli.local.project_network import start_project_network
+from hourglass.cli.local.project_network import run_project_network
+from hourglass.client import Client
 from hourglass.devtools.bench.gas_meter import FIRST_PHASE
 from hourglass.devtools.bench.monthly_gas import open_auction
 from hourglass.devtools.bench.template_service import cover_consumer
@@ -27,6 +28,7 @@ from hourglass.operations.project.templates import write_project
 from hourglass.project.contract_addresses import placeholder_address
 from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.story import LocalChain
+from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, BlockNumber, Tick
@@ -34,6 +36,8 @@ from hourglass.workflow.streams.series import TickSchedule, tick_schedule_of
 
 SLOT_S, POLL_S = 12, 0.05
 OPERATORS, ACTIONS, MAX_BLOCKS = 5, 6, 20
+PACE = {"gather_s": 2.0}
+"""Agents that share busy cores miss the default wait of 0.1 s, and each non-signer adds gas to the action."""
 
 
 async def measure() -> list[dict[str, int]]:
@@ -50,14 +54,22 @@ async def measure() -> list[dict[str, int]]:
     with TemporaryDirectory(prefix="hourglass-") as parent:
         write_project(folder := Path(parent) / "service", "keeper")
         async with (
-            start_project_network(folder, operators=OPERATORS, schedules=True) as network,
+            run_project_network(folder, OPERATORS, schedules=True, pace=PACE) as network,
             open_silent_payer(load_network(network.nodes.network_file)) as payer,
+            Client.from_network(network.nodes.network_file) as client,
         ):
-            chain, (stream,) = payer.chain, load_workflow(str(folder / "workflow.py")).compile().phases
+            keeper = load_workflow(str(folder / "workflow.py"))
+            chain, (stream,) = payer.chain, keeper.compile().phases
             await cover_consumer(payer, stream, await chain.aggregators())
             target = placeholder_address("Target")
             node, ticks = network.nodes.anvil, await _read_ticks(chain, stream)
-            counts = [await _count_blocks(node, network.chain, target, ticks) for _ in range(ACTIONS)]
+            counts = []
+            for _ in range(ACTIONS):
+                idle = ticks.due_time(Tick(ticks.tick_at(await node.block_timestamp() + SLOT_S) + 1))
+                await node.mine_at(idle)
+                # The aggregator waits for the signatures of only those operators that signed the previous tick.
+                await _wait_for_tick(client, keeper, idle)
+                counts.append(await _count_blocks(node, network.chain, target, idle, idle + ticks.interval_s))
             gas = await _read_paid_gas(chain)
     return [{"blocks from tick to effect": max(counts), "gas with real nodes": median_low(gas[1:])}]
 
@@ -77,16 +89,24 @@ async def _read_ticks(chain: EvmChain, stream: PhaseDefinition) -> TickSchedule:
     return tick_schedule_of(stream.metadata, view.started_at, view.deadline)
 
 
+async def _wait_for_tick(client: Client, keeper: Workflow, time: int) -> None:
+    async with (
+        asyncio.timeout(MAX_BLOCKS * SLOT_S),
+        aclosing(client.stream(keeper, keeper.phases[0])) as ticks,
+    ):
+        async for tick in ticks:
+            if tick.time.timestamp() >= time:
+                return
+
+
 async def _count_blocks(
-    node: DevelopmentChain, local: LocalChain, target: Address, ticks: TickSchedule
+    node: DevelopmentChain, local: LocalChain, target: Address, idle: int, due: int
 ) -> int:
-    """Make an upkeep due between two ticks. Return its block's distance from the block at the second tick's time."""
-    due = ticks.due_time(Tick(ticks.tick_at(await node.block_timestamp() + SLOT_S) + 2))
-    await node.mine_at(due - ticks.interval_s)
+    """Make an upkeep due between the ticks at `idle` and `due`. Return its distance from the block at `due`."""
     closed = await local.call(target, "closedCount()(uint256)")
     await open_auction(local, {"Target": target})
     await node.set_automine(False)
-    for time in range(due - ticks.interval_s + 2 * SLOT_S, due + 1, SLOT_S):
+    for time in range(idle + 2 * SLOT_S, due + 1, SLOT_S):
         await node.mine_at(time)
     for blocks in range(1, MAX_BLOCKS + 1):
         with suppress(TimeoutError):
