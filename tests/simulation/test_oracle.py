@@ -14,7 +14,7 @@ from agent.rules.checks import ChainSnapshot
 from hourglass.certificate.slots import ContractKind
 from hourglass.devtools.simulator import workloads
 from hourglass.devtools.simulator.adversary import aggregator
-from hourglass.devtools.simulator.network import SimulatedNetwork
+from hourglass.devtools.simulator.network import SimulatedNetwork, has_watch
 from hourglass.devtools.simulator.oracle.signatures import Oracle, Signed, signature_kind
 from hourglass.devtools.simulator.plan import NONE, FaultKind, Plan, choose_byzantine_aggregators
 from hourglass.devtools.simulator.simulate import run_scenario, simulate, wait_until_ended
@@ -106,6 +106,37 @@ def test_late_unfounded_and_conflicting_signatures_are_rejected(monkeypatch: pyt
     same_round, across_rounds = run_scenario(Plan(3, 1, 1, NONE), AGREE_THEN_ACT, script).violations
     assert "it has signed another digest in that slot" in same_round
     assert "it has signed another value under the same terms" in across_rounds
+
+
+def test_the_last_tick_of_a_completed_stream_is_accepted_only_until_the_next_read(monkeypatch):
+    """An agent signs ticks from its last read, so it may answer a late backup aggregator after the stream's end."""
+    judge, ticks = Oracle.check_and_record, []
+
+    def record(oracle, signed, journal_losses):
+        if signature_kind(signed) == "tick attestation":
+            ticks.append(signed)
+        judge(oracle, signed, journal_losses)
+
+    async def script(world):
+        def is_completed():
+            executions = world.ledger.latest_block.state.executions
+            return ticks and executions[ticks[0].slot.execution_id].phase(0).completed
+
+        for node in world.nodes:
+            node.start()
+        while not is_completed():
+            await asyncio.sleep(1)
+        *_, last = (tick for tick in ticks if tick.slot.execution_id == ticks[0].slot.execution_id)
+        oracle = world.checker.oracle
+        await asyncio.sleep(8)
+        assert oracle.check(last) is None
+        assert [name for name, false in variants(last) if oracle.check(false) is None] == []
+        await asyncio.sleep(16)  # the limit is 16 s and one interval of 6 s
+        assert oracle.check(last) == "the execution is not running"
+
+    monkeypatch.setattr(Oracle, "check_and_record", record)
+    plan = Plan(operators=1, aggregators=1, faults=frozenset({FaultKind.WORKLOADS}))
+    assert run_scenario(plan, next(filter(has_watch, range(1_000))), script).ok
 
 
 @pytest.mark.slow

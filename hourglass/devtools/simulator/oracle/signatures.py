@@ -62,7 +62,8 @@ operator.
 """
 STREAM_REREAD_S, MAX_STREAM_STATE_AGE_S = 16.0, 60.0
 """An operator reads a stream's state again after the first tick at which the state is 16 s old, and never uses it for
-more than 60 s. Meanwhile it may sign ticks of a stream that was cancelled or reorged (docs/developers/streams.md).
+more than 60 s. Meanwhile it may sign ticks of a stream that has ended or was reorged
+(docs/reference/stream-behaviour.md).
 """
 RECOVERY_S = 60.0
 """The grace period after an injected fault, in seconds. During this period, the affected operator's signatures get more
@@ -107,7 +108,7 @@ class AttemptParameters(NamedTuple):
     is_open: bool
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, repr=False)  # A failed assertion would spend minutes on printing every block.
 class Oracle:
     """Checks each honest signature when it is journaled or first published, independently of the agent's code."""
 
@@ -190,17 +191,16 @@ class Oracle:
         return _violation_unless_any_passes(check(signed, head) for head in heads)
 
     def _outdated_stream_heads(self, signed: Signed, now: float) -> Iterator[RecordedBlock]:
-        """Yield the older heads on which a stream's tick may be signed, though a reorg or an early end came later."""
+        """Yield the older heads on which a stream's tick may be signed, though a reorg or its end came later."""
         slot = signed.slot
         latest = self.history.ledger.latest_block.state.executions.get(slot.execution_id)
-        completed = None if latest is None else latest.phase(slot.phase_index).completed
-        has_ended_early = (latest is not None and latest.status is ExecutionStatus.CANCELLED) or (
-            completed is not None and decode_alarm(completed.result) is not None
+        has_ended = latest is not None and (
+            latest.status is ExecutionStatus.CANCELLED or latest.phase(slot.phase_index).completed is not None
         )
         for head in self.history.heads_since(now - MAX_STREAM_STATE_AGE_S) if slot.tick else ():
             interval_s = _stream_interval_s(head.mined.state, slot)
             is_recent = interval_s and head.head_until >= now - STREAM_REREAD_S - interval_s
-            if is_recent and (has_ended_early or self.history.is_reorged(head)):
+            if is_recent and (has_ended or self.history.is_reorged(head)):
                 yield head
 
     # ── Conflicts ─────────────────────────────────────────────────────────────────────────────────────
