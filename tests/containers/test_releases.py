@@ -118,23 +118,15 @@ class Network:
 
     def _logs(self) -> str:
         return "\n".join(
-            f"── {name}\n{host.logs(tail=15).decode()}" for name, host in self.containers.items()
+            f"── {name}, health: {host.attrs['State'].get('Health')}\n{host.logs(tail=15).decode()}"
+            for name, host in self.containers.items()
         )
 
-    def until_healthy(self, name: str) -> Awaitable[None]:
-        """Wait until Docker's health check of a container passes. A failure shows the latest checks."""
-        container = self.containers[name]
-
-        def health() -> Any:
+    def is_healthy(self) -> bool:
+        for container in self.containers.values():
             container.reload()
-            return container.attrs["State"]["Health"]
-
-        return eventually(
-            lambda: health()["Status"] == "healthy",
-            f"{name} to be healthy",
-            timeout_s=HOSTS_TIMEOUT_S,
-            details=lambda: f"{health()}\n{self._logs()}",
-        )
+        states = (container.attrs["State"] for container in self.containers.values())
+        return all(state["Health"]["Status"] == "healthy" for state in states if "Health" in state)
 
 
 @pytest.fixture
@@ -172,9 +164,7 @@ async def test_release_upgrade_and_rollback_overlap_streams_without_node_restart
     network: Network, tmp_path: Path, record_property: Callable[[str, object], None]
 ) -> None:
     network.write(1)
-    for name in NODES:
-        if name != "feed":  # the mock has no health check
-            await network.until_healthy(name)
+    await network.until("healthy nodes", network.is_healthy)
     assert_isolated(network)
     lifetimes = network.lifetimes()
     network.run_in("author", "hourglass", "trust", "/project")  # the mounted files belong to the host's user
