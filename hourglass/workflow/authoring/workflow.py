@@ -70,7 +70,7 @@ class Workflow(ContinuousPhases, ConditionalPhases):
       continues without a result, and a phase or phase name starts that phase as a fallback.
     - `stored`: "bytes" or "hash". With "hash", the state machine stores only the hash of a result longer than 32 bytes,
       which saves gas, but contracts cannot read the result from it. Operators, later phases, clients and consumers
-      still receive the full result. Defaults to "hash" with `deliver_to`, and otherwise to "bytes".
+      still receive the full result. Defaults to "hash" with `deliver_to` or `until`, and otherwise to "bytes".
     - `deliver_to`: the consumer contract to call with the result, once per execution. Pass an address, a `Consumer` to
       set the gas limit or destination chain, or a list with one entry per chain.
     - `name`: the phase's name. Defaults to the handler's name.
