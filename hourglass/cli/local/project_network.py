@@ -101,21 +101,6 @@ async def start_project_network(
     Raises:
         ConfigError: The project does not compile, deploy or load, or an argument is invalid.
     """
-    async with run_project_network(folder, operators, secrets, http, schedules=schedules, pace={}) as running:
-        yield running
-
-
-@asynccontextmanager
-async def run_project_network(
-    folder: Path,
-    operators: int,
-    secrets: Mapping[str, str] | None = None,
-    http: MockHttp | None = None,
-    *,
-    schedules: bool,
-    pace: Mapping[str, float],
-) -> AsyncIterator[ProjectNetwork]:
-    """Run the network of `start_project_network`, with overrides of the aggregator's `pace` settings."""
     if not 1 <= operators <= MAX_OPERATORS:
         raise invalid_config_error(
             f"`operators` is {operators}, but a local network has 1 to {MAX_OPERATORS}."
@@ -136,7 +121,6 @@ async def run_project_network(
         plan = network_plan(
             url, project.specs, operators, {}, required_stake=required_stake_of(workflows, settings)
         )
-        plan = replace(plan, pace={**plan.pace, **pace})
         plan = with_access(plan, declared, settings.dev, secrets or {}, mocks)
         if settings.dev.sandbox:
             plan = await with_sandbox(plan, folder, warnings.warn)

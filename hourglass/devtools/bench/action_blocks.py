@@ -17,7 +17,7 @@ from hourglass.chain.fees.gas_deposits import CONTRACT, GAS_DEPOSITS
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import open_silent_payer
-from hourglass.cli.local.project_network import run_project_network
+from hourglass.cli.local.project_network import start_project_network
 from hourglass.client import Client
 from hourglass.devtools.bench.gas_meter import FIRST_PHASE
 from hourglass.devtools.bench.monthly_gas import open_auction
@@ -36,8 +36,6 @@ from hourglass.workflow.streams.series import TickSchedule, tick_schedule_of
 
 SLOT_S, POLL_S = 12, 0.05
 OPERATORS, ACTIONS, MAX_BLOCKS = 5, 6, 20
-PACE = {"gather_s": 2.0}
-"""Agents that share busy cores miss the default wait of 0.1 s, and each non-signer adds gas to the action."""
 
 
 async def measure() -> list[dict[str, int]]:
@@ -54,7 +52,7 @@ async def measure() -> list[dict[str, int]]:
     with TemporaryDirectory(prefix="hourglass-") as parent:
         write_project(folder := Path(parent) / "service", "keeper")
         async with (
-            run_project_network(folder, OPERATORS, schedules=True, pace=PACE) as network,
+            start_project_network(folder, OPERATORS, schedules=True) as network,
             open_silent_payer(load_network(network.nodes.network_file)) as payer,
             Client.from_network(network.nodes.network_file) as client,
         ):
