@@ -6,6 +6,7 @@ from copy import copy
 from dataclasses import dataclass, replace
 
 from hourglass.bls.signatures import default_backend
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
 from hourglass.chain.port import ChainLog
 from hourglass.common.keccak import keccak
@@ -23,6 +24,7 @@ from life.launch import BLOCK_S, OPERATOR_SET, STALENESS_S
 STATE_BLOCKS = 128
 """The number of recent blocks whose state go-ethereum keeps by default."""
 ROUND_TRIP_S = 0.08
+REIMBURSED = parse_event_signature("Reimbursed(address indexed, address indexed, address indexed, uint256)")
 
 
 def now() -> float:
@@ -139,11 +141,17 @@ class Chain:
                 )
 
     def _credit_reimbursements(self):
-        """Show the gas deposit's payments in receipts, as its event does, because nodes' budgets count net costs."""
+        """Show the gas deposit's payments in receipts, for the nodes' budgets, and in logs, for the console."""
         block = self.ledger.latest_block
         for sent, receipt in zip(block.transactions, block.receipts, strict=True):
             if receipt.succeeded and getattr(sent.call, "to", None) == GAS_DEPOSITS:
                 self.ledger._receipts[sent.tx_hash] = replace(receipt, credited_wei=receipt.cost_wei)
+                _, (sponsor, target, _) = load_contract("GasDeposits").decode_call(sent.call.data)
+                wei = block.state.models[GAS_DEPOSITS].update_gas * receipt.cost_wei // receipt.gas_used
+                topics, data = REIMBURSED.encode_log((sponsor, target, sent.sender, wei))
+                tx_hash = keccak(block.header.hash + target)  # that of the target's own log
+                log = ChainLog(block.header.number, GAS_DEPOSITS, tuple(topics), data, tx_hash)
+                self._amend_head(logs=(*self.ledger.latest_block.logs, log))
 
     def _amend_head(self, **changes):
         self.ledger._blocks[-1] = replace(self.ledger.latest_block, **changes)
