@@ -420,10 +420,19 @@ class DeploymentScript:
 
     async def _send_and_confirm(self, steps: Sequence[tuple[str, str]]) -> None:
         sent = [(name, raw, await self.chain.request("eth_sendRawTransaction", raw)) for name, raw in steps]
-        async with asyncio.timeout(RECEIPT_TIMEOUT_S):
-            for name, raw, tx_hash in sent:
-                if (await self._wait_for_receipt(raw, tx_hash))["status"] != "0x1":
-                    raise ChainError(Reason.TRANSACTION_REVERTED, f"{name} ({tx_hash}) failed.")
+        deadline = asyncio.get_running_loop().time() + RECEIPT_TIMEOUT_S
+        for name, raw, tx_hash in sent:
+            try:
+                async with asyncio.timeout_at(deadline):
+                    receipt = await self._wait_for_receipt(raw, tx_hash)
+            except TimeoutError:
+                raise ChainError(
+                    Reason.TRANSACTION_FAILED,
+                    f"{name} ({tx_hash}) was not mined within {RECEIPT_TIMEOUT_S:g} s. "
+                    "Check that the local chain mines blocks.",
+                ) from None
+            if receipt["status"] != "0x1":
+                raise ChainError(Reason.TRANSACTION_REVERTED, f"{name} ({tx_hash}) failed.")
 
     async def _wait_for_receipt(self, raw: str, tx_hash: str) -> dict[str, str]:
         clock = asyncio.get_running_loop().time

@@ -196,6 +196,19 @@ async def test_a_rehearsal_waits_for_blocks_and_confirmations_and_still_transpor
 
 
 @pytest.mark.processes
+async def test_a_rehearsal_retries_a_table_whose_receipt_is_late(launch, monkeypatch):
+    await launch.apply("owner")
+    announced = asyncio.Queue()
+    async with asyncio.TaskGroup() as tasks:
+        with monkeypatch.context() as late:
+            late.setattr("hourglass.localnet.deployment.RECEIPT_TIMEOUT_S", 0)
+            running = tasks.create_task(launch.rehearsal.keep_running(announced.put_nowait, block_s=0))
+            assert "was not mined within 0 s" in await announced.get()
+        assert (await announced.get()).startswith("Transported")
+        running.cancel()
+
+
+@pytest.mark.processes
 async def test_the_weakest_way_to_act_as_an_account_counts(launch: Launch) -> None:
     safe, lone, extended = [await RealSafe.deploy(launch.source) for _ in range(3)]
     await lone.execute([(lone.address, 0, published("Safe").encode_call("changeThreshold", 1))])

@@ -123,9 +123,8 @@ class SepoliaReader(Reader):
 
     async def _set_up_machines(self) -> None:
         self.rehearsal = await self.stack.enter_async_context(start_rehearsal(CHAIN_ID))
-        mining = asyncio.create_task(self.rehearsal.keep_running(_show, block_s=0))
-        self.stack.push_async_callback(asyncio.wait, [mining])
-        self.stack.callback(mining.cancel)
+        tasks = await self.stack.enter_async_context(asyncio.TaskGroup())
+        self.stack.callback(tasks.create_task(self.rehearsal.keep_running(_show, block_s=0)).cancel)
         self.values[""] = {"RPC_URL": self.chain.rpc_url, "HOST": "127.0.0.1"}
 
         def open_terminal(number: int) -> Terminal:
@@ -161,7 +160,8 @@ class SepoliaReader(Reader):
             await self._create_account(terminal, line, await self.run(terminal, words))
             # Each later command would spend a second on opening the keystore.
             if (keystore := terminal.cwd / words[3]).name != "aggregator.json":
-                keystore.write_text(load_account(KeyConfig(file=keystore)).secret.hex())
+                account = await asyncio.to_thread(load_account, KeyConfig(file=keystore))
+                keystore.write_text(account.secret.hex())
         else:
             output = await (self._join if "--allocate" in words else self.run)(terminal, words)
             for name in re.findall(r"\$(\w+)", line.partition("# prints")[2]):
