@@ -52,7 +52,7 @@ async def measure() -> list[dict[str, int]]:
     with TemporaryDirectory(prefix="hourglass-") as parent:
         write_project(folder := Path(parent) / "service", "keeper")
         async with (
-            start_project_network(folder, OPERATORS, schedules=True) as network,
+            start_project_network(folder, operators=OPERATORS, schedules=True) as network,
             open_silent_payer(load_network(network.nodes.network_file)) as payer,
             Client.from_network(network.nodes.network_file) as client,
         ):
