@@ -139,6 +139,6 @@ async def test_collector_outage_blocks_no_execution_and_each_node_warns_once() -
 
 @pytest.mark.processes
 def test_nodes_without_tracing_do_not_import_opentelemetry() -> None:
-    code = "import sys, agent.node, aggregator.node; print(*(one for one in sys.modules if 'opentelemetry' in one))"
+    code = "import sys, agent.node, aggregator.node; print(*(name for name in sys.modules if 'opentelemetry' in name))"
     run = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert run.stdout.strip() == ""

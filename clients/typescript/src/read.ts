@@ -311,7 +311,7 @@ function missingKeyWait(
     held.add(value);
     await sleep(MISSING_KEY_GRACE_MS);
     held.delete(value);
-    const rivals = [...held].filter((one) => canReplace(one, value));
+    const rivals = [...held].filter((rival) => canReplace(rival, value));
     return rivals.reduce((best, one) => (one.values.size > best.values.size ? one : best), value);
   };
 }

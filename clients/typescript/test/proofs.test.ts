@@ -18,7 +18,7 @@ import { cases, find, sourceOf, tables, trees } from "./vectors.js";
 
 test("trees have the vectors' IDs and roots", () => {
   for (const { root, values } of trees) {
-    const leaves = values.map((one) => ({ ...one, value: BigInt(one.value), confidence: BigInt(one.confidence) }));
+    const leaves = values.map((row) => ({ ...row, value: BigInt(row.value), confidence: BigInt(row.confidence) }));
     assert.equal(rootOfLeaves(leaves.reverse()), root);
     for (const leaf of leaves) assert.deepEqual([keyId(leaf.key), rootOfPath(leaf, leaf.path)], [leaf.id, root]);
   }
@@ -33,15 +33,19 @@ test("an ID is the same key with and without 0x", () => {
   assert.notEqual(keyId("btc/usd"), keyId("BTC/USD"));
 });
 
-for (const one of cases) {
-  test(`vector: ${one.name}`, () => {
-    const [proof, source, table] = [decodeProof(one.proof, one.curve), sourceOf(one.curve), tables[one.curve]];
+for (const vector of cases) {
+  test(`vector: ${vector.name}`, () => {
+    const [proof, source, table] = [
+      decodeProof(vector.proof, vector.curve),
+      sourceOf(vector.curve),
+      tables[vector.curve],
+    ];
     assert.deepEqual(
       [proof.tag, encodeProof(proof), messageHash(proof, source)],
-      [one.format, one.proof, one.message_hash],
+      [vector.format, vector.proof, vector.message_hash],
     );
-    assert.deepEqual(signedWeights(proof.header.certificate, table), [BigInt(one.signed_stake)]);
-    if (one.has_quorum) verifyProof(proof, source, table);
+    assert.deepEqual(signedWeights(proof.header.certificate, table), [BigInt(vector.signed_stake)]);
+    if (vector.has_quorum) verifyProof(proof, source, table);
     else assert.throws(() => verifyProof(proof, source, table), { code: "too_little_stake" });
   });
 }

@@ -200,7 +200,7 @@ test("a certificate whose non-signers share one long path is refused", () => {
 });
 
 test("all keys are checked against the root, and a past value against the time asked for", async (context) => {
-  const all = Object.fromEntries(trees.at(-1)?.values.map((one) => [one.key, one]) ?? []);
+  const all = Object.fromEntries(trees.at(-1)?.values.map((leaf) => [leaf.key, leaf]) ?? []);
   const serving = (values: unknown) => aggregator(context, (_, response) => response.end(json(good.proof, values)));
   const [honest, lying] = [await serving(all), await serving({ ...all, zero: { value: "1", confidence: "0" } })];
   const verifier = verifierWith();

@@ -50,12 +50,12 @@ func (m *mined) trace() map[string]any {
 func (b *block) answer(withTransactions bool) map[string]any {
 	found := fields(b.header)
 	txs, used := []any{}, uint64(0)
-	for _, one := range b.txs {
-		used += one.receipt.GasUsed
+	for _, done := range b.txs {
+		used += done.receipt.GasUsed
 		if withTransactions {
-			txs = append(txs, one.transaction())
+			txs = append(txs, done.transaction())
 		} else {
-			txs = append(txs, one.tx.Hash())
+			txs = append(txs, done.tx.Hash())
 		}
 	}
 	found["hash"], found["transactions"], found["gasUsed"] = b.hash, txs, hexutil.Uint64(used)
@@ -87,13 +87,13 @@ type filter struct {
 	Topics             []json.RawMessage
 }
 
-func (f *filter) matches(one *types.Log) bool {
-	if from := oneOrMany(f.Address); len(from) != 0 && !slices.Contains(from, strings.ToLower(one.Address.Hex())) {
+func (f *filter) matches(log *types.Log) bool {
+	if from := oneOrMany(f.Address); len(from) != 0 && !slices.Contains(from, strings.ToLower(log.Address.Hex())) {
 		return false
 	}
 	for index, wanted := range f.Topics {
 		topics := oneOrMany(wanted)
-		if len(topics) != 0 && (index >= len(one.Topics) || !slices.Contains(topics, one.Topics[index].Hex())) {
+		if len(topics) != 0 && (index >= len(log.Topics) || !slices.Contains(topics, log.Topics[index].Hex())) {
 			return false
 		}
 	}
@@ -115,9 +115,9 @@ func (c *chain) logs(raw json.RawMessage) (any, error) {
 			continue
 		}
 		for _, done := range c.blocks[number].txs {
-			for _, one := range done.receipt.Logs {
-				if asked.matches(one) {
-					found = append(found, one)
+			for _, log := range done.receipt.Logs {
+				if asked.matches(log) {
+					found = append(found, log)
 				}
 			}
 		}

@@ -110,8 +110,8 @@ func (c *chain) accessList(a *arguments) (any, error) {
 		excluded[*a.To] = struct{}{}
 	}
 	header := c.head().header
-	for _, one := range vm.ActivePrecompiles(c.config.Rules(header.Number, true, header.Time)) {
-		excluded[one] = struct{}{}
+	for _, precompile := range vm.ActivePrecompiles(c.config.Rules(header.Number, true, header.Time)) {
+		excluded[precompile] = struct{}{}
 	}
 	before := logger.NewAccessListTracer(nil, excluded)
 	for {
@@ -163,9 +163,9 @@ func (c *chain) simulate(raw json.RawMessage) (any, error) {
 		return nil, err
 	}
 	on, blocks := c.state.Copy(), []any{}
-	for _, one := range asked.BlockStateCalls {
+	for _, planned := range asked.BlockStateCalls {
 		left, outcomes := min(c.gasLimit, uint64(callGasCap)), []any{}
-		for _, call := range one.Calls {
+		for _, call := range planned.Calls {
 			result, err := c.run(on, call.message(left).SkipExecutionGasCapCheck(), nil)
 			if err != nil {
 				return nil, err

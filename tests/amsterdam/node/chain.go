@@ -117,9 +117,9 @@ func (c *chain) GetHeaderByHash(hash common.Hash) *types.Header {
 func (c *chain) head() *block { return c.blocks[len(c.blocks)-1] }
 
 func (c *chain) blockByHash(hash common.Hash) *block {
-	for _, one := range slices.Backward(c.blocks) {
-		if one.hash == hash {
-			return one
+	for _, candidate := range slices.Backward(c.blocks) {
+		if candidate.hash == hash {
+			return candidate
 		}
 	}
 	return nil
@@ -243,8 +243,8 @@ func (c *chain) revertTo(number uint64) bool {
 		return false
 	}
 	kept := c.snapshots[number-1]
-	for _, one := range c.blocks[kept.blocks:] {
-		for _, done := range one.txs {
+	for _, dropped := range c.blocks[kept.blocks:] {
+		for _, done := range dropped.txs {
 			delete(c.byHash, done.tx.Hash())
 		}
 	}

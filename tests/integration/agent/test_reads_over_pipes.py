@@ -34,7 +34,7 @@ TOKEN, DOWN = "{TOKEN}", "{DOWN}"
 async def reads(ctx: Context) -> list[int]:
     chain = ctx.chain
     (moved,) = await chain.events(TOKEN, "Moved(uint256)", since=5)
-    doubled = [chain.call(TOKEN, "double(uint256)(uint256)", one) for one in range(50)]
+    doubled = [chain.call(TOKEN, "double(uint256)(uint256)", number) for number in range(50)]
     return [chain.block, chain.time, *moved.args(), await chain.balance(TOKEN), sum(await asyncio.gather(*doubled))]
 
 async def in_spite(ctx: Context) -> int:

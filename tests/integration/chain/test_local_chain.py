@@ -32,7 +32,7 @@ OPERATOR = Address(b"\x01" * 20)
 AGGREGATOR = Address(b"\x0a" * 20)
 NPM = """
 import json, pathlib
-(name, package), = [one for one in json.load(open("package-lock.json"))["packages"].items() if one[0]]
+(name, package), = [item for item in json.load(open("package-lock.json"))["packages"].items() if item[0]]
 binary = pathlib.Path(name, "bin", "anvil")
 binary.parent.mkdir(parents=True)
 binary.write_text(package["integrity"])
