@@ -37,6 +37,7 @@ from hourglass.chain.config import ChainConfig
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.loop_time import loop_time
 from hourglass.cli.common.log_setup import set_up_logs
+from hourglass.cli.common.screen import print_note
 from hourglass.cli.nodes.aggregator import open_contracts
 from hourglass.devtools.bench.distant_network import BLOCK_S
 from hourglass.devtools.bench.template_service import DEPOSIT_WEI, FEES, create_schedule
@@ -69,6 +70,7 @@ STATE_BLOCKS = 128
 """The history of a pruned node. With every block's state, 500 monitors would take over 50 GB of disk."""
 BLOCK_GAS = 10**9
 TIMEOUT_S = 120
+PROGRESS_STEP = 10
 
 
 async def measure(counts: Sequence[int], hours: int) -> list[dict[str, Any]]:
@@ -94,10 +96,13 @@ async def _measure(count: int, seconds: int) -> dict[str, Any]:
             sender = ReportingSender.from_config(chain, deployed.admin, config)
             payer = Payer(NetworkConfig(chain=config), chain, sender)
             with temporary_folder() as folder:
-                workflows = [
-                    await _deploy_monitor(folder / f"monitor-{number}", payer, deployed.deliveries)
-                    for number in range(count)
-                ]
+                workflows = []
+                for number in range(count):
+                    if number % PROGRESS_STEP == 0:
+                        print_note(f"Deploying monitor {number + 1} of {count} …")
+                    project = folder / f"monitor-{number}"
+                    workflows.append(await _deploy_monitor(project, payer, deployed.deliveries))
+            print_note("Counting the aggregator's requests …")
             await anvil.set_automine(False)
             await anvil.request("evm_setBlockGasLimit", hex(BLOCK_GAS))
             with closing(HTTPConnection(urlsplit(anvil.rpc_url).netloc, timeout=TIMEOUT_S)) as connection:
