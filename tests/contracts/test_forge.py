@@ -12,7 +12,7 @@ from hourglass.runtime.process_group import child_process_group
 CONTRACTS = Path(__file__).parents[2] / "contracts"
 pytestmark = [
     pytest.mark.processes,
-    pytest.mark.timeout(400),
+    pytest.mark.timeout(max(400, share(900))),  # All cases take over 10 minutes of CPU.
 ]  # The first build on a fresh machine, with the other tests beside it.
 
 

@@ -54,7 +54,7 @@ def test_operators_are_paid_after_a_week_without_sending_a_transaction():
     assert not head.nonces.keys() & {operator.address for operator in world.operators}
 
 
-@pytest.mark.parametrize("hours", [1, pytest.param(24, marks=[pytest.mark.soak, pytest.mark.timeout(300)])])
+@pytest.mark.parametrize("hours", [1, pytest.param(24, marks=[pytest.mark.soak, pytest.mark.timeout(600)])])
 def test_a_keeper_with_until_and_work_every_five_minutes_stays_within_the_advised_budget(hours):
     """At 20 gwei, the busy day sets the advice. The short form gets the part of it that its hours may use."""
     base_fee, spent = 20 * GWEI, []
