@@ -144,10 +144,11 @@ class Author:
             yield oracle.GAS_ABOVE_CAP
         gas = state.models.get(GAS_DEPOSITS)
         if gas:
-            gas_today = sum(wei for (day, _), wei in gas.spent.items() if day == today)
+            # A crash also draws on the reserve, and still counts in the forecast after midnight.
+            busiest = max(gas.paid_on(today), gas.paid_on(today - 1))
             # A keeper's deposit is little more than its daily limit, below which one expensive day can empty it.
             limit = gas.per_day * (self.world.service.forwarder is not None)
-            if gas.unreserved < max((self.split.gas.deposit - gas.reserve) // 2, 3 * gas_today, limit):
+            if gas.unreserved < max((self.split.gas.deposit - gas.reserve) // 2, 3 * busiest, limit):
                 yield oracle.DEPOSIT_LOW
 
     async def _top_up_later(self, account, time):

@@ -141,6 +141,10 @@ class GasDeposit:
     def reserve_left(self, now):
         return min(self.balance, self.reserve - self.reserve_used * (self.reserve_used_on == now // DAY))
 
+    def paid_on(self, day):
+        from_reserve = self.reserve_used * (self.reserve_used_on == day)
+        return from_reserve + sum(self.spent.get((day, each), 0) for each in self.relayers)
+
     def available(self, now, relayer=None):
         today = sum(self.spent.get((now // DAY, each), 0) for each in self.relayers)
         left = min(self.unreserved, self.per_day - today)
