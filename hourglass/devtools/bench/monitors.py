@@ -13,7 +13,6 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-import aiohttp
 import yaml
 
 from hourglass.bus.config import BusConfig
@@ -21,10 +20,17 @@ from hourglass.bus.nats import NatsBus
 from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.quorum_limits import DAY_S
 from hourglass.cli.common.arguments import require_latest_workflow
+from hourglass.cli.common.screen import print_note
 from hourglass.devtools.bench.endpoint_proxy import EndpointProxy, endpoint_proxy
 from hourglass.devtools.bench.network import start_bench_network
 from hourglass.devtools.bench.overhead import cpu_ms
 from hourglass.devtools.bench.stream import sync_chain_clock
+from hourglass.devtools.bench.stream_samples import (
+    count_due_ticks,
+    describe_missed_ticks,
+    fetch_samples,
+    stream_payload,
+)
 from hourglass.devtools.bench.throughput import send
 from hourglass.localnet.local_network import LocalNetwork, LocalNode
 from hourglass.operations.payer import Payer
@@ -78,14 +84,6 @@ async def measure(
     return [{"": label} | {title: cells[label] for title, cells in columns.items()} for label in labels]
 
 
-def count_missed_ticks(latest: dict[str, Any] | None, due: int, now: float, interval_s: int) -> int:
-    """Return how many of a stream's `due` ticks have no value. The tick whose window is open at `now` is not missed."""
-    if latest is None:
-        return max(0, due - 1)
-    overdue = max(0, int(now - latest["time"]) // interval_s - 1)
-    return int(latest["tick"] - latest["count"]) + overdue
-
-
 @dataclass(slots=True)
 class _Bench:
     network: LocalNetwork
@@ -98,6 +96,7 @@ class _Bench:
 
     async def measure(self, number: int, seconds: int) -> dict[str, object]:
         """Add monitors until `number` are running, and measure them for a whole number of intervals."""
+        print_note(f"Measuring monitors: {number:,} …")
         await self._start_monitors(number)
         await asyncio.sleep(self.started_at[-1] + WARM_UP_TICKS * self.interval_s - time.time())
         ticks = max(1, seconds // self.interval_s)
@@ -108,7 +107,9 @@ class _Bench:
         used = self._cpu_ms() - used
         self.proxies["agent"].request_counts.pop(HANDLER_METHOD, None)
         requests = {role: proxy.request_counts.total() for role, proxy in self.proxies.items()}
-        cells: dict[str, object] = {"missed ticks since the start": await self._describe_missed_ticks()}
+        samples = await fetch_samples(self.network.api_url, self.workflow, len(self.started_at))
+        missed = describe_missed_ticks(samples, self.started_at, self.interval_s)
+        cells: dict[str, object] = {"missed ticks since the start": missed}
         for role, nodes in _nodes_by_role(self.network).items():
             cells[f"{role}: CPU (% of a core)"] = round(used[role] / seconds / 10, 1)
             cells[f"{role}: CPU per tick (ms)"] = round(used[role] / ticks / number, 2)
@@ -119,16 +120,18 @@ class _Bench:
             requests["aggregator"]
         )
         stored_mib = await self._stored_bytes() / MIB
+        due = sum(count_due_ticks(start, time.time(), self.interval_s) for start in self.started_at)
         return cells | {
             "bus: stored (MiB)": round(stored_mib, 1),
-            "bus: stored per tick (KiB)": round(1_024 * stored_mib / sum(self._due_ticks(time.time())), 1),
+            "bus: stored per tick (KiB)": round(1_024 * stored_mib / due, 1),
         }
 
     async def _start_monitors(self, number: int) -> None:
         chain, new = self.payer.chain, range(len(self.started_at), number)
         addresses = {"account": str(self.payer.address), "state_machine": str(chain.state_machine)}
         sent = [
-            await send(chain.rpc, addresses, ExecuteWorkflow(self.workflow, b"%d" % index)) for index in new
+            await send(chain.rpc, addresses, ExecuteWorkflow(self.workflow, stream_payload(index)))
+            for index in new
         ]
         timestamps: dict[str, int] = {}
         for transaction in sent:
@@ -138,20 +141,6 @@ class _Bench:
                 block = await chain.rpc.request("eth_getBlockByNumber", height, False)
                 timestamps[height] = int(block["timestamp"], 16)
             self.started_at.append(timestamps[height])
-
-    def _due_ticks(self, now: float) -> list[int]:
-        return [int(now - started_at) // self.interval_s + 1 for started_at in self.started_at]
-
-    async def _describe_missed_ticks(self) -> str:
-        now, missed = time.time(), 0
-        due_ticks = self._due_ticks(now)
-        async with aiohttp.ClientSession() as session:
-            for index, due in enumerate(due_ticks):
-                url = f"{self.network.api_url}/streams/0x{self.workflow.hex()}/latest"
-                async with session.get(url, params={"payload": "0x" + (b"%d" % index).hex()}) as response:
-                    latest = await response.json() if response.ok else None
-                missed += count_missed_ticks(latest, due, now, self.interval_s)
-        return f"{missed:,} of {sum(due_ticks):,}"
 
     def _cpu_ms(self) -> Counter[str]:
         """Return the mean CPU time that a node of each role has used so far."""

@@ -4,22 +4,23 @@ For comparison, it also measures the CPU time of certifying each value in a sepa
 """
 
 import asyncio
-import json
 import statistics
 import time
-from collections.abc import AsyncIterator
-from contextlib import aclosing, asynccontextmanager
+from collections.abc import AsyncGenerator, AsyncIterator
+from contextlib import aclosing, asynccontextmanager, suppress
 from dataclasses import dataclass
 from typing import Any
 
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.cli.common.arguments import require_latest_workflow
+from hourglass.cli.common.screen import print_note
 from hourglass.cli.workflow.executing import start_execution
 from hourglass.client.execution import wait_until_ended
 from hourglass.common.keccak import keccak
 from hourglass.devtools.bench import stream_memory, stream_readers
 from hourglass.devtools.bench.network import start_bench_network
 from hourglass.devtools.bench.overhead import cpu_ms
+from hourglass.devtools.bench.stream_samples import Sample, count_ticks_between, fetch_samples, stream_payload
 from hourglass.extensions.delivery.contracts.stream_feed import build_update_call
 from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.local_network import LocalNetwork
@@ -29,7 +30,6 @@ from hourglass.operations.feeds.verifiers import find_verifier
 from hourglass.operations.payer import Payer
 from hourglass.operations.streaming import verified_proofs
 from hourglass.records.sources import Sources
-from hourglass.runtime.http_fetch import Request, fetch
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, PhaseIndex
 from hourglass.workflow.streams.keyed.keys import parse_chosen_keys
@@ -80,6 +80,9 @@ async def measure(streams: list[int], seconds: int, block_s: int, operators: int
     async with _start_bench("ticker", WORKFLOW, operators, block_s) as bench:
         await sync_chain_clock(bench.network.anvil, block_s)
         rows = [await bench.measure_streams(number, seconds) for number in sorted(streams)]
+    # The gas needs ticks that every operator signs, which an overloaded network does not produce.
+    async with _start_bench("ticker", WORKFLOW, operators, 0) as bench:
+        await sync_chain_clock(bench.network.anvil, 0)
         rows += await bench.measure_feed_updates()
     async with _start_bench("single", WORKFLOW, operators, 0) as bench:
         return rows + [await bench.measure_phases(number) for number in sorted(streams)]
@@ -108,7 +111,7 @@ async def measure_readers(
         await sync_chain_clock(bench.network.anvil, block_s)
         bench.keys = keys
         alone = await bench.measure_streams(1, seconds)
-        path = f"/streams/{bench.payer.address}/bench-keyed/events?payload=0x{_stream_payload(0).hex()}"
+        path = f"/streams/{bench.payer.address}/bench-keyed/events?payload=0x{stream_payload(0).hex()}"
         names = [f"T{number:04}/USD" for number in range(keys)]
         async with stream_readers.subscribed(port, path, names, readers) as results:
             crowded = await bench.measure_streams(1, seconds)
@@ -168,6 +171,20 @@ async def sync_chain_clock(anvil: Anvil, block_s: int) -> None:
         await anvil.set_automine(True)
 
 
+async def measure_proof_latencies(proofs: AsyncGenerator[Any, None], seconds: int) -> list[float]:
+    """Return the latency from each value's timestamp to its verified proof, in milliseconds of system time.
+
+    The measurement ends after `seconds`, even if the stream has stalled.
+    """
+    latencies_ms = []
+    with suppress(TimeoutError):
+        async with aclosing(proofs), asyncio.timeout(seconds):
+            async for proof in proofs:
+                # A comprehension would lose its items at the timeout.
+                latencies_ms.append(1_000 * (time.time() - proof.signed.time))  # noqa: PERF401
+    return latencies_ms[1:]  # The first value is older than the subscription.
+
+
 @dataclass(slots=True)
 class _Bench:
     network: LocalNetwork
@@ -179,24 +196,20 @@ class _Bench:
     updated_at: int = 0
     """Timestamp of the feed's latest value."""
 
-    async def measure_streams(self, number: int, seconds: int) -> dict[str, Any]:
-        """Measure `number` concurrent streams while a client follows the first stream."""
-        new = range(self.started, number)
-        await asyncio.gather(
-            *(
-                start_execution(self.payer, self.registered.definition.name, _stream_payload(stream))
-                for stream in new
-            )
-        )
+    async def start_streams(self, number: int) -> None:
+        """Add streams until `number` are running, and let them warm up."""
+        name, new = self.registered.definition.name, range(self.started, number)
+        await asyncio.gather(*(start_execution(self.payer, name, stream_payload(stream)) for stream in new))
         self.started = max(self.started, number)
         await asyncio.sleep(WARM_UP_S)
-        before, used = await self._fetch_all_latest_values(), self._cpu_ms()
-        latencies_ms = await self._measure_proof_latencies(seconds)
-        after = await self._fetch_all_latest_values()
-        due = sum(later["time"] - earlier["time"] for earlier, later in zip(before, after, strict=True))
-        certified = sum(
-            later["count"] - earlier["count"] for earlier, later in zip(before, after, strict=True)
-        )
+
+    async def measure_streams(self, number: int, seconds: int) -> dict[str, Any]:
+        """Measure `number` concurrent streams while a client follows the first stream."""
+        print_note(f"Measuring streams: {number:,} …")
+        await self.start_streams(number)
+        before, used = await self._fetch_samples(), self._cpu_ms()
+        latencies_ms = await measure_proof_latencies(self._iter_verified_proofs(), seconds)
+        certified, due = count_ticks_between(before, await self._fetch_samples())
         return _build_result_row(
             f"{number} stream{'s' if number > 1 else ''}, one value a second",
             **_latency_cells(latencies_ms),
@@ -206,6 +219,7 @@ class _Bench:
 
     async def measure_phases(self, number: int) -> dict[str, Any]:
         """Measure `number` concurrent executions of one COORDINATION phase, started at most once per second."""
+        print_note(f"Measuring concurrent phases: {number:,} …")
         connection = Connection(self.payer.chain, None, SAMPLE_S)
 
         async def execute() -> None:
@@ -226,46 +240,28 @@ class _Bench:
         }
 
     def _cpu_ms_per_value_since(self, before: dict[str, float], values: int) -> dict[str, float]:
-        """Return the mean CPU time per value of an agent and of an aggregator since `before`."""
+        """Return the mean CPU time per value of an agent and of an aggregator since `before`, if there are values."""
+        if not values:
+            return {}
         digits = 4 if self.keys else 1
-        return {
-            kind: round((now - before[kind]) / max(1, values), digits) for kind, now in self._cpu_ms().items()
-        }
-
-    async def _measure_proof_latencies(self, seconds: int) -> list[float]:
-        """Return the latency from each value's timestamp to its verified proof, in milliseconds of system time."""
-        latencies_ms, until = [], time.monotonic() + seconds
-        async with aclosing(self._iter_verified_proofs()) as proven:
-            async for proof in proven:
-                latencies_ms.append(1_000 * (time.time() - proof.signed.time))
-                if time.monotonic() > until:
-                    break
-        return latencies_ms[1:]
+        return {kind: round((now - before[kind]) / values, digits) for kind, now in self._cpu_ms().items()}
 
     def _iter_verified_proofs(self) -> Any:
         sources = Sources(self.payer.network.aggregators)
         connection = Connection(self.payer.chain, None, SAMPLE_S, sources=sources)
         keys = parse_chosen_keys([READ_KEY]) if self.keys else None
-        return verified_proofs(connection, self.registered, PRICE, _stream_payload(0), keys=keys)
+        return verified_proofs(connection, self.registered, PRICE, stream_payload(0), keys=keys)
 
-    async def _fetch_all_latest_values(self) -> list[dict[str, Any]]:
-        return [await asyncio.to_thread(self._fetch_latest_value, stream) for stream in range(self.started)]
-
-    def _fetch_latest_value(self, stream: int) -> dict[str, Any]:
-        path = (
-            f"/streams/0x{self.registered.workflow_id.hex()}/latest?payload=0x{_stream_payload(stream).hex()}"
-        )
-        latest: dict[str, Any] = json.loads(fetch(Request(self.network.api_url + path), 60, 60))
-        return latest
+    async def _fetch_samples(self) -> list[Sample]:
+        return await fetch_samples(self.network.api_url, self.registered.workflow_id, self.started)
 
     async def measure_feed_updates(self) -> list[dict[str, Any]]:
         """Measure the gas of `StreamFeed.update`, with all operators signing and with one signature missing.
 
         An operator's first missing signature is measured separately from later ones.
         """
-        if not await self.network.anvil.request("anvil_getAutomine"):
-            await self.network.anvil.request("evm_setIntervalMining", 0)
-            await self.network.anvil.set_automine(True)
+        print_note("Measuring feed updates …")
+        await self.start_streams(1)
         feed = await self._deploy_feed()
         await self._send_feed_update(feed, everybody=True)
         rows = [
@@ -287,7 +283,7 @@ class _Bench:
         verifier, is_ecdsa = await find_verifier(chain, operator_set.avs, operator_set.number)
         source = (
             *(chain.chain_id, str(chain.state_machine), str(found.creator)),
-            *(keccak(found.definition.name.encode()), PRICE, keccak(_stream_payload(0))),
+            *(keccak(found.definition.name.encode()), PRICE, keccak(stream_payload(0))),
             *((str(operator_set.avs), operator_set.number), str(verifier), is_ecdsa, 6_667, 0),
         )
         code = load_contract("StreamFeed").encode_creation_code(source, 1, 3_600, 2, bytes(32), "")
@@ -344,7 +340,3 @@ def _latency_cells(latencies_ms: list[float]) -> dict[str, object]:
 
 def _format_missed_share(values: int, ticks: int) -> str:
     return f"{100 * (1 - values / max(1, ticks)):.1f} %"
-
-
-def _stream_payload(stream: int) -> bytes:
-    return b"%d" % stream
