@@ -147,7 +147,7 @@ class Chain:
             if receipt.succeeded and getattr(sent.call, "to", None) == GAS_DEPOSITS:
                 self.ledger._receipts[sent.tx_hash] = replace(receipt, credited_wei=receipt.cost_wei)
                 _, (sponsor, target, _) = load_contract("GasDeposits").decode_call(sent.call.data)
-                wei = block.state.models[GAS_DEPOSITS].update_gas * receipt.cost_wei // receipt.gas_used
+                wei = block.state.models[GAS_DEPOSITS].last_payment
                 topics, data = REIMBURSED.encode_log((sponsor, target, sent.sender, wei))
                 tx_hash = keccak(block.header.hash + target)  # that of the target's own log
                 log = ChainLog(block.header.number, GAS_DEPOSITS, tuple(topics), data, tx_hash)

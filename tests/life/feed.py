@@ -131,6 +131,7 @@ class GasDeposit:
     reserve_used_on: int = 0
     update_gas: int = UPDATE_GAS
     paid_at: int = 0
+    last_payment: int = 0
     spent: dict = field(default_factory=dict)
     """The wei paid, by day and relayer."""
 
@@ -138,15 +139,20 @@ class GasDeposit:
     def unreserved(self):
         return max(0, self.balance - self.reserve)
 
+    def _paid_from_reserve(self, day):
+        return self.reserve_used * (self.reserve_used_on == day)
+
+    def _paid_within_limit(self, day):
+        return sum(self.spent.get((day, relayer), 0) for relayer in self.relayers)
+
     def reserve_left(self, now):
-        return min(self.balance, self.reserve - self.reserve_used * (self.reserve_used_on == now // DAY))
+        return min(self.balance, self.reserve - self._paid_from_reserve(now // DAY))
 
     def paid_on(self, day):
-        from_reserve = self.reserve_used * (self.reserve_used_on == day)
-        return from_reserve + sum(self.spent.get((day, each), 0) for each in self.relayers)
+        return self._paid_from_reserve(day) + self._paid_within_limit(day)
 
     def available(self, now, relayer=None):
-        today = sum(self.spent.get((now // DAY, each), 0) for each in self.relayers)
+        today = self._paid_within_limit(now // DAY)
         left = min(self.unreserved, self.per_day - today)
         if relayer is None:
             return left
@@ -193,11 +199,12 @@ class GasDeposit:
             raise revert_error("ReserveSpent", old.address)
         amount = min(cost, allowance)
         used = self.reserve - left + amount
-        paid = replace(self, balance=self.balance - amount, reserve_used=used, reserve_used_on=now // DAY)
+        paid = self._after_debit(amount, reserve_used=used, reserve_used_on=now // DAY)
         return {old.address: new, GAS_DEPOSITS: paid}
 
     def after_paying(self, relayer, cost, now):
         key = now // DAY, relayer
-        return replace(
-            self, balance=self.balance - cost, spent={**self.spent, key: self.spent.get(key, 0) + cost}
-        )
+        return self._after_debit(cost, spent={**self.spent, key: self.spent.get(key, 0) + cost})
+
+    def _after_debit(self, wei, **changes):
+        return replace(self, balance=self.balance - wei, last_payment=wei, **changes)
