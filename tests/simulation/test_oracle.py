@@ -66,13 +66,20 @@ def test_every_changed_field_of_every_kind_of_signature_is_rejected(monkeypatch:
     assert {kind: names for kind, names in accepted.items() if names} == {}
 
 
-def test_late_unfounded_and_conflicting_signatures_are_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
-    judge, seen = Oracle.check_and_record, list[Signed]()
+@pytest.fixture
+def seen(monkeypatch):
+    """Every signature that the oracle has checked so far."""
+    judge, signatures = Oracle.check_and_record, []
 
-    def record(oracle: Oracle, signed: Signed, journal_losses: int) -> None:
-        seen.append(signed)
+    def record(oracle, signed, journal_losses):
+        signatures.append(signed)
         judge(oracle, signed, journal_losses)
 
+    monkeypatch.setattr(Oracle, "check_and_record", record)
+    return signatures
+
+
+def test_late_unfounded_and_conflicting_signatures_are_rejected(seen):
     async def script(world: SimulatedNetwork) -> None:
         oracle = world.checker.oracle
         for node in world.nodes:
@@ -102,31 +109,28 @@ def test_late_unfounded_and_conflicting_signatures_are_rejected(monkeypatch: pyt
         oracle.committed.add(other.operator)
         oracle.check_and_record(replace(other, slot=other.slot._replace(round=Round(0))), journal_losses=1)
 
-    monkeypatch.setattr(Oracle, "check_and_record", record)
     same_round, across_rounds = run_scenario(Plan(3, 1, 1, NONE), AGREE_THEN_ACT, script).violations
     assert "it has signed another digest in that slot" in same_round
     assert "it has signed another value under the same terms" in across_rounds
 
 
-def test_the_last_tick_of_a_completed_stream_is_accepted_only_until_the_next_read(monkeypatch):
+def test_the_last_tick_of_a_completed_stream_is_accepted_only_until_the_next_read(seen):
     """An agent signs ticks from its last read, so it may answer a late backup aggregator after the stream's end."""
-    judge, ticks = Oracle.check_and_record, []
 
-    def record(oracle, signed, journal_losses):
-        if signature_kind(signed) == "tick attestation":
-            ticks.append(signed)
-        judge(oracle, signed, journal_losses)
+    def first_streams_ticks():
+        ticks = [signed for signed in seen if signature_kind(signed) == "tick attestation"]
+        return [tick for tick in ticks if tick.slot.execution_id == ticks[0].slot.execution_id]
 
     async def script(world):
         def is_completed():
-            executions = world.ledger.latest_block.state.executions
+            ticks, executions = first_streams_ticks(), world.ledger.latest_block.state.executions
             return ticks and executions[ticks[0].slot.execution_id].phase(0).completed
 
         for node in world.nodes:
             node.start()
         while not is_completed():
             await asyncio.sleep(1)
-        *_, last = (tick for tick in ticks if tick.slot.execution_id == ticks[0].slot.execution_id)
+        last = first_streams_ticks()[-1]
         oracle = world.checker.oracle
         await asyncio.sleep(8)
         assert oracle.check(last) is None
@@ -134,7 +138,6 @@ def test_the_last_tick_of_a_completed_stream_is_accepted_only_until_the_next_rea
         await asyncio.sleep(16)  # the limit is 16 s and one interval of 6 s
         assert oracle.check(last) == "the execution is not running"
 
-    monkeypatch.setattr(Oracle, "check_and_record", record)
     plan = Plan(operators=1, aggregators=1, faults=frozenset({FaultKind.WORKLOADS}))
     assert run_scenario(plan, next(filter(has_watch, range(1_000))), script).ok
 
