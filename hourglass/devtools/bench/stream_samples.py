@@ -2,6 +2,7 @@
 
 import time
 from dataclasses import dataclass
+from http import HTTPStatus
 from typing import Any
 
 import aiohttp
@@ -40,6 +41,8 @@ async def fetch_samples(api_url: str, workflow: WorkflowId, streams: int) -> lis
     async with aiohttp.ClientSession() as session:
         for stream in range(streams):
             async with session.get(url, params={"payload": "0x" + stream_payload(stream).hex()}) as response:
+                if response.status != HTTPStatus.NOT_FOUND:
+                    response.raise_for_status()
                 samples.append(Sample(await response.json() if response.ok else None, time.time()))
     return samples
 

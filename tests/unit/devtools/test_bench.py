@@ -5,6 +5,8 @@ import json
 from types import SimpleNamespace
 
 import pytest
+from aiohttp import ClientResponseError, web
+from aiohttp.test_utils import RawTestServer
 from typer.testing import CliRunner
 
 from hourglass.cli.app import app
@@ -14,6 +16,7 @@ from hourglass.devtools.bench.stream_samples import (
     count_missed_ticks,
     count_ticks_between,
     describe_missed_ticks,
+    fetch_samples,
 )
 from hourglass.testing.virtual_time import run_simulated
 
@@ -70,3 +73,16 @@ def test_the_latency_measurement_ends_on_time_if_the_stream_stalls():
         return len(latencies), asyncio.get_running_loop().time()
 
     assert run_simulated(measure, 0) == (2, pytest.approx(60))
+
+
+async def test_an_aggregators_error_is_not_counted_as_a_stream_without_values():
+    statuses = iter([200, 404, 503])
+
+    async def respond(request):
+        return web.json_response({"count": 7}, status=next(statuses))
+
+    async with RawTestServer(respond) as server:
+        url = f"http://{server.host}:{server.port}"
+        assert [sample.certified for sample in await fetch_samples(url, bytes(32), 2)] == [7, 0]
+        with pytest.raises(ClientResponseError, match="503"):
+            await fetch_samples(url, bytes(32), 1)
