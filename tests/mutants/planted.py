@@ -2,6 +2,7 @@
 
 # ruff: noqa: E501 - these are lines of other files, unchanged
 
+from mutants import replaced
 from mutants.mutant import Mutant
 
 SIGNER, STEPS, DUTY, CHECKS = (
@@ -109,6 +110,7 @@ BYZANTINE = (
 """Mistakes that only Byzantine nodes expose. `python -m mutants --simulator` hunts them without any test."""
 
 MUTANTS = (
+    *replaced.MUTANTS,
     *BYZANTINE,
     Mutant(
         "the signer ignores its journal",
