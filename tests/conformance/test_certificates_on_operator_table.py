@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 import pytest_asyncio
 from eth_hash.auto import keccak
-from support.chain.transactions import transact
+from support.chain.transactions import enqueue, transact
 from support.waiting import eventually
 
 from hourglass.bls.signatures import SecretKey, default_backend, sign
@@ -127,7 +127,7 @@ async def _publish(network: Network, timestamp: int, set_ids: list[int]) -> None
             "data": "0x" + TABLE.encode_call("publishTable", (str(AVS), set_id)).hex(),
             "gas": hex(CALL_GAS),
         }
-        sent.append(await network.anvil.request("eth_sendTransaction", transaction))
+        sent.append(await enqueue(network.anvil, transaction))
     await network.anvil.mine_at(timestamp)
     await network.anvil.set_automine(True)
     for tx_hash in sent:

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 import pytest_asyncio
 from eth_hash.auto import keccak
+from support.chain.transactions import enqueue
 from support.chain.verifier import deploy, published_storage
 from support.vectors import load, raw
 
@@ -74,7 +75,7 @@ class Mailbox:
         data = "0x" + MAILBOX.encode_call(function, *arguments).hex()
         sender = str(self.anvil.accounts[0].address)
         call = {"from": sender, "to": FLOW["mailbox"], "data": data, "gas": hex(GAS)}
-        sent = await self.anvil.request("eth_sendTransaction", call)
+        sent = await enqueue(self.anvil, call)
         await self.anvil.mine()
         receipt = await self.anvil.request("eth_getTransactionReceipt", sent)
         assert receipt["status"] == "0x1", function

@@ -17,6 +17,7 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 
 import structlog
+from support.chain.transactions import enqueue
 from support.commands import run
 from support.nodes.local_network_driver import WEIGHTS, LocalNetworkDriver, witnessing
 
@@ -143,7 +144,7 @@ class Run:
         newest = max([(await place.chain.head()).timestamp for place in self.places])
         at = max(newest, self.proofs[-1].signed.time) + 1
         for anvil in (first, second):
-            await anvil.request("eth_sendTransaction", call | {"gas": hex(5_000_000)})
+            await enqueue(anvil, call | {"gas": hex(5_000_000)})
             await anvil.mine_at(at)
         await first.set_interval_mining(BLOCK_S)
         await second.set_automine(True)

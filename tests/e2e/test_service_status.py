@@ -15,6 +15,7 @@ import pytest
 import yaml
 from earlier_templates import write_guarded_upkeep_project
 from forked import hourglass_program
+from support.chain.transactions import enqueue_blocking
 from support.closed_port import CLOSED_URL
 from support.commands import local_network, run
 from support.servers.webhook_receiver import TOKEN, open_pager
@@ -87,9 +88,7 @@ class Author:
     def open_auction(self):
         data = keccak(b"open(uint256)")[:4] + (1).to_bytes(32)
         sender = self.rpc("eth_accounts")[-1]
-        self.rpc(
-            "eth_sendTransaction", {"from": sender, "to": self.address("Target"), "data": "0x" + data.hex()}
-        )
+        enqueue_blocking(self.rpc, {"from": sender, "to": self.address("Target"), "data": "0x" + data.hex()})
 
 
 def create_distant_schedule(shell, workflow):

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 import aiohttp
+from support.chain.transactions import enqueue
 
 from hourglass.chain.calls import Account, Call, RegisterWorkflow
 from hourglass.chain.client import EvmChain
@@ -180,8 +181,8 @@ class Pair:
     ) -> tuple[tuple[bool, bytes], list[dict[str, Any]]]:
         """One block of these calls: whether the last succeeded, what it gave back, and its logs."""
         hashes = [
-            await self.anvil.request(
-                "eth_sendTransaction",
+            await enqueue(
+                self.anvil,
                 {
                     "from": str(account.address),
                     "to": to,

@@ -21,6 +21,7 @@ from e2e.chaos.byzantine_proxy import ByzantineProxy, open_byzantine_proxy
 from e2e.chaos.link import open_link
 from e2e.chaos.stage import LIAR, WEIGHTS, port_of, resident_mb
 from e2e.chaos.stream_readers import Auditor, Reader
+from support.chain.transactions import enqueue
 from support.nodes.local_network_driver import LocalNetworkDriver
 
 from agent.config import AgentConfig
@@ -97,7 +98,7 @@ class Endurance:
                 "to": str(deployment.operator_table),
                 "gas": hex(5_000_000),
             }
-            await play.network.anvil.request("eth_sendTransaction", call | {"data": "0x" + data.hex()})
+            await enqueue(play.network.anvil, call | {"data": "0x" + data.hex()})
         await asyncio.sleep(BLOCK_S + 1)
         sender = TransactionSender(play.chain, play.admin)
         await sender.send(ExecuteWorkflow(self.workflow, b""))

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 
 from e2e.strangers.service import COVERED_WEI, ETHER, INSURED_PAYLOAD, LIMITS, PREMIUM_BPS, Service
 from support.chain.event_emitter import numbers
+from support.chain.transactions import enqueue
 
 from hourglass.chain.calls import Account, Call, ExecuteWorkflow, Receipt
 from hourglass.chain.encoding.codec import load_contract
@@ -105,7 +106,7 @@ async def fill_the_lists(one: Attacker) -> None:
     made = service.schedules.build_create_event_schedule_call(me, "", wanted, NOTHING, one.tries % 2)
     for _ in range(EMPTY_SCHEDULES):
         sent = {"from": str(me), "to": str(made.to), "data": "0x" + made.data.hex(), "gas": hex(1_000_000)}
-        await service.chain.rpc.request("eth_sendTransaction", sent | {"value": hex(made.value_wei)})
+        await enqueue(service.chain.rpc, sent | {"value": hex(made.value_wei)})
 
 
 async def bring_a_price(one: Attacker) -> None:
@@ -142,7 +143,7 @@ async def start_at_any_price(one: Attacker) -> None:
     start = load_contract("TimedSchedule").encode_call("start")
     price = {"maxFeePerGas": hex(100 * GWEI), "maxPriorityFeePerGas": hex(90 * GWEI)}
     sent = {"from": str(me), "to": str(service.timed), "data": "0x" + start.hex(), "gas": hex(1_000_000)}
-    await service.chain.rpc.request("eth_sendTransaction", sent | price)
+    await enqueue(service.chain.rpc, sent | price)
 
 
 async def have_the_aggregator_pay(one: Attacker) -> None:

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from support.chain.transactions import enqueue
 from support.pacing import mine_until_done
 from support.waiting import TIMEOUT_S, eventually
 
@@ -184,7 +185,7 @@ async def test_blocks_that_are_replaced_while_transactions_rush_in_leave_a_whole
 
         async def pay(account: str) -> None:
             try:
-                await anvil.request("eth_sendTransaction", {"from": account, "to": sender, "value": "0x1"})
+                await enqueue(anvil, {"from": account, "to": sender, "value": "0x1"})
             except ChainError as error:
                 # A reorg can change the account's nonce after anvil has chosen one.
                 if "nonce too" not in str(error):

@@ -3,6 +3,7 @@
 import asyncio
 
 import pytest
+from support.chain.transactions import enqueue
 from support.waiting import TIMEOUT_S, eventually
 
 from hourglass import Context, Workflow
@@ -61,7 +62,7 @@ async def send_beside(anvil, sender, call, other, tip_wei, is_dropped=False, rep
         "maxPriorityFeePerGas": hex(tip_wei),
         "maxFeePerGas": hex(tip_wei + 2 * (await sender.quote_fees()).base_fee_wei),
     }
-    tx_hash = await anvil.request("eth_sendTransaction", transaction)
+    tx_hash = await enqueue(anvil, transaction)
     sending = asyncio.create_task(sender.send(call))
 
     async def are_both_pending():

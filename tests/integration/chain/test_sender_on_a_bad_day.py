@@ -8,6 +8,7 @@ from typing import TypeVar
 
 import pytest
 from support.chain.shared_chain import SharedChain
+from support.chain.transactions import enqueue
 from support.pacing import mine_until_done, record_calls
 from support.servers.faulty_endpoint import faulty_endpoint
 from support.waiting import TIMEOUT_S, eventually
@@ -224,8 +225,8 @@ async def test_a_nonce_that_another_program_uses_under_it_costs_nothing_but_time
         await day.anvil.request("anvil_dropTransaction", waiting)
         mine = "0x" + day.sender.account.address.hex()
         dear = hex(100 * GWEI)
-        await day.anvil.request(
-            "eth_sendTransaction",
+        await enqueue(
+            day.anvil,
             {
                 "from": mine,
                 "to": mine,

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 import yaml
 from support.chain.real_safe import RealSafe
+from support.chain.transactions import transact
 from support.closed_port import CLOSED_ADDRESS
 from support.guides.avs_launch import Launch, start_launch
 from support.guides.avs_operators import (
@@ -258,7 +259,7 @@ async def test_changed_account_settings_are_rejected(launch: Launch) -> None:
     for uri in ("https://example.org/old", "https://example.org/a"):
         log = METADATA_TOPIC + encode(["address"], [answer["operator"]]) + encode(["string"], [uri])
         call = {"from": launch.address("deployer"), "to": manager, "data": "0x" + log.hex()}
-        await launch.source.request("eth_sendTransaction", call)
+        await transact(launch.source, call)
         await launch.source.mine()
     await launch.source.request("anvil_setCode", manager, code)
 

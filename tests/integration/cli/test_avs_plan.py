@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from support.chain.transactions import transact
 from support.guides.avs_launch import Launch, changes, join, start_launch
 from typer.testing import CliRunner
 
@@ -184,9 +185,7 @@ async def test_obsolete_calculators_are_reported_and_replaced(
     for number, old in enumerate((OLD_BN254, OLD_ECDSA), 1):
         await copy_code(launch, registry, old)
         data = load_contract(TABLE_REGISTRY).encode_call("setOperatorTableCalculator", (avs, number), old)
-        await launch.source.request(
-            "eth_sendTransaction", {"from": str(avs), "to": registry, "data": "0x" + data.hex()}
-        )
+        await transact(launch.source, {"from": str(avs), "to": registry, "data": "0x" + data.hex()})
     await launch.source.mine()
     assert [verdict for verdict, _ in await table_faults(launch)] == ["fails", "warns"]
 

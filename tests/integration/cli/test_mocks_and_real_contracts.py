@@ -11,6 +11,7 @@ import pytest
 from support.chain.real_safe import RealSafe
 from support.chain.safe_commands import SafeUser
 from support.chain.shared_chain import SharedChain
+from support.chain.transactions import transact
 from support.guides.avs_launch import start_launch
 
 from hourglass.chain.client import EvmChain
@@ -203,7 +204,7 @@ async def test_a_contract_that_somebody_created_first_is_adopted_only_if_that_ma
     await rehearsal.chain.rpc.request("anvil_impersonateAccount", str(TOKEN))
     await rehearsal.chain.rpc.request("anvil_setBalance", str(TOKEN), hex(10**18))
     creation = {"from": str(TOKEN), "to": str(FACTORY), "data": f"0x{create2_salt('A').hex()}{code}"}
-    await rehearsal.chain.rpc.request("eth_sendTransactionSync", creation)
+    await transact(rehearsal.chain.rpc, creation)
     if code == PLAIN:
         assert await rehearsal.first_slot((await rehearsal.deploy())["A"]) == 7
         assert not [note for note in rehearsal.notes if note.startswith("!")]

@@ -14,6 +14,7 @@ import pytest
 from support.chain.earlier_vaults import VaultDeployment
 from support.chain.fee_vaults import PRICES, create, open_vault
 from support.chain.safe_commands import functions
+from support.chain.transactions import enqueue
 from support.projects.declared_projects import (
     CHAINS,
     PROJECT,
@@ -148,7 +149,7 @@ async def test_a_deposit_that_is_still_pending_on_a_destination_is_not_paid_agai
         "value": hex(4 * 10**17),
     }
     await chain.request("anvil_impersonateAccount", str(creator))
-    await chain.request("eth_sendTransaction", pending)
+    await enqueue(chain, pending)
     wait, loop = TransactionMonitor.wait_for_previous_run_transactions, asyncio.get_running_loop()
 
     async def mine() -> None:

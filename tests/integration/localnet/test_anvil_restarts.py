@@ -6,6 +6,7 @@ from contextlib import AsyncExitStack, suppress
 from pathlib import Path
 
 import pytest
+from support.chain.transactions import enqueue
 
 from hourglass.errors import ChainError
 from hourglass.localnet.anvil import Anvil
@@ -85,7 +86,7 @@ async def test_a_chain_that_ends_among_transactions_knows_each_whole_or_not_at_a
         async def spend(sender: str) -> None:
             with suppress(ChainError):
                 while True:
-                    await anvil.request("eth_sendTransaction", {"from": sender, "to": sender, "value": "0x1"})
+                    await enqueue(anvil, {"from": sender, "to": sender, "value": "0x1"})
 
         for _ in range(20):
             async with asyncio.TaskGroup() as spending:

@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 import pytest_asyncio
+from support.chain.transactions import enqueue
 from support.pacing import record_calls, until_more
 from support.waiting import TIMEOUT_S, eventually
 
@@ -32,7 +33,7 @@ async def head(anvil: Anvil) -> int:
 
 async def pay(anvil: Anvil) -> str:
     account = str(anvil.accounts[0].address)
-    return await anvil.request("eth_sendTransaction", {"from": account, "to": account, "value": "0x1"})
+    return await enqueue(anvil, {"from": account, "to": account, "value": "0x1"})
 
 
 async def block_of(anvil: Anvil, tx_hash: str) -> int:

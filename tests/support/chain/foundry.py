@@ -11,8 +11,9 @@ from typing import Any
 
 from eth_abi.abi import decode, encode
 from eth_hash.auto import keccak
+from support.chain.transactions import transact_blocking
 from support.folders import ROOT
-from support.waiting import TIMEOUT_S, eventually_blocking
+from support.waiting import TIMEOUT_S
 
 from hourglass.workflow.encoding.abi_signatures import parse_function_signature
 
@@ -54,10 +55,7 @@ class Author:
     def send(self, to: str, function: str, *arguments: object) -> None:
         """Send a transaction, and wait until it is mined."""
         call = {"from": self.account, "to": to, "data": _data(function, arguments)}
-        sent = self._request("eth_sendTransaction", call)
-        eventually_blocking(
-            lambda: self._request("eth_getTransactionReceipt", sent), f"{function} to be mined"
-        )
+        transact_blocking(self._request, call)
 
     def read(self, to: str, function: str, *arguments: object) -> Any:
         """Call a view function and return its result as an unsigned integer."""

@@ -5,6 +5,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
 from eth_hash.auto import keccak
+from support.chain.transactions import enqueue
 
 from hourglass.bls.signatures import default_backend
 from hourglass.certificate.certification import AnyTable, decode_certificate, verify_certificate_for_curve
@@ -132,7 +133,7 @@ async def deploy(anvil: Anvil, contract: Contract, *arguments: object) -> str:
         "gas": hex(DEPLOY_GAS),
     }
     await anvil.set_automine(False)
-    sent = await anvil.request("eth_sendTransaction", created)
+    sent = await enqueue(anvil, created)
     await anvil.mine()
     await anvil.set_automine(True)
     receipt = await anvil.request("eth_getTransactionReceipt", sent)

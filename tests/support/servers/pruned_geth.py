@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from support.chain.transactions import enqueue
 from support.folders import ROOT
 from support.system_tools import unavailable
 from support.waiting import TIMEOUT_S, eventually
@@ -49,9 +50,7 @@ class Geth:
         return result
 
     async def send(self, to: str | None, data: bytes) -> Any:
-        sent = await self.rpc.request(
-            "eth_sendTransaction", {"from": DEVELOPER, "to": to, "data": "0x" + data.hex()}
-        )
+        sent = await enqueue(self.rpc, {"from": DEVELOPER, "to": to, "data": "0x" + data.hex()})
         receipt = await self.wait_for("eth_getTransactionReceipt", sent)
         assert receipt["status"] == "0x1"
         return receipt
