@@ -53,7 +53,10 @@ RELEASES = {
     "f1ac5e8d": "f1ac5e8d91b7ab2a3b2bed64d9f75ad76df3a56c",
     "dbc3f360": "dbc3f360313452fc4ca47799a1bc6b71d21f2429",
     "2766dd98": "2766dd98c3cd1dc1b8c95375dc48f04ef8bd6e58",
+    "4362441f": "4362441f4560ea030ea3d45febc05219066cd10f",
 }
+WITHOUT_NETWORK = ("babd88a9",)
+"""Releases that get no live network, because the releases before and after them have one and the same version."""
 PROGRAMS = {"hourglass": hourglass_program, "nats-server": find_nats_server}
 NODES = {
     "signer": "hourglass signer serve",
@@ -252,7 +255,11 @@ class Executions:
     ("commit", "order"),
     [
         pytest.param(RELEASES["0.5.0"], SHORT, id="in part"),
-        *(pytest.param(commit, ORDER, id=name) for name, commit in RELEASES.items()),
+        *(
+            pytest.param(commit, ORDER, id=name)
+            for name, commit in RELEASES.items()
+            if name not in WITHOUT_NETWORK
+        ),
     ],
 )
 async def test_network_update_fails_no_running_execution(
@@ -289,7 +296,9 @@ async def test_network_update_fails_no_running_execution(
                     await executions.until_signs(f"operator-{number}")
             if order == ORDER:  # It comes last, once all nodes are new.
                 upgraded = await network.run_documented("hourglass deploy upgrade", "--yes")
-                has_current_machine = commit in (RELEASES["dbc3f360"], RELEASES["2766dd98"])
+                has_current_machine = commit in [
+                    RELEASES[name] for name in ("dbc3f360", "2766dd98", "4362441f")
+                ]
                 assert ("upgraded in block" in upgraded) != has_current_machine
             for _ in range(5):
                 await executions.run_next()

@@ -13,8 +13,13 @@ from typing import Any
 
 import yaml
 
-# This program runs with the code of a release, which has these names here.
-from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
+import hourglass
+
+# This program runs with the code of a release. Up to 0.7.0, local networks were part of the test kit.
+if Path(hourglass.__file__).with_name("localnet").is_dir():
+    from hourglass.localnet.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
+else:
+    from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 
 STAKES = (400, 300, 300)
 MOVED = ("operator", "operator_key", "journal", "operator_sets")
