@@ -160,6 +160,25 @@ async def test_released_signer_signs_conflicts_and_cannot_serve_a_committed_oper
     assert rejected.strip() == "['committed_to_judge']"
 
 
+@pytest.mark.parametrize("release", ["babd88a9", "f1ac5e8d"])
+async def test_current_signer_keeps_the_settings_and_the_signatures_of_a_release(
+    release: str, tmp_path: Path
+) -> None:
+    """For the other releases, e2e/test_update.py shows this on a network."""
+    first, other = (samples.unsigned(result, ecdsa_domain=bytes(32)) for result in (b"one", b"other"))
+    async with signer_process(unpack(release, tmp_path), tmp_path) as config:
+        with RemoteSigner.open(config) as signer:
+            signer.check_freshness(ChainTime(samples.STARTED_AT - 1), 0)
+            signed = signer.attest(first)
+    async with signer_process(ROOT, tmp_path) as config:
+        with RemoteSigner.open(config) as signer:
+            signer.check_freshness(ChainTime(samples.STARTED_AT), 0)
+            with pytest.raises(SignerError) as rejected:
+                signer.attest(other)
+            assert rejected.value.reason is Reason.WOULD_EQUIVOCATE
+            assert signer.attest(first) == signed
+
+
 def test_released_agent_signs_two_results_of_a_handler_that_is_not_deterministic(tmp_path: Path) -> None:
     code = unpack("f1ac5e8d", tmp_path)
     signed = subprocess.check_output([sys.executable, "-c", SPECULATING_AGENT], cwd=code, text=True)
