@@ -8,6 +8,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from support.process_state import REPOSITORY
 
 from hourglass.errors import ConfigError, DefinitionError
 from hourglass.project.fresh_imports import fresh_imports
@@ -93,6 +94,8 @@ def test_a_dataclass_whose_annotations_are_texts_loads_as_it_does_in_an_agent(tm
 
 
 def test_the_authors_modules_may_be_named_like_this_projects(tmp_path: Path) -> None:
+    # An installed Hourglass precedes the project on the import path, but an editable one does not.
+    sys.path.append(str(REPOSITORY))
     (tmp_path / "agent").mkdir()
     (tmp_path / "agent" / "__init__.py").write_text("from agent.words import WHO")
     (tmp_path / "agent" / "words.py").write_text("WHO = 'the author'")
