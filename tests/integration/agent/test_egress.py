@@ -780,6 +780,7 @@ async def test_local_workflow_uses_its_own_declarations(world: World, tmp_path: 
 
         world.replies = [respond_once_stalled] * 2
         assert await observe(performer, world.url(), index=1) == b"done"
+        # Real time: the request must end before its own timeout would end it.
         await eventually(
             lambda: stalled.result().transport is None,
             "the abandoned request to end with its handler",

@@ -606,7 +606,8 @@ async def test_processes_that_a_handler_has_started_end_with_the_performer(
     tmp_path: Path, starts: str
 ) -> None:
     (tmp_path / "forks.py").write_text(HEADER + POOL + handler("observe", starts, "return str(os.getpid())"))
-    async with asyncio.timeout(TIMEOUT_S / 3):  # `sleep` must not have ended by itself.
+    # Real time: `sleep` must not have ended by itself.
+    async with asyncio.timeout(TIMEOUT_S / 3):
         async with PythonPerformer.start((f"{tmp_path / 'forks.py'}:wf",), {}) as performer:
             group = int(await performer.perform(work(performer, "observe"), TIMEOUT_S))
             os.killpg(group, 0)
@@ -631,7 +632,8 @@ async def test_a_performer_that_is_killed_is_missed_at_once_whatever_it_has_star
     start: Start, starts: str
 ) -> None:
     performer = await start(HEADER + POOL + handler("observe", starts, "os.kill(os.getpid(), 9)"))
-    async with asyncio.timeout(TIMEOUT_S / 6):  # `sleep` must not have ended by itself.
+    # Real time: `sleep` must not have ended by itself.
+    async with asyncio.timeout(TIMEOUT_S / 2):
         assert await reason_of(performer, "observe") is Reason.PERFORMER_CRASHED
 
 

@@ -172,7 +172,7 @@ async def test_only_the_author_writes_a_bucket(bus: SecuredBus) -> None:
     carol = await store_of(bus, author(CAROL))
     digest = await carol.put(CAROL, bundle(0))
     await (await store_of(bus, author(DAVE))).put(DAVE, bundle(1))
-    before = await carol.connection.fetch_stream_info(BUCKET.stream)
+    before = await carol.connection.fetch_stream_info(BUCKET.stream, TIMEOUT_S)
     for member, allowed in ((author(DAVE), DAVE), (agent(ALICE), CAROL), (observer(), CAROL)):
         node = await bus.connect(member)
         with pytest.raises(BusError) as raised:
@@ -187,7 +187,7 @@ async def test_only_the_author_writes_a_bucket(bus: SecuredBus) -> None:
             await node.client.publish(get_message(Bucket(allowed).stream), b'{"seq": 1}', reply=target)
     # Real time: the server's internal queues have no common order, so no later reply is a marker.
     await asyncio.sleep(SETTLED_S)
-    after = await carol.connection.fetch_stream_info(BUCKET.stream)
+    after = await carol.connection.fetch_stream_info(BUCKET.stream, TIMEOUT_S)
     assert before is not None
     assert after is not None
     assert after["state"] == before["state"]
@@ -242,7 +242,7 @@ async def test_author_reads_readiness_but_cannot_reach_phase_traffic(bus: Secure
     await asyncio.sleep(SETTLED_S)
     assert [kept.data async for kept in console.read("PHASES", (">",))] == [b"request"]
     assert [kept.data async for kept in console.read("RESPONSES", (">",))] == [b"response", b"later"]
-    stored = await carol.fetch_stream_info(BUCKET.stream)
+    stored = await carol.fetch_stream_info(BUCKET.stream, TIMEOUT_S)
     assert stored is not None
     sequences = range(1, stored["state"]["last_seq"] + 1)
     payloads = {(await carol.jetstream.get_msg(BUCKET.stream, number)).data for number in sequences}
@@ -252,7 +252,7 @@ async def test_author_reads_readiness_but_cannot_reach_phase_traffic(bus: Secure
 
 async def test_author_cannot_configure_a_stream(bus: SecuredBus) -> None:
     carol = await bus.connect(author(CAROL))
-    before = await carol.fetch_stream_info(BUCKET.stream)
+    before = await carol.fetch_stream_info(BUCKET.stream, TIMEOUT_S)
     assert before is not None
     config = json.dumps(before["config"] | {"allow_atomic": True}).encode()
     stored = await carol.jetstream.publish(BUCKET.chunk_subject("x"), config)
@@ -269,7 +269,7 @@ async def test_author_cannot_configure_a_stream(bus: SecuredBus) -> None:
         await carol.client.publish(f"$JS.API.STREAM.INFO.{BUCKET.stream}", b"", reply=subject)
     # Real time: the server's internal queues have no common order, so no later reply is a marker.
     await asyncio.sleep(SETTLED_S)
-    after = await carol.fetch_stream_info(BUCKET.stream)
+    after = await carol.fetch_stream_info(BUCKET.stream, TIMEOUT_S)
     assert after is not None
     assert (after["config"], after["state"]["consumer_count"]) == (before["config"], 0)
 
@@ -286,7 +286,7 @@ async def test_author_cannot_exceed_the_storage_limit(bus: SecuredBus) -> None:
         assert b"disabled" in reply.data, headers
     for _ in range(40):
         await carol.jetstream.publish(subject, bytes(CHUNK_BYTES))
-    stored = await carol.fetch_stream_info(BUCKET.stream)
+    stored = await carol.fetch_stream_info(BUCKET.stream, TIMEOUT_S)
     assert stored is not None
     assert MIB // 2 < stored["state"]["bytes"] <= MIB
 
@@ -354,7 +354,7 @@ async def test_bus_without_authors_explains_itself_and_gains_them(tmp_path: Path
         await carol.put(CAROL, bundle(0))
         assert await read(alice, CAROL, bundle(0)) == bundle(0)
         await (await bus.connect(aggregator())).ensure_streams(STREAMS)
-        assert await carol.connection.fetch_stream_info("PHASES") is not None
+        assert await carol.connection.fetch_stream_info("PHASES", TIMEOUT_S) is not None
 
         await bus.change(*ALL_MEMBERS, author(DAVE))
         with pytest.raises(BusError):
@@ -375,7 +375,7 @@ async def test_agent_behind_a_leaf_reads_buckets_and_nothing_more(tmp_path: Path
         await bob.publish(response_subject(BOB), b"response")
         assert await read(NatsStore(bob), CAROL, bundle(4)) == bundle(4)
         assert await read(NatsStore(bob), DAVE, bundle(4)) is None
-        stored = await carol.fetch_stream_info(BUCKET.stream)
+        stored = await carol.fetch_stream_info(BUCKET.stream, TIMEOUT_S)
         assert stored is not None
         assert stored["config"]["num_replicas"] == servers
         with pytest.raises(BusError, match="serves no bucket"):

@@ -55,7 +55,7 @@ async def bus(tmp_path: Path) -> AsyncIterator[SecuredBus]:
 
 
 async def describe(node: NatsBus, stream: str) -> Any:
-    found = await node.fetch_stream_info(stream)
+    found = await node.fetch_stream_info(stream, TIMEOUT_S)
     assert found is not None
     return found["created"], found["config"], found["state"]["messages"]
 

@@ -20,6 +20,7 @@ from support.servers.secured_bus import (
     secured_bus,
     subscribed,
 )
+from support.waiting import TIMEOUT_S
 
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
@@ -62,7 +63,7 @@ async def configure(node: NatsBus, subject: str) -> dict[str, Any]:
 
 
 async def settings(node: NatsBus) -> dict[str, Any]:
-    found = await node.fetch_stream_info(RESPONSES.name)
+    found = await node.fetch_stream_info(RESPONSES.name, TIMEOUT_S)
     assert found is not None
     config: dict[str, Any] = found["config"]
     return config
@@ -125,7 +126,7 @@ async def test_repeated_operator_messages_use_little_storage(tmp_path: Path) -> 
         for _ in range(2 * MAX_RESPONSES_PER_SUBJECT):
             await bob.client.publish(response_subject(BOB), b"again")
         await bob.publish(response_subject(BOB), b"last")
-        found = await asking.fetch_stream_info(RESPONSES.name)
+        found = await asking.fetch_stream_info(RESPONSES.name, TIMEOUT_S)
         assert found is not None
         assert found["state"]["messages"] == MAX_RESPONSES_PER_SUBJECT + 1
         async with subscribed(asking, RESPONSES.name, aggregator_consumer_name(AGGREGATOR)) as heard:

@@ -112,7 +112,7 @@ async def test_a_stream_that_an_earlier_release_would_enlarge_does_not_allow_ttl
     ):
         for _ in range(2):
             await node.ensure_streams(STREAMS)
-        found = await node.fetch_stream_info(PHASES.name)
+        found = await node.fetch_stream_info(PHASES.name, TIMEOUT_S)
         assert found is not None
         assert found["config"]["max_bytes"] < PHASES.max_bytes
         assert not found["config"]["allow_msg_ttl"]

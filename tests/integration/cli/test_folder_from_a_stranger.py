@@ -117,6 +117,7 @@ def listening() -> Iterator[tuple[str, list[bytes]]]:
             except OSError:  # closed
                 return
             with connection:
+                # Real time: a connection that stays silent is recorded too.
                 connection.settimeout(1)
                 try:
                     arrived.append(connection.recv(65_536))

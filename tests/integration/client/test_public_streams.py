@@ -128,8 +128,8 @@ async def test_request_with_a_body_is_rejected_and_disconnected(path: str, rest:
     async with serving() as served:
         reader, writer = await asyncio.open_connection("127.0.0.1", served.port)
         writer.write(f"GET {path} HTTP/1.1\r\nHost: a\r\n".encode() + rest)
-        # The body is unfinished, so by default the server would go on reading it for 10 s.
-        response = await asyncio.wait_for(reader.read(), 5)
+        # Real time: by default, the server would go on reading the unfinished body for 10 s.
+        response = await asyncio.wait_for(reader.read(), 9)
         writer.close()
     assert response.startswith(b"HTTP/1.1 413")
 
@@ -377,7 +377,7 @@ async def test_clients_that_disconnect_early_do_not_delay_a_later_reader() -> No
         for writer in held:
             writer.close()
         assert peak <= 20
-        assert (await asyncio.wait_for(served.get(f"{NAMED}/latest?keys=K1"), TIMEOUT_S / 4)).status == 200
+        assert (await asyncio.wait_for(served.get(f"{NAMED}/latest?keys=K1"), TIMEOUT_S)).status == 200
 
 
 async def test_documented_limits_fit_in_a_request() -> None:

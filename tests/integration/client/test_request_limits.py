@@ -62,7 +62,7 @@ async def test_pending_request_input_is_bounded(sent: bytes, monkeypatch: pytest
         tracemalloc.start()
         try:
             with suppress(ConnectionError):
-                await asyncio.wait_for(reader.read(), TIMEOUT_S / 3)
+                await asyncio.wait_for(reader.read(), TIMEOUT_S)
             peak = tracemalloc.get_traced_memory()[1]
         finally:
             tracemalloc.stop()

@@ -75,6 +75,7 @@ class SlowKey(CountingKey):
         signature = CountingKey.sign(self, digest)
         if self.sign_count > 1:
             self.hurried.set()
+        # Real time: the slow key is the fault, and this wait normally expires.
         self.hurried.wait(0.2)
         return signature
 

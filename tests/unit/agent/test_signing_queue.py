@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 from support import samples
 from support.nodes.counting_key import CountingKey
+from support.waiting import TIMEOUT_S
 
 from agent.journal.sqlite import Journal
 from agent.signer.queue import BATCH_WINDOW_S, SigningQueue
@@ -105,7 +106,7 @@ class HangingKey(CountingKey):
     let_go: threading.Event = field(default_factory=threading.Event)
 
     def sign(self, digest: bytes) -> G1Point:
-        self.let_go.wait(10.0)
+        self.let_go.wait(TIMEOUT_S)
         return CountingKey.sign(self, digest)
 
 

@@ -59,7 +59,7 @@ async def take(request: web.Request) -> web.Response:
 
 
 async def test_a_node_that_stops_waits_for_no_visitor_who_takes_for_ever() -> None:
-    # The limit must stay below aiohttp's default shutdown timeout of 60 s.
+    # Real time: the limit must stay below aiohttp's default shutdown timeout of 60 s.
     async with asyncio.timeout(50):
         async with status_server.serve_status_api(
             Node(), NOTHING, ApiConfig(port=0), [web.post("/form", take)]

@@ -10,6 +10,7 @@ from typing import Any
 import aiohttp
 import pytest
 import uvloop
+from support.waiting import TIMEOUT_S
 
 from hourglass.runtime.bounded_connector import BoundedConnector, bounded_tls_context
 
@@ -42,7 +43,7 @@ def fetch(new_loop: Any, serve: Serve, *, trusted: bool = True) -> bytes:
     async def main() -> bytes:
         context = bounded_tls_context(TLS / "localhost.pem") if trusted else None
         async with (
-            asyncio.timeout(20),
+            asyncio.timeout(TIMEOUT_S),
             serving(serve) as port,
             aiohttp.ClientSession(connector=BoundedConnector(context)) as session,
             session.get(f"https://127.0.0.1:{port}/", server_hostname="localhost") as response,

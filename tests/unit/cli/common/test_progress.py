@@ -46,10 +46,10 @@ def screen(monkeypatch: pytest.MonkeyPatch) -> Screen:
 
 def test_terminal_shows_progress_and_clears_it_afterwards(screen: Screen) -> None:
     with progress.show_progress("Reading"):
-        assert screen.drawn.wait(10)
+        assert screen.drawn.wait(TIMEOUT_S)
         screen.drawn.clear()
         progress.update_progress(1, 4)
-        assert screen.drawn.wait(10)
+        assert screen.drawn.wait(TIMEOUT_S)
     assert "Reading … 25 %" in screen.getvalue()
     after = screen.getvalue().rsplit("Reading", 1)[1]
     assert "\x1b[2K" in after, "its line is erased"
@@ -58,7 +58,7 @@ def test_terminal_shows_progress_and_clears_it_afterwards(screen: Screen) -> Non
 
 def test_within_other_work_the_outer_one_is_told(screen: Screen) -> None:
     with progress.show_progress("Reading"), progress.show_progress("something smaller"):
-        assert screen.drawn.wait(10)
+        assert screen.drawn.wait(TIMEOUT_S)
     assert "smaller" not in screen.getvalue()
 
 
@@ -66,7 +66,7 @@ def test_failed_work_clears_its_progress_and_the_next_is_shown(screen: Screen) -
     with pytest.raises(ValueError, match="no"), progress.show_progress("Reading"):
         raise ValueError("no")
     with progress.show_progress("Reading"):
-        assert screen.drawn.wait(10)
+        assert screen.drawn.wait(TIMEOUT_S)
 
 
 def test_a_pipe_sees_nothing(monkeypatch: pytest.MonkeyPatch, screen: Screen) -> None:
