@@ -35,7 +35,7 @@ async def start() -> AsyncIterator[Start]:
             aggregators: int = 1,
             pace: Mapping[str, float] | None = None,
             operator_sets: Sequence[OperatorSetRef] = (1,),
-            weights: Sequence[Mapping[OperatorSetRef, int]] | None = None,
+            weights: Sequence[int | Mapping[OperatorSetRef, int]] = WEIGHTS,
             secured: bool = False,
             collector: str | None = None,
             block_s: int | None = None,
@@ -45,7 +45,7 @@ async def start() -> AsyncIterator[Start]:
                 tuple(
                     OperatorPlan(
                         f"operator-{number}",
-                        dict(weights[number - 1]) if weights else weight,
+                        weight,
                         ((specs or {}).get(number, spec),),
                         environments[number - 1] if environments else {},
                         access=HandlerAccess(
@@ -54,7 +54,7 @@ async def start() -> AsyncIterator[Start]:
                             else {}
                         ),
                     )
-                    for number, weight in enumerate(WEIGHTS, start=1)
+                    for number, weight in enumerate(weights, start=1)
                 ),
                 operator_sets=tuple(operator_sets),
                 aggregators=aggregators,

@@ -6,7 +6,7 @@ from typing import Any, TypeVar
 
 import pytest
 import pytest_asyncio
-from support.nodes.local_network_driver import WORKFLOWS, LocalNetworkDriver, start_serving
+from support.nodes.local_network_driver import TWO_OPERATORS, WORKFLOWS, LocalNetworkDriver, start_serving
 
 from hourglass.chain.block_time import MEDIAN_BLOCKS
 from hourglass.chain.calls import ExecuteWorkflow
@@ -30,7 +30,7 @@ SPECS = {name: f"{WORKFLOWS / 'in_a_row.py'}:{name}" for name in ("row", "mixed"
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def play() -> AsyncIterator[LocalNetworkDriver]:
-    async with start_serving(*SPECS.values(), block_s=NEVER_S) as driver:
+    async with start_serving(*SPECS.values(), weights=TWO_OPERATORS, block_s=NEVER_S) as driver:
         yield driver
 
 

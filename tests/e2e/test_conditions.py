@@ -2,7 +2,7 @@
 
 import pytest
 from support.chain.event_emitter import deploy_emitter, numbers
-from support.nodes.local_network_driver import WORKFLOWS, Start
+from support.nodes.local_network_driver import ONE_OPERATOR, WORKFLOWS, Start
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.transactions.sender import TransactionSender
@@ -15,7 +15,7 @@ PAYMENTS = f"{WORKFLOWS / 'payments.py'}:payments"
 
 
 async def test_an_execution_waits_for_its_own_contract_amount_and_time(start: Start) -> None:
-    play = await start(PAYMENTS)
+    play = await start(PAYMENTS, weights=ONE_OPERATOR)
     sender, emitter = TransactionSender(play.chain, play.admin), await deploy_emitter(play, "Paid(uint256)")
     execution = await play.execute(PAYMENTS, emitter + (100).to_bytes(32, "big"))
     await play.until_active(execution, 1)

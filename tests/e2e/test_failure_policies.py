@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 import pytest_asyncio
-from support.nodes.local_network_driver import WORKFLOWS, LocalNetworkDriver, start_serving
+from support.nodes.local_network_driver import ONE_OPERATOR, WORKFLOWS, LocalNetworkDriver, start_serving
 
 from hourglass.chain.calls import CancelExecution
 from hourglass.chain.transactions.sender import TransactionSender
@@ -17,7 +17,7 @@ SPECS = {name: f"{WORKFLOWS / 'policies.py'}:{name}" for name in ("fallback", "g
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def play() -> AsyncIterator[LocalNetworkDriver]:
-    async with start_serving(*SPECS.values(), operator_sets=(1, 2)) as driver:
+    async with start_serving(*SPECS.values(), weights=ONE_OPERATOR, operator_sets=(1, 2)) as driver:
         yield driver
 
 

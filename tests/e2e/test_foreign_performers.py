@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.nodes.local_network_driver import WEIGHTS, WORKFLOWS, LocalNetworkDriver, Witnessing
+from support.nodes.local_network_driver import WORKFLOWS, LocalNetworkDriver, Witnessing
 from support.servers.foreign_performer import command
 
 from hourglass.avs.direct.mailbox import TaskTerms
@@ -51,8 +51,7 @@ async def playing(
     codes: Sequence[Code], terms: TaskTerms
 ) -> AsyncIterator[tuple[LocalNetworkDriver, EvmTaskMailbox]]:
     operators = tuple(
-        OperatorPlan(f"operator-{number}", weight, **code)
-        for number, (weight, code) in enumerate(zip(WEIGHTS, codes, strict=True), start=1)
+        OperatorPlan(f"operator-{number}", 100, **code) for number, code in enumerate(codes, start=1)
     )
     async with start_local(NetworkPlan(operators, pace=PACE, tasks={1: terms})) as network:
         config = load_network(network.network_file)
@@ -88,7 +87,7 @@ async def test_three_kinds_of_performers_sign_the_same_bytes_for_tasks_and_phase
     witness: Witnessing,
 ) -> None:
     python: Code = {"workflows": (SPEC,)}
-    codes = [await foreign_performers(), python, await served(), python, await foreign_performers()]
+    codes = [await foreign_performers(), python, await served()]
     async with (
         playing(codes, TaskTerms(threshold=EVERYBODY)) as (play, mailbox),
         witness(play.network) as heard,
@@ -106,7 +105,7 @@ async def test_three_kinds_of_performers_sign_the_same_bytes_for_tasks_and_phase
 async def test_killed_in_the_middle_of_a_task_it_is_done_after_all_and_a_false_answer_is_never_signed(
     tmp_path: Path, witness: Witnessing
 ) -> None:
-    codes = [await foreign_performers() for _ in WEIGHTS]
+    codes = [await foreign_performers() for _ in range(2)]
     async with (
         playing(codes, TaskTerms(sla_s=SLA_S)) as (play, mailbox),
         witness(play.network) as heard,
@@ -127,7 +126,7 @@ async def test_killed_in_the_middle_of_a_task_it_is_done_after_all_and_a_false_a
 
         async def is_false_answer_refused() -> bool:
             reasons = await play.reasons(ExecutionId(stolen), 0)
-            return list(reasons.values()) == ["performer_wrong_answer"] * len(WEIGHTS)
+            return list(reasons.values()) == ["performer_wrong_answer"] * len(codes)
 
         await play.until("the crash and the restart in a log", is_logged)
         await play.until("every operator to refuse the false answer", is_false_answer_refused)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 from support.commands import run
-from support.nodes.local_network_driver import Start
+from support.nodes.local_network_driver import TWO_OPERATORS, Start
 
 from hourglass.workflow.encoding.value_codecs import INTS
 from hourglass.workflow.execution.state import ExecutionStatus
@@ -19,7 +19,7 @@ async def test_handlers_read_the_chain_as_of_one_block_and_a_replay_reads_it_aga
     start: Start, workflows: Path, tmp_path: Path
 ) -> None:
     spec = f"{workflows / 'reads.py'}:reads"
-    play = await start(spec)
+    play = await start(spec, weights=TWO_OPERATORS)
     execution = await play.execute(spec, bytes(play.chain.state_machine))
     assert await play.until_ended(execution) is ExecutionStatus.COMPLETED
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 import yaml
-from support.nodes.local_network_driver import Start, Witnessing
+from support.nodes.local_network_driver import ONE_OPERATOR, Start, Witnessing
 from support.servers import cerberus_server, web3signer_server
 from support.servers.cerberus_server import API_KEY, MCL, PASSWORD, Cerberus
 from support.servers.web3signer_server import Web3Signer
@@ -66,7 +66,7 @@ async def test_remote_keys_stay_remote_and_a_false_signature_is_not_published(
     start: Start, witness: Witnessing, workflows: Path
 ) -> None:
     spec = f"{workflows / 'single.py'}:single"
-    play = await start(spec)
+    play = await start(spec, weights=ONE_OPERATOR)
     agent, aggregator = play.network.agents[0], play.network.aggregators[0]
     await asyncio.gather(agent.process.stop(), aggregator.process.stop())
     accounts = Web3Signer((agent.account.secret, aggregator.account.secret), play.chain.chain_id)

@@ -8,7 +8,7 @@ from urllib.request import urlopen
 import pytest
 from eth_hash.auto import keccak
 from support.commands import run
-from support.nodes.local_network_driver import Start
+from support.nodes.local_network_driver import ONE_OPERATOR, Start
 
 from hourglass.cli.workflow.executing import last_result
 from hourglass.workflow.execution.state import ExecutionStatus
@@ -24,7 +24,7 @@ async def test_later_phases_commands_and_a_new_aggregator_have_the_bytes(
     start: Start, workflows: Path, tmp_path: Path
 ) -> None:
     spec, gate = f"{workflows / 'hashed.py'}:hashed", tmp_path / "gate"
-    play = await start(spec, environments=[{"GATE": str(gate)}] * 5)
+    play = await start(spec, environments=[{"GATE": str(gate)}], weights=ONE_OPERATOR)
     execution = await play.execute(spec, b"abcd ")
     await play.until_active(execution, 1)
     first = await play.phase(execution, 0)

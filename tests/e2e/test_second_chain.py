@@ -57,7 +57,7 @@ PACE = {"solicit_s": 0.5, "turn_s": 1.0, "resubmit_s": 0.5, "redeliver_s": 0.5}
 
 @dataclass(slots=True)
 class TwoChains:
-    """A network with three operators and two aggregators, and a price feed on the second chain."""
+    """A network with a price feed on the second chain."""
 
     play: LocalNetworkDriver
     remote: EvmRemoteDeliveries
@@ -125,10 +125,12 @@ class TwoChains:
 
 
 @pytest.fixture
-async def two_chains() -> AsyncIterator[TwoChains]:
-    operators = tuple(OperatorPlan(f"operator-{number}", 100, (SPEC, SETTLED)) for number in range(1, 4))
+async def two_chains(request: pytest.FixtureRequest) -> AsyncIterator[TwoChains]:
+    """One operator and one aggregator, unless the test's parameter asks for more of each."""
+    count = getattr(request, "param", 1)
+    operators = tuple(OperatorPlan(f"operator-{number + 1}", 100, (SPEC, SETTLED)) for number in range(count))
     async with AsyncExitStack() as stack:
-        plan = NetworkPlan(operators, aggregators=2, pace=PACE, chains=2)
+        plan = NetworkPlan(operators, aggregators=count, pace=PACE, chains=2)
         network = await stack.enter_async_context(start_local(plan))
         config = load_network(network.network_file)
         chain = await stack.enter_async_context(EvmChain.connect(config.chain))
@@ -138,6 +140,7 @@ async def two_chains() -> AsyncIterator[TwoChains]:
         yield made
 
 
+@pytest.mark.parametrize("two_chains", [2], indirect=True, ids=["two nodes of each kind"])
 async def test_prices_arrive_on_the_second_chain_whatever_happens_to_it(
     two_chains: TwoChains, tmp_path: Path
 ) -> None:

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 import yaml
 from support.closed_port import CLOSED_URL
-from support.nodes.local_network_driver import Start
+from support.nodes.local_network_driver import ONE_OPERATOR, Start
 
 from agent.config import AgentConfig
 from hourglass.errors import ConfigError
@@ -42,7 +42,7 @@ async def test_nodes_do_as_their_environment_says_and_handlers_see_nothing_of_it
 ) -> None:
     monkeypatch.setenv("HOURGLASS_CHAIN__RPC_URL", CLOSED_URL)  # of a node of the user's own
     spec = f"{workflows / 'single.py'}:single"
-    play = await start(spec)
+    play = await start(spec, weights=ONE_OPERATOR)
 
     agent, aggregator = play.agent(1), play.network.aggregators[0].process
     await agent.stop()

@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
-from support.nodes.local_network_driver import LocalNetworkDriver, Start, Witnessing
+from support.nodes.local_network_driver import ONE_OPERATOR, LocalNetworkDriver, Start, Witnessing
 from support.servers.served_signer import move_keys_out
 
 from hourglass.localnet.node_processes import NodeProcess
@@ -41,7 +41,7 @@ async def test_signer_killed_mid_phase_signs_once_and_the_phase_completes(
     start: Start, witness: Witnessing, workflows: Path
 ) -> None:
     spec = f"{workflows / 'single.py'}:single"
-    play = await start(spec)
+    play = await start(spec, weights=ONE_OPERATOR)
     agent = play.network.agents[0]
     async with signer_of(play, 0) as signer, witness(play.network) as seen:
         # Without this operator there is no quorum.

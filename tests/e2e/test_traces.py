@@ -4,7 +4,7 @@ import asyncio
 from pathlib import Path
 
 import pytest
-from support.nodes.local_network_driver import Start
+from support.nodes.local_network_driver import TWO_OPERATORS, Start
 from support.servers.trace_collector import ReceivedSpan, collecting
 
 from hourglass.cli.common.aggregator_reports import fetch_phase_reports
@@ -13,7 +13,7 @@ from hourglass.workflow.execution.state import ExecutionStatus
 pytestmark = pytest.mark.network
 
 
-OPERATORS = {f"operator-{number}" for number in range(1, 6)}
+OPERATORS = {"operator-1", "operator-2"}
 AGGREGATORS = {"aggregator-1", "aggregator-2"}
 
 
@@ -22,7 +22,7 @@ async def test_one_trace_leads_from_the_contracts_event_through_every_operator_t
 ) -> None:
     async with collecting() as collector:
         spec = f"{workflows / 'unanimous.py'}:unanimous"
-        play = await start(spec, aggregators=2, collector=collector.url)
+        play = await start(spec, aggregators=2, collector=collector.url, weights=TWO_OPERATORS)
         execution = await play.execute(spec, b"quiet")
         assert await play.until_ended(execution) is ExecutionStatus.COMPLETED
 

@@ -24,6 +24,11 @@ from messages.wire import decode
 
 WORKFLOWS = TESTS / "e2e" / "workflows"
 WEIGHTS = (400, 250, 150, 120, 80)
+ONE_OPERATOR = (1_000,)
+TWO_OPERATORS = (600, 400)
+"""A quorum needs both operators."""
+THREE_OPERATORS = (450, 300, 250)
+"""A quorum needs the first operator and one of the others."""
 TIMING = {"solicit_s": 0.5, "turn_s": 1.0, "resubmit_s": 0.5}
 
 
@@ -40,10 +45,12 @@ class LocalNetworkDriver(NetworkDriver):
 
 
 @asynccontextmanager
-async def start_serving(*specs: str, **plan: Any) -> AsyncIterator[LocalNetworkDriver]:
-    """Start five operators that all serve these workflows, for a file's tests to share."""
+async def start_serving(
+    *specs: str, weights: Sequence[int] = WEIGHTS, **plan: Any
+) -> AsyncIterator[LocalNetworkDriver]:
+    """Start operators that all serve these workflows, for a file's tests to share."""
     operators = tuple(
-        OperatorPlan(f"operator-{number}", weight, specs) for number, weight in enumerate(WEIGHTS, start=1)
+        OperatorPlan(f"operator-{number}", weight, specs) for number, weight in enumerate(weights, start=1)
     )
     async with start_local(NetworkPlan(operators, pace=TIMING, **plan)) as network:
         config = load_network(network.network_file)
@@ -95,7 +102,7 @@ async def witnessing(network: LocalNetwork) -> AsyncIterator[Witness]:
 
 
 class Start(Protocol):
-    """Starts a network of five operators with unequal stakes, and returns its driver."""
+    """Starts a network, and returns its driver."""
 
     async def __call__(
         self,
@@ -105,15 +112,15 @@ class Start(Protocol):
         aggregators: int = 1,
         pace: Mapping[str, float] | None = None,
         operator_sets: Sequence[OperatorSetRef] = (1,),
-        weights: Sequence[Mapping[OperatorSetRef, int]] | None = None,
+        weights: Sequence[int | Mapping[OperatorSetRef, int]] = WEIGHTS,
         secured: bool = False,
         collector: str | None = None,
         block_s: int | None = None,
         price_feed: str | None = None,
     ) -> LocalNetworkDriver:
-        """Start operators that serve `spec`, or their entry in `specs`.
+        """Start one operator for each entry of `weights`, serving `spec` or its entry in `specs`.
 
-        Every operator is in every set, unless `weights` gives each operator's sets.
+        An operator is in every set, unless its entry gives a weight per set. Each operator costs most of a CPU second.
         """
         ...
 
