@@ -8,9 +8,6 @@ OPTIMIZED_PYTHON = $(shell for python in python3 /usr/bin/python3; do $$python -
 endif
 BIN := .venv/bin
 CORES = $(shell nproc 2> /dev/null || getconf _NPROCESSORS_ONLN)
-# One more worker keeps the cores busy while a test waits for a server or the disk.
-WORKERS = $$(($(CORES) + 1))
-TIER_FLAGS = --dist loadfile --no-loadscope-reorder $(PYTEST)
 MYPY_CACHE = $${MYPY_CACHE_DIR:-.mypy_cache}
 # uv is ten times faster than pip but ignores pip's settings, so fall back to pip if only those configure a package
 # index.
@@ -19,7 +16,7 @@ SHELL := /bin/bash
 # Tests start hundreds of processes. Without cached bytecode, each process would recompile every module that it imports.
 unexport PYTHONDONTWRITEBYTECODE
 .DELETE_ON_ERROR:
-.PHONY: help demo dev test test-slow test-integration test-network test-containers test-report ready compiled system-tools images lint bench soak chaos mutants abi stubs docs site surface lock clean
+.PHONY: help demo dev test test-typescript test-images test-containers plan next-share ready compiled system-tools images lint bench soak chaos mutants abi stubs docs site surface lock clean
 
 help: ## Show this list
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 18
@@ -30,26 +27,23 @@ demo: .setup/run .setup/chain ## Run a workflow on a local network of five opera
 dev: .setup/run .setup/chain ## Keep a local network running
 	@$(BIN)/hourglass dev
 
-test: .setup/dev .setup/chain ## Run the quick tier: the tests that start no process, and a few runs on a live network
-	$(BIN)/pytest --tier quick -n $(WORKERS) $(TIER_FLAGS)
+test: .setup/dev .setup/chain ## Run the cheapest tests, and a few workflows on real NATS and anvil
+	$(BIN)/pytest -q --quick --record=build/tiers/quick.json -n $(CORES) --dist loadfile --no-loadscope-reorder $(PYTEST)
 
-test-slow: .setup/dev .setup/chain ## Run the costly tests that start no process, such as long simulations
-	$(BIN)/pytest --tier slow -n $(CORES) $(TIER_FLAGS)
-
-test-integration: ## Run the tests that start processes, such as anvil, NATS, forge or a browser
-	+@$(MAKE) --no-print-directory -j 4 ready
+test-typescript: .setup/typescript
 	cd clients/typescript && npm test --silent
-	$(BIN)/pytest --tier integration -n $(WORKERS) $(TIER_FLAGS)
 
-test-network: ## Run the tests that start a live network, one at a time on each core
-	+@$(MAKE) --no-print-directory -j 4 ready
-	$(BIN)/pytest --tier network -n $(CORES) $(TIER_FLAGS)
+test-images: system-tools .setup/chain
+	PYTHONPATH=tests $(BIN)/python -m containers --images
 
 test-containers: .setup/dev .setup/chain ## Run the tests that need a Docker engine, installing and starting one if need be
-	PYTHONPATH=tests $(BIN)/python -m containers --tier containers -n $(CORES) $(TIER_FLAGS)
+	PYTHONPATH=tests $(BIN)/python -m containers -m "not soak" $(PYTEST)
 
-test-report: .setup/dev .setup/chain ## Print the CPU time of each tier's latest run, and check that the tiers left no test out
-	@PYTHONPATH=tests $(BIN)/python -m tiers
+plan: .setup/dev .setup/chain ## Divide the tests among `make test`, CI's gate and its shares, by their costs in the latest runs
+	@PYTHONPATH=tests $(BIN)/python -m tiers plan
+
+next-share: .setup/dev ## Make CI run the next share of the tests; do this at the start of each issue
+	@PYTHONPATH=tests $(BIN)/python -m tiers next
 
 ready: .setup/dev .setup/chain .setup/helm .setup/typescript compiled
 

@@ -1,28 +1,28 @@
 """Fixtures and hooks for all tests: isolation of process-wide state, and timeouts that scale with PATIENCE."""
 
 import gc
+import os
 import signal
-import sys
-from collections import defaultdict
 from collections.abc import AsyncIterator, Iterator
-from pathlib import Path
 
 import pytest
 import structlog
 from hypothesis import HealthCheck, settings
 from support.chain.shared_chain import SharedChain
+from support.chain.time_of_day import next_fixed_hour
 from support.effort import PATIENCE
+from support.process_state import isolated
 
 from hourglass.chain.endpoints.recursion_limit import preserve_recursion_limit
 from hourglass.common.logger import _setup_callbacks
-from hourglass.project.contract_addresses import CHAIN, _returned_addresses
+from hourglass.project.contract_addresses import CHAIN
 from hourglass.secrets.known import KNOWN
 from hourglass.testing.chain_under_test import ChainUnderTest
 
 with preserve_recursion_limit():
     import py_ecc as py_ecc
 
-pytest_plugins = ("tiers.resources", "tiers.costs")
+pytest_plugins = ("tiers.resources", "tiers.selection", "tiers.costs")
 
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     # A shell's background job ignores SIGINT, and so would the processes that tests start and interrupt.
@@ -52,21 +52,23 @@ def pytest_collection() -> Iterator[None]:
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     usual = float(config.getini("timeout"))
-    longest = defaultdict[Path, float](float)
     for item in items:
         marked = item.get_closest_marker("timeout")
         limit = float(marked.args[0]) if marked else usual
         item.add_marker(pytest.mark.timeout(limit * PATIENCE), append=False)
-        longest[item.path] = max(longest[item.path], limit)
-    if not config.getoption("loadscopereorder"):
-        # A long file that starts last leaves the other workers idle. Timeouts estimate which files are long.
-        items.sort(key=lambda item: -longest[item.path])
 
 
 @pytest.fixture(scope="session")
 def shared_chain() -> Iterator[SharedChain]:
     """The session's anvil. `async with shared_chain.world() as world` yields the contracts as deployed."""
     with SharedChain.open() as shared:
+        yield shared
+
+
+@pytest.fixture(scope="session")
+def fixed_hour_chain() -> Iterator[SharedChain]:
+    """A `shared_chain` whose clock starts at the same time of day in every test, and is ahead of the real clock."""
+    with SharedChain.open(next_fixed_hour()) as shared:
         yield shared
 
 
@@ -100,28 +102,16 @@ def _isolate_trust_settings(tmp_path_factory: pytest.TempPathFactory) -> Iterato
 
 
 @pytest.fixture(scope="module", autouse=True)
-def _unload_test_projects(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
-    """Forget the projects that a file's tests have loaded, whose module names a later file may use too."""
-    path, earlier, temporary = [*sys.path], {*sys.modules}, str(tmp_path_factory.getbasetemp())
-    yield
-    sys.path[:] = [entry for entry in sys.path if entry in path or not entry.startswith(temporary)]
-    for name in sys.modules.keys() - earlier:
-        if str(getattr(sys.modules[name], "__file__", "")).startswith(temporary):
-            del sys.modules[name]
-    # A review loads every project whose contracts have been looked up.
-    for address, (folder, *_) in [*_returned_addresses.items()]:
-        if str(folder).startswith(temporary):
-            del _returned_addresses[address]
+def _isolate_file() -> Iterator[None]:
+    """Undo what the fixtures of a file have done to the process."""
+    with isolated():
+        yield
 
 
 @pytest.fixture(autouse=True)
-def _clear_known_secrets() -> None:
-    """Clear the known secrets, which are global to the process."""
-    KNOWN.clear()
-
-
-@pytest.fixture(autouse=True)
-def _unset_chain_variable(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Unset the variable in which commands record their chain, and restore it after the test."""
-    monkeypatch.setenv(CHAIN, "")
-    monkeypatch.delenv(CHAIN)
+def _isolate_test() -> Iterator[None]:
+    """Undo what a test has done to the process. The name sorts first, so this fixture encloses `monkeypatch`."""
+    with isolated():
+        KNOWN.clear()
+        os.environ.pop(CHAIN, None)  # Commands record their chain in it.
+        yield

@@ -13,14 +13,9 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  tier:
-    name: ${{ matrix.tier }}
-    strategy:
-      fail-fast: false
-      matrix:
-        tier: [quick, lint, slow, integration, network, containers]
+  ci:
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v5
         with:
@@ -34,7 +29,6 @@ jobs:
         with:
           node-version: "22"
       - uses: actions/setup-go@v6
-        if: matrix.tier == 'integration' || matrix.tier == 'network'
         with:
           go-version-file: tests/amsterdam/node/go.mod
           cache-dependency-path: tests/amsterdam/node/go.sum
@@ -44,40 +38,17 @@ jobs:
           path: |
             ~/.cache/hourglass/solc
             ~/.cache/hourglass/mypy
-          key: compilers-${{ matrix.tier }}-${{ github.sha }}
-          restore-keys: compilers-${{ matrix.tier }}-
-      - run: .ci/run ${{ matrix.tier }}
+          key: compilers-${{ github.sha }}
+          restore-keys: compilers-
+      - run: .ci/run all
       - name: Run the tests that need root
-        if: matrix.tier == 'quick'
         run: sudo env CI=true "PATH=$PATH" .venv/bin/pytest -q -m root
       - uses: actions/upload-artifact@v4
-        if: matrix.tier != 'lint'
+        if: ${{ !cancelled() }}
         with:
-          name: tier-${{ matrix.tier }}
+          name: test-costs
           path: build/tiers/*.json
           overwrite: true
-
-  # Fails unless every tier passed, and the tiers together ran every test.
-  ci:
-    needs: tier
-    if: ${{ !cancelled() }}
-    runs-on: ubuntu-24.04
-    timeout-minutes: 15
-    steps:
-      - run: test "${{ needs.tier.result }}" = success
-      - uses: actions/checkout@v5
-        with:
-          fetch-depth: 0
-          persist-credentials: false
-      - uses: actions/setup-python@v6
-        with:
-          python-version: "3.11"
-      - uses: actions/download-artifact@v5
-        with:
-          pattern: tier-*
-          path: build/tiers
-          merge-multiple: true
-      - run: make test-report
 
   platform:
     name: ${{ matrix.runner }}

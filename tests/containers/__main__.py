@@ -8,7 +8,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from containers.engine import BUILD_IMAGES, BUILD_PREVIOUS_IMAGES, IMAGES_BUILT_VARIABLE, engine, is_running
+from containers.engine import BUILD_IMAGES, IMAGES_BUILT_VARIABLE, engine, is_running
 from support.system_tools import CONTAINER_TOOLS, UnavailableError, install, report
 
 HERE = Path(__file__).parent
@@ -22,8 +22,6 @@ def main() -> int:
         with engine():
             subprocess.run([BUILD_IMAGES], check=True)
             if sys.argv[1:] == ["--images"]:
-                # The upgrade test repeats this build and reports its failure.
-                subprocess.run(BUILD_PREVIOUS_IMAGES, check=False)
                 return 0
             command = [sys.executable, "-m", "pytest", str(HERE), *sys.argv[1:]]
             return subprocess.run(

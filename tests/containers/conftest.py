@@ -3,10 +3,8 @@
 import os
 import subprocess
 from collections.abc import AsyncIterator, Iterator
-from pathlib import Path
 
 import pytest
-from xdist.scheduler import LoadFileScheduling
 
 # Ryuk, which removes the containers of a killed test, would need an image from a registry.
 os.environ["TESTCONTAINERS_RYUK_DISABLED"] = "true"
@@ -26,25 +24,6 @@ NO_HISTORY_EXIT_CODE = 3
 
 FIGURE = "measured"
 """The name of a property (`record_property`) that is printed at the end of the run. No test depends on one."""
-
-
-FILE_GROUPS = (
-    ("test_upgrade", "test_bus_outages", "test_compose", "test_links"),
-    ("test_releases", "test_hosts"),
-)
-"""The long files of two workers, balanced by duration. xdist's own choice gives the two longest files to one worker."""
-
-
-class GroupScheduling(LoadFileScheduling):
-    """Gives each group of files, and each other file, to one worker."""
-
-    def _split_scope(self, nodeid: str) -> str:
-        name = Path(super()._split_scope(nodeid)).stem
-        return next((files[0] for files in FILE_GROUPS if name in files), name)
-
-
-def pytest_xdist_make_scheduler(config: pytest.Config) -> GroupScheduling | None:
-    return GroupScheduling(config) if config.args == [str(Path(__file__).parent)] else None
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:

@@ -1,8 +1,7 @@
-"""pytest plugin: with `--tier`, print the tier's CPU time and costliest tests, and record them in a file."""
+"""pytest plugin: `--record` writes each test's CPU time and the failed tests to a file."""
 
 import json
 import time
-from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import asdict, dataclass, field
@@ -13,21 +12,21 @@ import pytest
 
 from tiers.resources import ALLOWED_BY, marks_of
 
-RECORDS = Path("build", "tiers")
-LISTED_TESTS = 15
-
 
 @dataclass
-class TierRecord:
-    """One run of a tier."""
+class Record:
+    """One session of pytest."""
 
     wall_s: float = 0
     cpu_s: float = 0
     """The CPU time of pytest and every process that it started. Containers are not among these."""
     tests: dict[str, float] = field(default_factory=dict)
     """The CPU seconds of each test that ran. A shared fixture counts towards its first test."""
-    skipped: list[str] = field(default_factory=list)
     failed: list[str] = field(default_factory=list)
+
+    @classmethod
+    def load(cls, path: Path) -> "Record":
+        return cls(**json.loads(path.read_text("utf-8"))) if path.exists() else cls()
 
 
 def descendants_cpu_s() -> float:
@@ -41,8 +40,12 @@ def descendants_cpu_s() -> float:
 
 
 def _cpu_s(item: pytest.Item) -> float:
+    marks = marks_of(item)
+    if "containers" in marks:
+        # Containers are not this process's descendants. Assume that they keep one core busy.
+        return time.monotonic()
     # Listing the processes takes longer than most unit tests.
-    return time.process_time() + (descendants_cpu_s() if marks_of(item) & ALLOWED_BY["processes"] else 0)
+    return time.process_time() + (descendants_cpu_s() if marks & ALLOWED_BY["processes"] else 0)
 
 
 class Meter:
@@ -53,9 +56,9 @@ class Meter:
         self._began_s = _cpu_s(item)
 
     @pytest.hookimpl(wrapper=True)
-    def pytest_runtest_makereport(self, item: pytest.Item) -> Iterator[None]:
+    def pytest_runtest_makereport(self, item: pytest.Item, call: pytest.CallInfo[None]) -> Iterator[None]:
         report = yield
-        if report.when == "teardown":
+        if call.when == "teardown":
             report.cpu_s = round(max(0, _cpu_s(item) - self._began_s), 3)
         return report
 
@@ -63,29 +66,32 @@ class Meter:
 class Recorder:
     """Collects the measurements of all workers."""
 
-    def __init__(self) -> None:
-        self._record, self._began = TierRecord(), time.monotonic()
+    def __init__(self, path: Path) -> None:
+        self._path, self._record, self._began = path, Record(), time.monotonic()
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.unlink(missing_ok=True)
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         self._record.tests[report.nodeid] = getattr(report, "cpu_s", 0)
-        if not report.passed:
-            (self._record.failed if report.failed else self._record.skipped).append(report.nodeid)
+        if report.failed and report.nodeid not in self._record.failed:
+            self._record.failed.append(report.nodeid)
 
-    def pytest_terminal_summary(
-        self, terminalreporter: pytest.TerminalReporter, config: pytest.Config
-    ) -> None:
-        record, tier = self._record, config.getoption("tier")
-        record.wall_s = time.monotonic() - self._began
-        record.cpu_s = time.process_time() + descendants_cpu_s()
-        terminalreporter.section(f"{tier}: {record.cpu_s:,.0f} CPU seconds, with these costliest tests")
-        for test, cpu_s in Counter(record.tests).most_common(LISTED_TESTS):
-            terminalreporter.line(f"{cpu_s:6.1f}  {test}")
-        (config.rootpath / RECORDS).mkdir(parents=True, exist_ok=True)
-        (config.rootpath / RECORDS / f"{tier}.json").write_text(json.dumps(asdict(record), indent=1), "utf-8")
+    def pytest_collectreport(self, report: pytest.CollectReport) -> None:
+        if report.failed:
+            self._record.failed.append(report.nodeid)
+
+    def pytest_terminal_summary(self) -> None:
+        self._record.wall_s = time.monotonic() - self._began
+        self._record.cpu_s = time.process_time() + descendants_cpu_s()
+        self._path.write_text(json.dumps(asdict(self._record), indent=1), "utf-8")
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--record", type=Path, help="Write each test's CPU time to this JSON file.")
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    if config.getoption("tier") and not config.getoption("collectonly"):
+    if path := config.getoption("record"):
         config.pluginmanager.register(Meter())
         if not hasattr(config, "workerinput"):
-            config.pluginmanager.register(Recorder())
+            config.pluginmanager.register(Recorder(path))

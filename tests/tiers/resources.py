@@ -1,4 +1,4 @@
-"""pytest plugin: `--tier` selects tests by their declared resources, and a test that uses any other resource fails."""
+"""pytest plugin: a test fails if it uses a resource that its marks do not declare."""
 
 import os
 import re
@@ -6,13 +6,11 @@ import sys
 import traceback
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Any
 
 import pytest
 
 from hourglass.localnet import forked_nodes
-from tiers import Tier, tier_of
 
 ALLOWED_BY = {
     "processes": {"processes", "network", "containers", "soak"},
@@ -21,7 +19,6 @@ ALLOWED_BY = {
 """The marks that allow each resource."""
 PROCESS_EVENTS = frozenset(("subprocess.Popen", "os.posix_spawn", "os.fork", "os.forkpty", "os.system"))
 NETWORK_COMMAND = re.compile(r"\bhourglass(\.cli)? (dev|demo|aggregator run)( (?!--help)|$)")
-MARK, FILE_MARKS = re.compile(r"\bmark\.(\w+)"), re.compile(r"^pytestmark = .*", re.MULTILINE)
 SYSTEM_PROBES = ("ctypes.util", "platform")
 """Modules that run a program once per process, in whichever test first imports a library that calls them."""
 
@@ -57,10 +54,6 @@ def _audit(event: str, arguments: tuple[Any, ...]) -> None:
         GUARD.check(arguments[1] if len(arguments) > 1 else (event, *arguments))
 
 
-def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--tier", type=Tier, choices=list(Tier), help="Run one tier, and report its CPU time.")
-
-
 def pytest_configure() -> None:
     sys.addaudithook(_audit)
     fork = forked_nodes.ForkServerClient.fork
@@ -73,21 +66,6 @@ def pytest_configure() -> None:
     forked_nodes.ForkServerClient.fork = checked_fork
 
 
-def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """Skip importing the files that have no test of the tier. `python -m tiers` would report a missed test."""
-    if (tier := config.getoption("tier")) and collection_path.match("test_*.py"):
-        return not may_have_tier(collection_path.read_text("utf-8"), tier) or None
-    return None
-
-
-def may_have_tier(source: str, tier: Tier) -> bool:
-    """Return False if the marks in a test file's text rule out the tier."""
-    on_every_test = MARK.findall("".join(FILE_MARKS.findall(source)))
-    # A fixture can imply `processes`.
-    on_some_tests = {"", "processes", *MARK.findall(source)}
-    return any(tier_of({*on_every_test, mark}) == tier for mark in on_some_tests)
-
-
 def pytest_itemcollected(item: pytest.Item) -> None:
     # Some fixtures run a test both on the shared chain and in memory.
     is_in_memory = hasattr(item, "callspec") and "memory" in item.callspec.id.split("-")
@@ -95,17 +73,11 @@ def pytest_itemcollected(item: pytest.Item) -> None:
         item.add_marker(pytest.mark.processes)
 
 
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     if os.geteuid() != 0:
         for item in items:
             if item.get_closest_marker("root"):
                 item.add_marker(pytest.mark.skip(reason="only root can give a file to another user"))
-    if tier := config.getoption("tier"):
-        selected, others = [], []
-        for item in items:
-            (selected if tier_of(marks_of(item)) == tier else others).append(item)
-        config.hook.pytest_deselected(items=others)
-        items[:] = selected
 
 
 @pytest.hookimpl(wrapper=True)
