@@ -61,7 +61,10 @@ async def bill(
     execution_id = parse_execution_id(execution)
     with show_progress("Querying the fee vault"):
         found = await _find_bill(await context.chain(), vault, execution_id)
-        fields = await found.summary()
+        if isinstance(found, StreamBill):
+            fields = await found.summary()
+        else:
+            fields = await found.summary(with_earlier_fields=output is Format.json)
     show_record(output, fields)
 
 
@@ -77,7 +80,10 @@ async def ticks(
     execution_id = parse_execution_id(execution)
     with show_progress("Querying the fee vault"):
         found = await _find_bill(await context.chain(), vault, execution_id)
-        rows = await found.operator_rows()
+        if isinstance(found, StreamBill):
+            rows = await found.operator_rows()
+        else:
+            rows = await found.operator_rows(with_earlier_fields=output is Format.json)
     print_rows(
         output, "Settled ticks" if isinstance(found, StreamBill) else "Ticks, and pay before absences", rows
     )

@@ -52,6 +52,9 @@ async def show(
                 await fee_vault.credit(token, account)
             )
         if isinstance(fee_vault, AtCostVault):
+            if output is Format.json:
+                # Scripts read the earlier vaults' fields. This vault has no periodic settlements.
+                fields |= {"streams are settled every": "0 s", "gas for a settlement, at most": "0 ETH"}
             standing = await fee_vault.account(account)
             fields["daily budget"] = ETHER.format_amount(standing.budget)
             fields["spent today"] = ETHER.format_amount(standing.spent_today)

@@ -1,6 +1,6 @@
 """Reads what an execution has paid an `AtCostVault`, and sends its refund."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from hourglass.chain.executions.execution_workflow import fetch_execution_workflow
@@ -15,8 +15,9 @@ from hourglass.errors import ConfigError, RevertedError
 from hourglass.operations.payer import Payer
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import unknown_name_error
+from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution.state import ExecutionStatus
-from hourglass.workflow.identifiers import Attempt, BlockNumber, ExecutionId, PhaseIndex
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Attempt, BlockNumber, ExecutionId, PhaseIndex
 from hourglass.workflow.streams.series import interval_of
 
 BPS = 10_000
@@ -47,7 +48,9 @@ class ExecutionBill:
     terms: Terms
     is_running: bool
     refund_due_at: int | None
+    definition: WorkflowDefinition
     streams: tuple[StreamCharge, ...]
+    """The attempts that have started."""
 
     @classmethod
     async def read(cls, vault: AtCostVault, execution: ExecutionId) -> "ExecutionBill":
@@ -57,6 +60,7 @@ class ExecutionBill:
             raise unknown_name_error(
                 f"Execution 0x{execution.hex()} paid nothing to the fee vault {vault.address}."
             )
+        definition = (await fetch_execution_workflow(vault.chain, execution)).definition
         return cls(
             vault,
             execution,
@@ -64,11 +68,15 @@ class ExecutionBill:
             await vault.terms_of(execution),
             view.status is ExecutionStatus.RUNNING,
             await Recounts(vault).refund_due_at(execution),
-            tuple(await _read_streams(vault, execution)),
+            definition,
+            tuple(await _read_streams(vault, execution, definition)),
         )
 
-    async def summary(self) -> dict[str, object]:
-        """Return the bill's totals, as display fields."""
+    async def summary(self, *, with_earlier_fields: bool = False) -> dict[str, object]:
+        """Return the bill's totals, as display fields.
+
+        `with_earlier_fields` adds the fields that scripts know from a stream's bill in an earlier vault.
+        """
         amount, events = ETHER.format_amount, await self._read_events()
 
         def total(event: str, field: str) -> int:
@@ -89,7 +97,37 @@ class ExecutionBill:
         }
         if self.refund_due_at:
             fields["refund from"] = format_timestamp(self.refund_due_at)
-        return fields | (self._stream_fields() if self.streams else {})
+        if not any(phase.is_stream for phase in self.definition.phases):
+            return fields
+        fields |= self._stream_fields()
+        if with_earlier_fields:
+            fields |= await self._earlier_fields(fees, events["RefundPending"])
+        return fields
+
+    async def _earlier_fields(self, charged_wei: int, holds: list[dict[str, Any]]) -> dict[str, object]:
+        unused_fees_wei = max(0, await self._read_locked_fees_wei() - charged_wei)
+        timeout_s = min(phase.timeout_s for phase in self.definition.phases if phase.is_stream)
+        if due_at := self.refund_due_at or (holds[-1]["dueAt"] if holds else None):
+            refund_from = format_timestamp(due_at)
+        else:
+            # An execution that has ended without a hold was refunded at once.
+            refund_from = f"{self.terms.window_s if self.is_running else 0:,} s after the execution ends"
+        return {
+            # Charged fees leave the deposit at once, and need no claim.
+            "not yet claimed": ETHER.format_amount(0),
+            "of that, set aside for gas": ETHER.format_amount(max(0, self.escrow.amount - unused_fees_wei)),
+            # An attempt is charged when it ends, which is at its timeout at the latest.
+            "settled every": f"{timeout_s:,} s",
+            "refund from": refund_from,
+        }
+
+    async def _read_locked_fees_wei(self) -> int:
+        """Return the part of the start's lock that was for fees. The vault reports only its sum with the gas."""
+        terms = self.terms
+        if terms.pricer != ZERO_ADDRESS:
+            *_, phase_fee, _amount = await self.vault.read_one("escrowOf", self.execution)
+            terms = replace(terms, phase_fee=phase_fee)
+        return terms.most_fees(self.definition)
 
     def _stream_fields(self) -> dict[str, object]:
         amount, price = ETHER.format_amount, self.terms.tick_price
@@ -113,16 +151,17 @@ class ExecutionBill:
         for first in (phase.started_block if phase else BlockNumber(0), await chain.start_block()):
             if first and [event async for event in self.vault.events("Locked", first, first, self.execution)]:
                 break
-        names = "Locked", "ResultPaid", "Recounted", "Rebated", "GasPaid", "EscrowReturned"
+        names = "Locked", "ResultPaid", "Recounted", "Rebated", "GasPaid", "RefundPending", "EscrowReturned"
         return {
             name: [event async for event in self.vault.events(name, first, last, self.execution)]
             for name in names
         }
 
-    async def operator_rows(self) -> list[dict[str, object]]:
+    async def operator_rows(self, *, with_earlier_fields: bool = False) -> list[dict[str, object]]:
         """Return each stream's ticks, and each operator's pay for them if it missed none, as display rows.
 
-        The vault counts absences per table, so the fields for one stream's attendance are empty.
+        `with_earlier_fields` adds the fields that scripts know from an earlier vault. This vault credits every charged
+        tick to each operator, and deducts absences only from a table's payout, which needs no claim.
         """
         rows: list[dict[str, object]] = []
         operators_bps = BPS - AGGREGATORS_BPS - self.terms.protocol_bps
@@ -132,6 +171,13 @@ class ExecutionBill:
             )
             ticks = stream.due_ticks if stream.charged_ticks is None else stream.charged_ticks
             pay = ticks * self.terms.tick_price(stream.interval_s) * operators_bps // BPS
+            earlier: dict[str, object] = {}
+            if with_earlier_fields:
+                earlier = {
+                    "signed": stream.charged_ticks or 0,
+                    "missed": 0,
+                    "unclaimed": ETHER.format_amount(0),
+                }
             rows += [
                 {
                     "phase": stream.name,
@@ -140,7 +186,7 @@ class ExecutionBill:
                     "due": stream.due_ticks,
                     "charged": stream.charged_ticks or 0,
                     "earned": ETHER.format_amount(pay * operator.weights[0] // table.total_weights[0]),
-                    **dict.fromkeys(("signed", "missed", "unclaimed"), ""),
+                    **earlier,
                 }
                 for operator in table.operators
             ]
@@ -171,9 +217,11 @@ class ExecutionBill:
         return [{"for": "unused time and gas", "refund": ETHER.format_amount(returned or self.escrow.amount)}]
 
 
-async def _read_streams(vault: AtCostVault, execution: ExecutionId) -> list[StreamCharge]:
-    streams, phases = [], (await fetch_execution_workflow(vault.chain, execution)).definition.phases
-    for index, phase in enumerate(phases):
+async def _read_streams(
+    vault: AtCostVault, execution: ExecutionId, definition: WorkflowDefinition
+) -> list[StreamCharge]:
+    streams = []
+    for index, phase in enumerate(definition.phases):
         view = await vault.chain.phase(execution, PhaseIndex(index)) if phase.is_stream else None
         if view is None or not view.started_at:
             continue
