@@ -157,7 +157,7 @@ async def publish(
     """Publish the project's code to operators, and switch its workflows to it once a stake quorum is ready.
 
     The command first shows every difference between the project and the chains, and asks for confirmation. Without a
-    terminal it needs --yes, unless the project has no `feeds` or `funding` and the plan ends no schedule or workflow.
+    terminal it needs --yes, unless the plan only switches to the new code and creates the schedules of --deposit.
 
     The command builds the bundle, uploads it to the bus and announces it on-chain. Once enough operators are ready for
     every phase, it registers each workflow's next version. Schedules then run the new version, and running streams move

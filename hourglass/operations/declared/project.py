@@ -57,8 +57,8 @@ from hourglass.workflow.release import release_of
 Confirm = Callable[[bool], None]
 """Called after a plan with steps has been reported, and before anything is sent. It raises an exception to decline.
 
-The argument is True if the project has no `feeds` or `funding` and the plan only switches to the release. Scripts have
-always published such plans without `--yes`.
+The argument is True if all steps are routine: they switch to the release, or an option requests them. Scripts publish
+such plans without `--yes`.
 """
 PlanSwitch = Callable[[Sequence[WorkflowDefinition], Plan], Awaitable[None]]
 """Adds the steps of the switch to these definitions to a plan that has all other steps."""
@@ -144,7 +144,7 @@ class Declarations:
         for line in (*(plan.lines() if is_new else ()), *notes):
             self.payer.progress.note(line)
         if is_new and self.confirm is not None:
-            self.confirm(not self._has_sections and all(step.is_routine for step in plan.steps))
+            self.confirm(all(step.is_routine for step in plan.steps))
         self._confirmed |= steps
         self._noted.update(notes)
 
@@ -261,7 +261,8 @@ class Declarations:
                     users
                 )
             for chain_id, text in await find_consumer_changes(self.payer, version.definition):
-                plan.steps.append(Step(chain_id, text, None, is_routine=True))
+                # A disconnection ends a declared feed. Without declarations, it only follows from the new code.
+                plan.steps.append(Step(chain_id, text, None, is_routine=not self._has_sections))
 
     async def _plan_starts(
         self,

@@ -44,9 +44,8 @@ from hourglass.operations.releases.switching import Switch, SwitchOptions, open_
 from hourglass.operations.review.deployed_forwarders import review_deployed_forwarders
 from hourglass.operations.review.network_checks import FUNDS_RULE, PlannedRegistration
 from hourglass.operations.review.offline import offline_findings
-from hourglass.operations.schedules.creating import (
-    parse_limits,
-)
+from hourglass.operations.schedules.account import open_schedule_account
+from hourglass.operations.schedules.creating import parse_limits, reread_schedules
 from hourglass.operations.schedules.renewals import require_renewals
 from hourglass.project.contract_addresses import requested_contracts
 from hourglass.project.fresh_imports import fresh_imports
@@ -198,6 +197,9 @@ async def publish_project(
         await switch_to(
             payer, bus, switch, definitions, options, declarations.require_funds, apply_declarations
         )
+    if switch.schedules:
+        # Later steps have sponsored, limited or started the schedules since they were read.
+        switch.schedules = await reread_schedules(await open_schedule_account(payer), switch.schedules)
     if switch.registrations:
         await batch_cancelling_steps(payer, switch.declared)
     await batch_cancellations(payer, switch.handovers)

@@ -24,6 +24,7 @@ from hourglass.extensions.schedules.contracts.budget import (
 )
 from hourglass.extensions.schedules.contracts.calls import decode_terms
 from hourglass.extensions.schedules.contracts.event_names import describe_trigger
+from hourglass.extensions.schedules.contracts.overviews import share_balances
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
 from hourglass.extensions.schedules.contracts.status import format_ether, is_active
 from hourglass.operations.network_config import NetworkConfig
@@ -129,6 +130,17 @@ class CreatedSchedule:
     def address(self) -> Address:
         """The schedule's address."""
         return self.overview.schedule
+
+
+async def reread_schedules(
+    account: ScheduleAccount, created: Sequence[CreatedSchedule]
+) -> list[CreatedSchedule]:
+    """Return the schedules with their current state, and their triggers' known names. Raises ChainError."""
+    overviews = share_balances([await account.schedules.get_overview(each.address) for each in created])
+    return [
+        replace(each, overview=replace(overview, starts=each.overview.starts))
+        for each, overview in zip(created, overviews, strict=True)
+    ]
 
 
 @dataclass(frozen=True, slots=True)
