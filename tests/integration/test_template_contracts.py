@@ -1,13 +1,15 @@
 """The contracts of the keeper and yield templates, deployed from their projects and driven by the shipped handlers."""
 
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from support.chain.time_of_day import chains_at_fixed_hour
 
 from hourglass.devtools.bench.template_service import open_template_service
 from hourglass.workflow.schedules.terms import DAY_S
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.processes, pytest.mark.usefixtures("cached_reads")]
 
 
 CHECKPOINT, SHARE_PRICES = "checkpoint()(uint256,uint256[])", "sharePrices()(uint256[])"
@@ -17,6 +19,12 @@ BROKEN_VAULTS = {
     "returns nothing": "0x00",
     "returns the largest number": "0x5f195f5260205ff3",
 }
+
+
+@pytest.fixture(autouse=True)
+def _start_at_fixed_hour() -> Iterator[None]:
+    with chains_at_fixed_hour():
+        yield
 
 
 async def test_each_upkeep_gets_its_own_perform_data(tmp_path: Path) -> None:

@@ -30,7 +30,8 @@ Anvil keeps the state of its latest 500 blocks, including reverted ones. A test 
 class SharedChain:
     """Runs anvil in a separate event loop, because each test has its own loop."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop, genesis_timestamp: int | None = None) -> None:
+        self._genesis_timestamp = genesis_timestamp
         self._loop = loop
         self._stack = AsyncExitStack()
         self._running: tuple[Anvil, Deployment] | None = None
@@ -38,13 +39,16 @@ class SharedChain:
 
     @classmethod
     @contextmanager
-    def open(cls) -> Iterator["SharedChain"]:
-        """Yield a shared chain. Anvil starts on first use, and stops when the context ends."""
+    def open(cls, genesis_timestamp: int | None = None) -> Iterator["SharedChain"]:
+        """Yield a shared chain. Anvil starts on first use, and stops when the context ends.
+
+        Each test starts at the real time, or just after the deployment if `genesis_timestamp` is still in the future.
+        """
         with asyncio.Runner() as runner:
             loop = runner.get_loop()
             thread = Thread(target=loop.run_forever)
             thread.start()
-            shared = cls(loop)
+            shared = cls(loop, genesis_timestamp)
             try:
                 yield shared
             finally:
@@ -80,7 +84,9 @@ class SharedChain:
 
     async def _start(self) -> tuple[Anvil, Deployment]:
         if self._running is None:
-            anvil = await self._stack.enter_async_context(Anvil.start())
+            anvil = await self._stack.enter_async_context(
+                Anvil.start(genesis_timestamp=self._genesis_timestamp)
+            )
             self._running = anvil, await deploy_local(anvil, operator_registrations(), [THIRD_PARTY.address])
         return self._running
 

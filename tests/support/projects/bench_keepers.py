@@ -7,6 +7,7 @@ from pathlib import Path
 from unittest.mock import AsyncMock, patch
 
 from earlier_templates import write_guarded_upkeep_project
+from support.chain.time_of_day import chains_at_fixed_hour
 
 from aggregator.extensions.delivery.jobs.stream_feeds import StreamFeedWork
 from aggregator.leader_rotation import LeaderRotation
@@ -71,7 +72,7 @@ async def open_funded(folder: Path, template: str, gwei: float = 0.5) -> AsyncIt
 
     # Only the benchmark needs the costly traces that count storage slots.
     mocks = {"create_schedule": create_schedule, "read_new_slots": AsyncMock(return_value=0)}
-    with patch.multiple(template_service, **mocks, cover_consumer=AsyncMock()):
+    with patch.multiple(template_service, **mocks, cover_consumer=AsyncMock()), chains_at_fixed_hour():
         market = GasMarket(int(gwei * GWEI))
         async with template_service.open_template_service(folder, template, market) as service:
             await next_day(service)
