@@ -21,7 +21,7 @@ async def greet(ctx: Context) -> str:
 """
 
 
-def test_saved_edit_runs_at_once_and_a_changed_definition_becomes_the_next_version(tmp_path: Path) -> None:
+def test_saved_edits_replace_the_code_the_definition_and_the_schedule(tmp_path: Path) -> None:
     file = tmp_path / "greeting.py"
     file.write_text(SOURCE, "utf-8")
     with local_network(tmp_path, f"{file}:greeting", operators=2) as shell:
@@ -31,6 +31,9 @@ def test_saved_edit_runs_at_once_and_a_changed_definition_becomes_the_next_versi
 
         def drawn() -> str:
             return shell.run("workflow", "graph", "greeting").stdout
+
+        def scheduled() -> list[str]:
+            return [row["every"] for row in shell.run_json("schedule", "list")]
 
         eventually_blocking(lambda: "greet" in drawn(), "its registration")
         assert greeted() == "good morning"
@@ -42,17 +45,8 @@ def test_saved_edit_runs_at_once_and_a_changed_definition_becomes_the_next_versi
         assert greeted() == "good night"
         assert shell.run_json("status")[0]["workflow"] == "greeting v2"
 
-
-def test_a_changed_schedule_replaces_the_one_before(tmp_path: Path) -> None:
-    file = tmp_path / "greeting.py"
-    file.write_text(SOURCE, "utf-8")
-    with local_network(tmp_path, f"{file}:greeting", operators=2) as shell:
-
-        def scheduled() -> list[str]:
-            return [row["every"] for row in shell.run_json("schedule", "list")]
-
         eventually_blocking(lambda: scheduled() == ["604800s"], "its schedule")
         by_hand = ("schedule", "create", "greeting", "--every", "3d", "--deposit", "1")
         assert len(shell.run_json(*by_hand)) == 1
-        file.write_text(SOURCE.replace('"7d"', '"2d"'), "utf-8")
+        file.write_text(file.read_text("utf-8").replace('"7d"', '"2d"'), "utf-8")
         eventually_blocking(lambda: scheduled() == ["259200s", "172800s"], "the new schedule")

@@ -13,7 +13,6 @@ from pathlib import Path
 
 import pytest
 import yaml
-from e2e.installation import copy_installation, split_readme_commands
 from forked import search_path
 from support.chain.foundry import COMPILER, Author, forge
 from support.folders import ROOT
@@ -32,16 +31,13 @@ pytestmark = [pytest.mark.network, pytest.mark.timeout(600)]
 
 @dataclass(slots=True)
 class Terminal:
-    """A reader's shell, with Foundry and a Python environment on its PATH."""
+    """A reader's shell, with Foundry, the tests' Python environment and a forked `hourglass` on its PATH."""
 
     folder: Path
-    python_bin: Path | None = None
-    """The programs of an installation. By default, the shell has the tests' own, with a forked `hourglass`."""
 
     @property
     def environment(self) -> dict[str, str]:
-        path = f"{self.python_bin}:{os.environ['PATH']}" if self.python_bin else search_path()
-        return {**os.environ, **COMPILER, "PATH": f"{forge().parent}:{path}", "COLUMNS": "240"}
+        return {**os.environ, **COMPILER, "PATH": f"{forge().parent}:{search_path()}", "COLUMNS": "240"}
 
     def run(self, script: str) -> str:
         """Run shell commands and return their output. A final `cd` also applies to later commands."""
@@ -103,7 +99,7 @@ def test_an_authors_own_guarded_consumer_receives_a_price(tmp_path: Path) -> Non
     terminal.save_files(OWN_CONTRACT)
     terminal.run(build)
     assert "2 passed" in terminal.run(test)
-    with terminal.running(serve) as network:
+    with terminal.running(f"{serve.strip()} --operators 1") as network:
         expected = re.sub(r"\d+", r"(\\d+)", blocks(OWN_CONTRACT, "text")[-1].strip())
         assert 400_000 < int(wait_for_output(network, expected)[1]) < 600_000
         eventually_blocking(lambda: "COMPLETED" in terminal.run(inspect), "a completed execution")
@@ -118,17 +114,12 @@ def follow_production_guide(terminal: Terminal) -> None:
     assert "my-keeper" in terminal.run(select + monitor)
 
 
-def test_a_fresh_installation_runs_the_tutorials_keeper_and_publishes_it(
-    tmp_path: Path, tmp_path_factory: pytest.TempPathFactory
-) -> None:
-    install, create, serve, inspect, test = blocks(TUTORIAL, "sh")
-    before, _, packages = " && ".join(install.splitlines()).partition(split_readme_commands()[0])
-    assert not before, "the tutorial installs as the README does, and only adds packages"
-    copy_installation(tmp_path, tmp_path_factory)
-    terminal = Terminal(tmp_path, tmp_path / ".venv" / "bin")
-    terminal.run(f"pip install {packages}")
+def test_the_tutorials_keeper_acts_and_is_published(tmp_path: Path) -> None:
+    """test_installed.py follows the tutorial's installation."""
+    _, create, serve, inspect, test = blocks(TUTORIAL, "sh")
+    terminal = Terminal(tmp_path)
     terminal.run(create)
-    with terminal.running(serve) as network:
+    with terminal.running(f"{serve.strip()} --operators 2") as network:
         wait_for_output(network, re.escape(blocks(TUTORIAL, "text")[0].strip()))
         eventually_blocking(lambda: "acted through" in terminal.run(inspect), "the action in the status")
         assert "An idle month" in terminal.run(test)
@@ -146,7 +137,7 @@ def test_the_chainlink_functions_port_fulfills_a_request(tmp_path: Path) -> None
     build, serve = start.splitlines()
     terminal.run(build)
 
-    with terminal.running(serve) as network:
+    with terminal.running(f"{serve} --operators 1") as network:
         wait_for_output(network, "The local network is running")
         settings = yaml.safe_load((project / ".hourglass" / "network.yaml").read_text("utf-8"))
         author = Author(settings["chain"]["rpc_url"])
