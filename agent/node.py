@@ -14,7 +14,7 @@ import asyncio
 from collections import Counter, OrderedDict
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import asynccontextmanager, suppress
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 
@@ -27,7 +27,7 @@ from agent.journal.freshness import READ_EVERY_POLLS, check_journal_freshness, r
 from agent.message_lanes import Ticket, current_ticket
 from agent.node_io import Connections, NodeIO
 from agent.releases.port import Releases
-from agent.releases.reporting import ReleaseRow, release_routes, release_rows
+from agent.releases.rows import ReleaseRow, release_rows
 from agent.reports import ReportSigner
 from agent.rules.checks import AggregatorMessage, Identity
 from agent.rules.expired_requests import is_expired
@@ -47,7 +47,6 @@ from hourglass.errors import DecodeError, HourglassError, SignerError
 from hourglass.monitoring.alerts.watch import send_alerts
 from hourglass.monitoring.metrics import MetricsExporter
 from hourglass.monitoring.readiness import NodeDependencies, Readiness, ReadinessCheck
-from hourglass.monitoring.status_server import serve_status_api
 from hourglass.monitoring.tracing import NOOP_TRACER, Tracer
 from hourglass.monitoring.tracing_setup import open_tracer
 from hourglass.reasons import Reason
@@ -122,7 +121,7 @@ async def run(
         )
         alert_labels = {"job": "hourglass-agents", "instance": str(identity.operator)}
         async with (
-            serve_status_api(node, exposition, config.api, release_routes(node.releases)) as port,
+            _serve_api(node, exposition, config) as port,
             send_alerts(config.alerts, exposition, alert_labels, node.alert_cause),
         ):
             await wait_for_streams(bus, STREAMS)
@@ -478,3 +477,15 @@ def configured_operator_sets(config: AgentConfig) -> tuple[OperatorSetId, ...]:
         OperatorSetId(Address.parse(operator_set.avs), operator_set.number)
         for operator_set in config.operator_sets
     )
+
+
+def _serve_api(
+    node: AgentNode, exposition: MetricsExporter, config: AgentConfig
+) -> AbstractAsyncContextManager[int | None]:
+    """Serve the status API, and yield its port. An agent without the API does not import the web server."""
+    if config.api is None:
+        return nullcontext()
+    from agent.releases.reporting import release_routes
+    from hourglass.monitoring.status_server import serve_status_api
+
+    return serve_status_api(node, exposition, config.api, release_routes(node.releases))

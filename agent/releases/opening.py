@@ -3,14 +3,12 @@
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import structlog
 
 from agent.config import AgentConfig
-from agent.releases.jobs import Sources
-from agent.releases.manager import ChangedSettings, ReleaseManager
 from agent.releases.port import NoReleases, Releases
-from agent.releases.runtime import ConfinedRuntimes
 from agent.sandbox.confinement import protected_paths
 from agent.sandbox.quota import CHAIN_READ_SLOTS
 from agent.sandbox.shared_slots import SharedSlots
@@ -19,6 +17,9 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.releases import open_releases
 from hourglass.project.contract_addresses import CHAIN
 from hourglass.releases.sandbox_waiver import SandboxWaiver
+
+if TYPE_CHECKING:
+    from agent.releases.manager import ChangedSettings
 
 log = structlog.get_logger(__name__)
 
@@ -29,7 +30,7 @@ async def follow_releases(
     chain: EvmChain,
     store: BundleStore,
     settings_file: Path | None = None,
-    changed_settings: ChangedSettings = lambda: None,
+    changed_settings: "ChangedSettings" = lambda: None,
     waiver: SandboxWaiver | None = None,
 ) -> AsyncIterator[Releases]:
     """Follow the accepted creators for the duration of the context. `waiver` comes from `find_local_waiver`.
@@ -41,6 +42,11 @@ async def follow_releases(
     if config.releases is None or (contract := await open_releases(chain, config.chain)) is None:
         yield NoReleases()
         return
+    # Only an agent that follows releases needs the installer and its libraries.
+    from agent.releases.jobs import Sources
+    from agent.releases.manager import ReleaseManager
+    from agent.releases.runtime import ConfinedRuntimes
+
     if waiver is not None:
         log.warning("this local agent has no sandbox, and runs its user's own releases unconfined")
 

@@ -1,10 +1,9 @@
-"""Presents releases in the status API, so that an operator can review them from another machine."""
+"""Serves bundles in the status API, so that an operator can review releases from another machine."""
 
 import asyncio
 from contextlib import suppress
 
 from aiohttp import web
-from typing_extensions import TypedDict
 
 from agent.releases.port import ReleaseId, Releases
 from hourglass.monitoring.status_server import reject_dns_rebinding
@@ -14,50 +13,6 @@ MAX_DOWNLOADS = 2
 """Maximum number of bundles that the status API sends at a time. Each is held in memory."""
 DOWNLOAD_TIMEOUT_S = 60.0
 CHUNK_BYTES = 64 * 1024
-
-
-class ReleaseRow(TypedDict):
-    """The state of one announced release on this agent."""
-
-    creator: str
-    project: str
-    digest: str
-    announced_at: int
-    state: str
-    """`announced`, `waiting_for_delay`, `waiting_for_approval`, `rejected`, `installing`, `missing_secret`,
-    `missing_endpoint`, `failed` or `ready`.
-    """
-    detail: str
-    """The missing secrets or chains, a failure's reason code and cause, or why no baseline applies."""
-    until: int | None
-    """The Unix time at which the delay ends, while the release waits for it."""
-    compared_with: str | None
-    """The digest of the project's previous accepted release, with which `hourglass agent review` compares."""
-    decision: str | None
-    """`approved_by_command`, `rejected_by_command`, `accepted_automatically`, or the release's value in `decisions`
-    followed by `_in_settings`.
-    """
-    decided_at: int | None
-    """The Unix time at which the agent applied the decision."""
-
-
-def release_rows(releases: Releases) -> list[ReleaseRow]:
-    """Return one row for each announced release of an accepted creator."""
-    return [
-        {
-            "creator": str(report.announcement.creator),
-            "project": report.announcement.project,
-            "digest": f"0x{report.announcement.digest.hex()}",
-            "announced_at": report.announcement.announced_at,
-            "state": report.state.status.value,
-            "detail": report.state.detail,
-            "until": report.state.until,
-            "compared_with": None if report.previous is None else f"0x{report.previous.digest.hex()}",
-            "decision": report.decision or None,
-            "decided_at": report.decided_at if report.decision else None,
-        }
-        for report in releases.reports()
-    ]
 
 
 def release_routes(releases: Releases) -> list[web.RouteDef]:

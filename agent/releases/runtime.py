@@ -11,54 +11,23 @@ from agent.host.client import Host, SharedHistories
 from agent.host.messages import HostSettings
 from agent.performers.python import PythonPerformer
 from agent.releases.config import CreatorConfig
+from agent.releases.downloader import Downloader
 from agent.releases.installer import Installation
 from agent.releases.loading import load_release
 from agent.sandbox.confinement import Confinement, protected_paths
 from agent.sandbox.quota import Quota
 from agent.sandbox.shared_slots import SharedSlots
 from hourglass import __version__
-from hourglass.bus.fetch import fetch_bundle
-from hourglass.bus.mirrors import create_mirror_guard
 from hourglass.bus.store import BundleStore
 from hourglass.chain.config import ConnectionConfig
-from hourglass.chain.contracts.releases import MAX_ANNOUNCEMENTS, Announcement
+from hourglass.chain.contracts.releases import MAX_ANNOUNCEMENTS
 from hourglass.common.bounded_cache import BoundedCache
-from hourglass.releases.limits import MAX_BUNDLE_BYTES
 from hourglass.releases.sandbox_waiver import SandboxWaiver
 from hourglass.runtime.cpu_budget import CpuBudget
-from hourglass.runtime.work_budget import Work
 from hourglass.secrets.known import KnownSecrets
 from hourglass.secrets.settings import secrets_in_environment
 
 Names = tuple[str, ...]
-
-
-class Downloader:
-    """Fetches one creator's bundles. Raises ConfigError if the creator's `ca_file` is unusable.
-
-    Without a `host`, as in commands, this process requests the mirrors.
-    """
-
-    def __init__(self, config: CreatorConfig, store: BundleStore | None, host: Host | None = None) -> None:
-        egress = config.egress
-        self._guard = create_mirror_guard(
-            config.private_mirrors, egress.ca_file, egress.allowed_hosts, egress.proxy
-        )
-        self._store, self._download = store, None if host is None else host.download_from_mirror
-
-    async def download(self, announcement: Announcement, work: Work | None = None) -> bytes:
-        """Download and return the bundle of an announced release. Raises RefusedError."""
-        return await fetch_bundle(
-            announcement.creator,
-            announcement.digest,
-            announcement.size,
-            announcement.mirrors,
-            self._store,
-            max_bytes=MAX_BUNDLE_BYTES,
-            guard=self._guard,
-            work=work,
-            download=self._download,
-        )
 
 
 class ConfinedRuntime(Downloader):

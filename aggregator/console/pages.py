@@ -1,7 +1,7 @@
 """Loads the data for each console page and renders its template."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from io import BytesIO
 from pathlib import Path
@@ -21,10 +21,11 @@ from aggregator.console.execution_view import (
     task_page,
     task_state,
 )
+from aggregator.console.extension_points import ConsolePage, ConsoleSection
 from aggregator.console.formats import Icon, OperatorNames
 from aggregator.console.node_data import ConsoleData
 from aggregator.console.operator_list import summarize_operators
-from aggregator.console.rendering import load_template, render_chunks
+from aggregator.console.rendering import load_template, precompile_templates, render_chunks, render_page
 from aggregator.console.results_over_time import MAX_EXECUTIONS, phase_outcomes, results_over_time
 from aggregator.console.stream_list import MAX_ROWS, StreamRow, execution_of, stream_rows
 from hourglass.certificate.slots import ContractKind
@@ -36,35 +37,6 @@ from hourglass.workflow.identifiers import ChainTime, ExecutionId, WorkflowId
 
 
 @dataclass(frozen=True, slots=True)
-class ConsolePage:
-    """A page that an extension adds to the console."""
-
-    path: str
-    """An aiohttp route pattern below `/console/`."""
-    section: str
-    """Identifies the navigation link that is highlighted on this page."""
-    template: Path
-    """A Jinja template, which can extend `base.html`."""
-    load: Callable[[ConsoleData, web.Request], Awaitable[Mapping[str, object] | None]]
-    """Returns the template's values, or None for a 404 response."""
-    link_title: str | None = None
-    """The text of the page's link in the navigation bar, or None for no link."""
-    not_found: Path | None = None
-    """The template of the 404 response."""
-
-
-@dataclass(frozen=True, slots=True)
-class ConsoleSection:
-    """A section that an extension adds to the top of the console's first page."""
-
-    title: str
-    template: Path
-    """A Jinja template, which receives the loaded value as `section`."""
-    load: Callable[[ConsoleData, str], Awaitable[object | None]]
-    """Returns the section's data for a search query, or None to omit the section. Other page views wait meanwhile."""
-
-
-@dataclass(frozen=True, slots=True)
 class Pages:
     """Renders the console pages that show the node's data."""
 
@@ -72,6 +44,19 @@ class Pages:
     names: OperatorNames
     extension_pages: Sequence[ConsolePage] = ()
     sections: Sequence[ConsoleSection] = ()
+
+    def precompile(self) -> None:
+        """Compile the console's and the extensions' templates."""
+        precompile_templates(
+            [
+                *(page.template for page in self.extension_pages),
+                *(section.template for section in self.sections),
+            ]
+        )
+
+    def render_notice(self, template: str | Path, **values: Any) -> str:
+        """Render a page that shows none of the node's data, such as the login form."""
+        return render_page(template, **values)
 
     async def render_execution_list(self, params: Mapping[str, str]) -> BytesIO:
         """Render the execution list for these URL query parameters. The extensions' sections precede its first page."""

@@ -10,25 +10,32 @@
     POST /console/login            exchanges the token for a session cookie
 
 Extensions add their own pages. No request changes any state except the user's own cookie.
+
+Many aggregators never serve a page. The views, Jinja and the templates are therefore loaded at the first page request.
 """
 
 import asyncio
 import re
 from collections.abc import Awaitable, Callable, Sequence
 from io import BytesIO
+from typing import TYPE_CHECKING
 
 from aiohttp import web
 
 from aggregator.change_signal import ChangeSignal
 from aggregator.config import ConsoleConfig
 from aggregator.console.access import HEADERS, SESSION_S, AccessDecision, ConsoleAccess
+from aggregator.console.extension_points import ConsolePage, ConsoleSection
 from aggregator.console.formats import OperatorNames
 from aggregator.console.node_data import ConsoleData
-from aggregator.console.pages import ConsolePage, ConsoleSection, Pages
-from aggregator.console.rendering import assets, precompile_templates, render_page
+from aggregator.console.static_files import assets
 from hourglass.monitoring.status_server import RequestHandler, reject_dns_rebinding
 from hourglass.workflow.identifiers import ExecutionId, WorkflowId
 
+if TYPE_CHECKING:
+    from aggregator.console.pages import Pages
+
+PageRenderer = Callable[["Pages", web.Request], Awaitable[BytesIO | None]]
 HOME = "/console/"
 ID = "{id:0x[0-9a-fA-F]{64}}"
 REDIRECT_PATTERN = re.compile(r"/console/[\w/.?=&%+-]*", re.ASCII)
@@ -58,17 +65,29 @@ class Console:
         extension_pages: Sequence[ConsolePage] = (),
         sections: Sequence[ConsoleSection] = (),
     ) -> None:
-        self._pages = Pages(data, OperatorNames(config.names), extension_pages, sections)
+        self._data, self._names = data, OperatorNames(config.names)
+        self._extension_pages, self._sections = extension_pages, sections
         self._access = ConsoleAccess.read(config.token_file)
-        self._request_lock = asyncio.Lock()
-        precompile_templates(
-            [*(page.template for page in extension_pages), *(section.template for section in sections)]
-        )
+        self._request_lock, self._loading_lock = asyncio.Lock(), asyncio.Lock()
+        self._pages: Pages | None = None
+
+    async def _get_pages(self) -> "Pages":
+        """Return the pages. The first call loads them in a thread, so that the node keeps working meanwhile."""
+        async with self._loading_lock:
+            if self._pages is None:
+                self._pages = await asyncio.to_thread(self._load_pages)
+            return self._pages
+
+    def _load_pages(self) -> "Pages":
+        from aggregator.console.pages import Pages
+
+        pages = Pages(self._data, self._names, self._extension_pages, self._sections)
+        pages.precompile()
+        return pages
 
     @property
     def routes(self) -> list[web.RouteDef]:
         """All routes that the console serves."""
-        pages = self._pages
         return [
             web.get("/", _redirect_home),
             web.get("/console", _redirect_home),
@@ -80,46 +99,65 @@ class Console:
             ),
             *(
                 web.get(
-                    path, self._with_access_control(self._serialize_requests(_page_handler(page, notice)))
+                    path,
+                    self._with_access_control(self._serialize_requests(self._page_handler(page, notice))),
                 )
                 for path, page, notice in (
-                    (HOME, lambda request: pages.render_execution_list(request.query), ""),
+                    (HOME, lambda pages, request: pages.render_execution_list(request.query), ""),
                     (
                         f"/console/executions/{ID}",
-                        lambda request: pages.render_execution(_parse_id(request)),
+                        lambda pages, request: pages.render_execution(_parse_id(request)),
                         "unknown",
                     ),
                     (
                         f"/console/workflows/{ID}",
-                        lambda request: pages.render_workflow(WorkflowId(_parse_id(request))),
+                        lambda pages, request: pages.render_workflow(WorkflowId(_parse_id(request))),
                         "workflow",
                     ),
-                    ("/console/tasks", lambda _: pages.render_task_list(), ""),
-                    ("/console/streams", lambda _: pages.render_stream_list(), ""),
-                    ("/console/operators", lambda _: pages.render_operator_list(), ""),
+                    ("/console/tasks", lambda pages, _: pages.render_task_list(), ""),
+                    ("/console/streams", lambda pages, _: pages.render_stream_list(), ""),
+                    ("/console/operators", lambda pages, _: pages.render_operator_list(), ""),
                 )
             ),
             web.get(
                 f"/console/executions/{ID}.html",
                 self._with_access_control(self._serialize_requests(self._export_execution)),
             ),
-            *(web.get(page.path, self._extension_handler(page)) for page in pages.extension_pages),
+            *(web.get(page.path, self._extension_handler(page)) for page in self._extension_pages),
         ]
+
+    def _page_handler(self, page: PageRenderer, notice: str) -> RequestHandler:
+        """Wrap a function that renders a page as an HTTP handler.
+
+        If the function returns None, the handler responds with status 404 and shows `notice`.
+        """
+
+        async def answer(request: web.Request) -> web.StreamResponse:
+            pages = await self._get_pages()
+            body = await page(pages, request)
+            return (
+                _html_response(pages.render_notice("notice.html", notice=notice), 404)
+                if body is None
+                else _html_response(body)
+            )
+
+        return answer
 
     def _extension_handler(self, page: ConsolePage) -> RequestHandler:
         async def answer(request: web.Request) -> web.StreamResponse:
-            body = await self._pages.render_extension_page(page, request)
+            pages = await self._get_pages()
+            body = await pages.render_extension_page(page, request)
             if body is not None:
                 return _html_response(body)
             if page.not_found is None:
                 raise web.HTTPNotFound(headers=HEADERS)
-            return _html_response(render_page(page.not_found), 404)
+            return _html_response(pages.render_notice(page.not_found), 404)
 
         return self._with_access_control(self._serialize_requests(answer))
 
     def close(self) -> None:
         """End the event streams of open pages, which would otherwise block the server's shutdown."""
-        self._pages.data.changes.close()
+        self._data.changes.close()
 
     def protect_data_handler(self, handler: RequestHandler) -> RequestHandler:
         """Wrap a status API handler so that it requires authentication and handles one request at a time."""
@@ -160,11 +198,13 @@ class Console:
                 case AccessDecision.ALLOWED:
                     return await handler(request)
                 case AccessDecision.NEEDS_TOKEN:
+                    pages = await self._get_pages()
                     return _html_response(
-                        render_page("login.html", to=str(request.rel_url), wrong=False), 401
+                        pages.render_notice("login.html", to=str(request.rel_url), wrong=False), 401
                     )
                 case AccessDecision.LOCAL_ONLY:
-                    return _html_response(render_page("notice.html", notice="elsewhere"), 403)
+                    pages = await self._get_pages()
+                    return _html_response(pages.render_notice("notice.html", notice="elsewhere"), 403)
 
         return answer
 
@@ -177,7 +217,8 @@ class Console:
         token, redirect_to = str(form.get("token", "")), str(form.get("to", HOME))
         redirect_to = redirect_to if REDIRECT_PATTERN.fullmatch(redirect_to) else HOME
         if not self._access.is_valid_token(token):
-            return _html_response(render_page("login.html", to=redirect_to, wrong=True), 401)
+            pages = await self._get_pages()
+            return _html_response(pages.render_notice("login.html", to=redirect_to, wrong=True), 401)
         response = web.Response(status=303, headers={**HEADERS, "Location": redirect_to})
         response.set_cookie(
             self._access.cookie_name,
@@ -191,8 +232,8 @@ class Console:
         return response
 
     async def _export_execution(self, request: web.Request) -> web.StreamResponse:
-        handler = _page_handler(
-            lambda request: self._pages.render_execution(_parse_id(request), alone=True), "unknown"
+        handler = self._page_handler(
+            lambda pages, request: pages.render_execution(_parse_id(request), alone=True), "unknown"
         )
         response = await handler(request)
         if response.status == 200:
@@ -204,24 +245,7 @@ class Console:
         wanted = request.query.get("execution", "")
         known = re.fullmatch(r"0x([0-9a-fA-F]{64})", wanted, re.ASCII)
         execution_id = ExecutionId(bytes.fromhex(known[1])) if known else None
-        return await _stream_changes(request, self._pages.data.changes, execution_id)
-
-
-def _page_handler(page: Callable[[web.Request], Awaitable[BytesIO | None]], notice: str) -> RequestHandler:
-    """Wrap a function that renders a page as an HTTP handler.
-
-    If the function returns None, the handler responds with status 404 and shows `notice`.
-    """
-
-    async def answer(request: web.Request) -> web.StreamResponse:
-        body = await page(request)
-        return (
-            _html_response(render_page("notice.html", notice=notice), 404)
-            if body is None
-            else _html_response(body)
-        )
-
-    return answer
+        return await _stream_changes(request, self._data.changes, execution_id)
 
 
 def _parse_id(request: web.Request) -> ExecutionId:

@@ -13,8 +13,8 @@ from typing import NamedTuple
 
 from hourglass.workflow.definition import MAX_PAYLOAD_BYTES, MAX_RESULT_BYTES
 from hourglass.workflow.execution.events import PhaseStarted
-from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND
 from hourglass.workflow.identifiers import (
+    FIRST_SPECULATIVE_ROUND,
     Address,
     Attempt,
     ChainId,

@@ -4,6 +4,7 @@ Lazy imports let a command start without loading other commands' dependencies, a
 """
 
 from collections.abc import Container, Iterator, Mapping
+from contextlib import nullcontext
 from functools import cache
 from importlib import import_module
 from typing import Any, NamedTuple
@@ -198,6 +199,7 @@ EVERYDAY_COMMANDS = {
     "Follow executions and fees": ("status", "why", "fees"),
 }
 """The commands that `hourglass --help` describes, by role. It lists only the names of the others."""
+NODE_COMMANDS = frozenset({"agent", "aggregator"})
 DEVTOOLS = "hourglass.devtools"
 """The developer tools package, which an installation may omit."""
 
@@ -220,9 +222,11 @@ class LazyCommands(Mapping[str, Any]):
 def _load_command(name: str, entry: CommandEntry) -> Any:
     # Imported here so that listing the commands does not load their shared code.
     from hourglass.cli.common.context import wrap_command
+    from hourglass.runtime.library_imports import importing_node
 
     module, _, attribute = entry.target.partition(":")
-    target = getattr(import_module(module), attribute)
+    with importing_node() if name in NODE_COMMANDS else nullcontext():
+        target = getattr(import_module(module), attribute)
     wrapper = typer.Typer(rich_markup_mode="rich")
     if isinstance(target, typer.Typer):
         for command in target.registered_commands:

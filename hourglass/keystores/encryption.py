@@ -2,6 +2,9 @@
 
 A keystore is untrusted input. Extreme key derivation parameters could exhaust memory or time before the password is
 even checked. Each parameter therefore has a limit.
+
+The ciphers are imported where they are used. They load a C parser, which a process with an unencrypted key or a remote
+signer never needs.
 """
 
 import hashlib
@@ -10,10 +13,6 @@ import json
 from collections.abc import Mapping
 from enum import Enum
 from typing import Any, cast
-
-from Crypto.Cipher import AES
-from Crypto.Protocol.KDF import scrypt
-from Crypto.Util import Counter
 
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
@@ -163,6 +162,8 @@ def _scrypt(password: bytes, salt: bytes, n: int, r: int, p: int, length: int) -
         raise unusable_key_error(f"The keystore's scrypt parameter n is {n}, but must be a power of two.")
     if n >> 16 * r:
         # OpenSSL refuses an n of at least 2^(16 r), such as the 2^18 with r = 1 that eth-account once wrote.
+        from Crypto.Protocol.KDF import scrypt
+
         return cast("bytes", scrypt(password.decode("latin-1"), salt.decode("latin-1"), length, n, r, p))
     limit = MAX_SCRYPT_MEMORY + SCRYPT_BLOCK_BYTES * r * (p + 2) + SCRYPT_OVERHEAD
     return hashlib.scrypt(password, salt=salt, n=n, r=r, p=p, maxmem=limit, dklen=length)
@@ -177,6 +178,9 @@ def scrypt_parameters(salt: bytes, n: int = SCRYPT_N) -> dict[str, Any]:
 
 def aes_128_ctr(key: bytes, iv: bytes, data: bytes) -> bytes:
     """Encrypt or decrypt with AES-128-CTR. Raises ValueError unless the IV has 16 bytes."""
+    from Crypto.Cipher import AES
+    from Crypto.Util import Counter
+
     if len(iv) != IV_BYTES:
         raise ValueError(f"a keystore needs {IV_BYTES} bytes of iv, not {len(iv)}")
     counter = Counter.new(IV_BYTES * 8, initial_value=int.from_bytes(iv, "big"))

@@ -6,9 +6,6 @@ import uuid
 from collections.abc import Mapping
 from typing import Any
 
-from Crypto.Cipher import AES
-from Crypto.Util.Padding import unpad
-
 from hourglass.certificate.ecdsa import address_of
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
@@ -78,6 +75,9 @@ def read_ethereum_keystore(data: bytes, password: str) -> bytes:
 
 
 def _decrypt_v1(crypto: Mapping[str, Any], password: str) -> bytes:
+    from Crypto.Cipher import AES
+    from Crypto.Util.Padding import unpad
+
     key = derive_key(crypto["kdf"], crypto["kdfparams"], password.encode("utf-8"))
     encrypted = from_hex(crypto["ciphertext"])
     if not hmac.compare_digest(Checksum.KECCAK.compute(key, encrypted), from_hex(crypto["mac"])):

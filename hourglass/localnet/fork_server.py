@@ -8,7 +8,6 @@ node's process ID. The server exits when the socket closes.
 """
 
 import faulthandler
-import gc
 import importlib
 import json
 import os
@@ -23,14 +22,19 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import NoReturn
 
+from hourglass.runtime.library_imports import importing_node
+
 PRELOADED_MODULES = (
     "agent.config",
     "agent.node",
     "agent.performers.opening",
+    "agent.releases.manager",
+    "agent.releases.reporting",
+    "agent.releases.runtime",
     "agent.self_check.watch",
     "agent.signer.opening",
     "aggregator.config",
-    "aggregator.console.rendering",
+    "aggregator.console.pages",
     "aggregator.node",
     "encodings.idna",
     "hourglass.bls.signatures",
@@ -44,6 +48,7 @@ PRELOADED_MODULES = (
     "hourglass.chain.tasks.mailbox",
     "hourglass.chain.transactions.encoding",
     "hourglass.extensions.schedules.contracts.client",
+    "hourglass.project.foundry_output",
     "hourglass.settings.loading",
     "pydantic.type_adapter",
 )
@@ -145,13 +150,11 @@ class ForkServer:
 
 def serve_forks() -> NoReturn:
     """Load the code, then serve standard input."""
-    # Freeze the preloaded objects, so that garbage collection does not touch them and forks keep sharing their memory.
-    gc.disable()
-    preload_libraries()
-    for module in PRELOADED_COMMANDS:
-        importlib.import_module(module)
-    gc.freeze()
-    gc.enable()
+    # This also freezes the preloaded objects, so that forks keep sharing their memory.
+    with importing_node():
+        preload_libraries()
+        for module in PRELOADED_COMMANDS:
+            importlib.import_module(module)
     wakeup_socket, wake = socket.socketpair()
     wake.setblocking(False)
     signal.set_wakeup_fd(wake.fileno())

@@ -24,6 +24,12 @@ Tick = NewType("Tick", int)
 """The number of a tick in a CONTINUOUS phase, starting at 1. Tick 0 denotes the phase as a whole."""
 Round = NewType("Round", int)
 """The number of a proposal round. Deterministic phases use round 0, except during speculative execution."""
+FIRST_SPECULATIVE_ROUND = Round(2**31)
+"""The first of the round numbers that are reserved for speculative signatures. The state machine contract has the same
+constant.
+
+A speculative result may turn out to be wrong. Operators can then still sign the correct result in round 0.
+"""
 ReferenceTimestamp = NewType("ReferenceTimestamp", int)
 """The Unix timestamp that identifies one version of an operator set's table."""
 ChainTime = NewType("ChainTime", int)

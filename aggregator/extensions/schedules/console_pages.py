@@ -5,8 +5,8 @@ from pathlib import Path
 
 from aiohttp import web
 
+from aggregator.console.extension_points import ConsolePage
 from aggregator.console.node_data import ConsoleData
-from aggregator.console.pages import ConsolePage
 from aggregator.extensions.schedules.console_view import (
     MAX_DISPLAYED_RUNS,
     add_trigger_names,

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from prometheus_client.metrics_core import Metric as Family
 
-from aggregator.console.pages import ConsolePage
+from aggregator.console.extension_points import ConsolePage
 from aggregator.extension import Extension, Job, NodeCore
 from aggregator.extensions.schedules.console_pages import SchedulePages
 from aggregator.extensions.schedules.jobs.payments import PaymentWork

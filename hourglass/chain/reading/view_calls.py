@@ -24,9 +24,6 @@ from hourglass.chain.reverts.error_notices import with_notice
 from hourglass.chain.reverts.other_errors import decode_external_error
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
-from hourglass.workflow.conditions import trigger_encoding
-from hourglass.workflow.conditions.approval_encoding import contract_approval
-from hourglass.workflow.conditions.trigger_conditions import MultiSig
 from hourglass.workflow.encoding import abi
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainId, Digest
 
@@ -116,6 +113,11 @@ class ContractCalls:
         self, digest: Digest, account: Address, signature: bytes, block: Block | None = None
     ) -> bool:
         """Check an ERC-1271 approval through `TriggerConditions`, so that the caller and gas match a real trigger."""
+        # Imported lazily, because most commands need no conditions. Nodes have loaded these modules at their start.
+        from hourglass.workflow.conditions import trigger_encoding
+        from hourglass.workflow.conditions.approval_encoding import contract_approval
+        from hourglass.workflow.conditions.trigger_conditions import MultiSig
+
         (address,) = await self.read("triggerConditions")
         conditions = load_contract("TriggerConditions")
         call = conditions.encode_call(

@@ -7,10 +7,10 @@ from typing import Any
 
 from hourglass.chain.encoding.codec import SELECTOR_BYTES, Contract
 from hourglass.chain.reverts.eigenlayer_errors import SIGNATURES
+from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
 from hourglass.project.contract_addresses import PROJECT, project_folder
-from hourglass.project.foundry_output import foundry_output
-from hourglass.workflow.encoding.abi_signatures import FunctionSignature, parse_function_signature
+from hourglass.workflow.encoding.abi_signatures import parse_function_signature
 
 
 def decode_external_error(data: bytes) -> tuple[str, tuple[Any, ...]]:
@@ -19,9 +19,10 @@ def decode_external_error(data: bytes) -> tuple[str, tuple[Any, ...]]:
         name, fields = own.decode_error(data)
         if name:
             return name, fields
-    known = _eigenlayer_errors().get(data[:SELECTOR_BYTES])
-    if known is None:
+    signature = _eigenlayer_errors().get(data[:SELECTOR_BYTES])
+    if signature is None:
         return "", ()
+    known = parse_function_signature(signature)
     try:
         return known.signature.partition("(")[0], known.decode_arguments(data)
     except ValueError:
@@ -29,8 +30,9 @@ def decode_external_error(data: bytes) -> tuple[str, tuple[Any, ...]]:
 
 
 @cache
-def _eigenlayer_errors() -> dict[bytes, FunctionSignature]:
-    return {signature.selector: signature for signature in map(parse_function_signature, SIGNATURES)}
+def _eigenlayer_errors() -> dict[bytes, str]:
+    """Return the signatures by selector. They are canonical, so hashing them needs no parser."""
+    return {bytes(keccak(signature.encode()))[:SELECTOR_BYTES]: signature for signature in SIGNATURES}
 
 
 @cache
@@ -38,6 +40,8 @@ def _project_contracts(here: Path) -> tuple[Contract, ...]:
     folder = project_folder(here)
     if not (folder / PROJECT).is_file():
         return ()
+    from hourglass.project.foundry_output import foundry_output  # needs a TOML parser
+
     found = []
     try:
         for path in sorted(foundry_output(folder)[0].glob("**/*.sol/*.json")):

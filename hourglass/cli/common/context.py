@@ -18,6 +18,7 @@ from hourglass.cli.common.network import NetworkOption, find_network, load_netwo
 from hourglass.cli.common.output import Format
 from hourglass.cli.common.safe_mode import SafeFolderOption, SafeOption
 from hourglass.operations.safe_mode import DEFAULT_SAFE_FOLDER
+from hourglass.runtime.library_imports import import_aiohttp
 from hourglass.settings.usage_errors import invalid_config_error
 
 # Import the chain client lazily, because shell completion loads this module and must stay fast.
@@ -65,7 +66,10 @@ class Context:
     @cached_property
     def network(self) -> "NetworkConfig":
         """The network's settings. Raises ConfigError."""
-        return load_network(self.explicit_file)
+        network = load_network(self.explicit_file)
+        # A command that needs the network's settings is about to send requests.
+        import_aiohttp()
+        return network
 
     @cached_property
     def account(self) -> "SigningAccount":

@@ -30,6 +30,7 @@ from hourglass.cli.local.preview import call_in_child
 from hourglass.cli.local.project import LocalProject
 from hourglass.localnet.forked_nodes import preload
 from hourglass.project.workflow_files import load_workflow
+from hourglass.runtime.library_imports import import_aiohttp
 from hourglass.settings.usage_errors import invalid_config_error
 
 if TYPE_CHECKING:
@@ -187,6 +188,7 @@ def dev(
     fork = choose_fork(fork_url, fork_block)
     preload()
     # Import late, so that the checks above fail fast and the import overlaps with the network's startup.
+    import_aiohttp()
     from hourglass.cli.common.missing_sandbox import waive_missing_sandbox
     from hourglass.cli.local.handler_access import parse_secrets, with_access, with_sandbox
     from hourglass.operations.project.dev_settings import DevConfig

@@ -5,15 +5,10 @@ from collections.abc import Iterable
 from hourglass.workflow.conditions.trigger_encoding import decode
 from hourglass.workflow.conditions.trigger_rules import chain_events, evaluate_from_results
 from hourglass.workflow.definition import PhaseDefinition, TriggerMode
+from hourglass.workflow.identifiers import FIRST_SPECULATIVE_ROUND as FIRST_SPECULATIVE_ROUND
 from hourglass.workflow.identifiers import PhaseIndex, Round
 from hourglass.workflow.phases import PLANS
 
-FIRST_SPECULATIVE_ROUND = Round(2**31)
-"""The first of the round numbers that are reserved for speculative signatures. The state machine contract has the same
-constant.
-
-A speculative result may turn out to be wrong. Operators can then still sign the correct result in round 0.
-"""
 SPECULATIVE_ROUND_COUNT = 32
 """The number of speculative rounds that the state machine accepts. It equals the maximum number of aggregators, so each
 aggregator can lead one round.

@@ -44,6 +44,7 @@ from agent.releases.jobs import Sources
 from agent.releases.manager import ReleaseManager
 from agent.releases.policy import Decision
 from agent.releases.port import ReleaseId
+from agent.releases.rows import release_rows
 from agent.releases.runtime import ConfinedRuntime, ConfinedRuntimes
 from agent.rules.checks import Rejection
 from agent.sandbox import confinement
@@ -1398,7 +1399,7 @@ async def test_project_name_puts_no_markup_into_an_alert(world: World) -> None:
 
 def status_api(world: World) -> TestServer:
     async def status(_: web.Request) -> web.Response:
-        return web.json_response({"releases": reporting.release_rows(world.manager)})
+        return web.json_response({"releases": release_rows(world.manager)})
 
     application = web.Application()
     application.add_routes([web.get("/status", status), *reporting.release_routes(world.manager)])

@@ -31,6 +31,7 @@ OF_ATTEMPTS = frozenset(
     {
         "hourglass.certificate.certification",
         "hourglass.chain.tables.bn254",
+        "hourglass.workflow.conditions.trigger_conditions",
         "hourglass.records.timeline",
         "hourglass.workflow.authoring.workflow",
         "hourglass.workflow.authoring.triggers",
@@ -40,6 +41,34 @@ OF_ATTEMPTS = frozenset(
 """For commands that explain phase attempts: a list of executions needs none of it."""
 OF_TRANSACTIONS = frozenset({"coincurve", "hourglass.chain.calls", "hourglass.chain.transactions.plan"})
 """For commands that send some."""
+OF_OPTIONAL_FEATURES = frozenset(
+    {
+        "Crypto.Cipher",
+        "agent.releases.installer",
+        "aggregator.console.pages",
+        "eth_account",
+        "grpc",
+        "httpx",
+        "hourglass.testing",
+        "jinja2",
+        "opentelemetry",
+        "packaging",
+        "py_ecc",
+        "pygments",
+        "rich",
+        "wasmtime",
+        "web3",
+    }
+)
+"""The modules that a node imports only if its settings or a console request need them."""
+ON_CRITICAL_PATH = frozenset(
+    {
+        "hourglass.workflow.conditions.approval_encoding",
+        "hourglass.workflow.conditions.trigger_conditions",
+        "hourglass.workflow.conditions.trigger_encoding",
+    }
+)
+"""The modules that the chain client imports lazily. A node must load them before it handles a phase."""
 ASKED = """
 import json, sys
 from hourglass.cli.app import main
@@ -87,6 +116,18 @@ async def test_a_command_that_reads_loads_no_more_than_it_needs(
         modules, problem = await loaded(*arguments, "--network", str(network))
     assert b"The chain endpoint does not respond" in problem, "it came to reading the chain"
     assert not_needed & modules == set()
+
+
+@pytest.mark.parametrize(
+    ("node", "not_needed"), [("agent", {"aggregator", "aiohttp.web"}), ("aggregator", {"agent"})]
+)
+async def test_a_starting_node_imports_no_optional_feature(
+    tmp_path: Path, node: str, not_needed: set[str]
+) -> None:
+    modules, problem = await loaded(node, "run", "--config", str(tmp_path / "missing.yaml"))
+    assert b"missing.yaml" in problem, "the node came to reading its settings"
+    assert (OF_OPTIONAL_FEATURES | not_needed) & modules == set()
+    assert ON_CRITICAL_PATH | {f"{node}.node"} <= modules
 
 
 async def test_the_list_of_commands_loads_none_of_them() -> None:
