@@ -23,6 +23,13 @@ from hourglass.workflow.streams.observation_limits import keys_that_fit
 app = typer.Typer()
 ACTION_COLUMNS = "gas per action", "gas with real nodes", "blocks from tick to effect"
 
+Against = Annotated[
+    Path | None,
+    typer.Option(
+        help="Checkout of another version to compare with. It must have its own .venv.", file_okay=False
+    ),
+]
+
 
 @app.command()
 def certify(
@@ -103,12 +110,7 @@ def throughput(
     executions: Annotated[int, typer.Option(min=1, help="Number of executions per measurement round.")] = 150,
     at_once: Annotated[int, typer.Option(min=1, help="Number of concurrent executions.")] = 50,
     turns: Annotated[int, typer.Option(min=1, help="Number of measurement rounds per version.")] = 1,
-    against: Annotated[
-        Path | None,
-        typer.Option(
-            help="Checkout of another version to compare with. It must have its own .venv.", file_okay=False
-        ),
-    ] = None,
+    against: Against = None,
     stacks: Annotated[
         Path | None,
         typer.Option(help="Directory in which to save each node's stack samples.", file_okay=False),
@@ -448,11 +450,12 @@ def start(
 @app.command()
 def commands(
     runs: Annotated[int, typer.Option(min=1, help="Number of runs per command.")] = 9,
+    against: Against = None,
     output: Output = Format.table,
 ) -> None:
-    """Measure the CPU time of read-only CLI commands against a local network."""
+    """Measure the CPU time of read-only CLI commands and of the nodes' start-up, against a local network."""
     measure = _import_benchmark("commands").measure
-    _run_and_show(output, "Commands", "Running commands", measure(runs))
+    _run_and_show(output, "Commands", "Running commands", measure(runs, against))
 
 
 def _import_benchmark(name: str) -> Any:

@@ -11,7 +11,6 @@ import os
 import secrets
 import signal
 import statistics
-import sys
 import time
 from collections import Counter
 from collections.abc import AsyncIterator, Mapping, Sequence
@@ -28,6 +27,7 @@ from hourglass.chain.endpoints.http import Rpc, open_rpc
 from hourglass.chain.endpoints.rpc import RpcConnection
 from hourglass.chain.loop_time import loop_time
 from hourglass.devtools.bench.overhead import cpu_ms
+from hourglass.devtools.bench.versions import python_interpreters
 from hourglass.errors import ChainError
 from hourglass.localnet.local_network import temporary_folder
 from hourglass.project.workflow_files import load_workflow
@@ -206,7 +206,7 @@ async def measure(
         folder = stack.enter_context(temporary_folder())
         (folder / "steps.py").write_text(WORKFLOW, "utf-8")
         networks = []
-        for name, python in _python_interpreters(against).items():
+        for name, python in python_interpreters(against).items():
             samples = (stacks or folder) / name.replace(" ", "-")
             samples.mkdir(parents=True, exist_ok=True)
             starting = _start_network(
@@ -221,18 +221,6 @@ async def measure(
             for network in networks if turn % 2 else reversed(networks):
                 await network.measure_round(executions, at_once)
         return _build_result_rows(networks, operators, aggregators, statistics.median(pairings))
-
-
-def _python_interpreters(against: Path | None) -> dict[str, Path]:
-    """Return the path of each version's Python interpreter."""
-    versions = {"this version": Path(sys.executable)}
-    if against is not None:
-        versions["the other"] = against.resolve() / ".venv/bin/python"
-        if not versions["the other"].exists():
-            raise invalid_config_error(
-                f"--against: {versions['the other']} does not exist. Install that version into its own .venv."
-            )
-    return versions
 
 
 @asynccontextmanager
