@@ -1,12 +1,10 @@
 """What `release publish` tells an author whose Safe has no ether."""
 
 import re
-from collections.abc import AsyncIterator
-from pathlib import Path
 
 import pytest
 from support.chain.fee_vaults import open_at_cost_vault, open_vault
-from support.projects.declared_projects import PROJECT, Author, open_author
+from support.projects.declared_projects import PROJECT, Author
 
 from hourglass.chain.calls import CallContract
 from hourglass.cli.common.network import load_network
@@ -15,12 +13,6 @@ from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 
 pytestmark = pytest.mark.processes
-
-
-@pytest.fixture
-async def author(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Author]:
-    async with open_author(tmp_path, monkeypatch) as opened:
-        yield opened
 
 
 @pytest.mark.parametrize("is_at_cost", [True, False])

@@ -1,12 +1,9 @@
 """The commands agree on the funding of a `watch`, on the source chain and on a destination chain."""
 
-from collections.abc import AsyncIterator
-from pathlib import Path
-
 import pytest
 import yaml
 from integration.cli.test_release_close import connect, ether_in, install_vault, said, wait_until
-from support.projects.declared_projects import CHAINS, Author, open_author
+from support.projects.declared_projects import CHAINS, Author
 
 from hourglass.operations.feeds.site import open_site
 from hourglass.operations.project.templates import TEMPLATES
@@ -28,12 +25,6 @@ async def near(ctx: Context) -> Call | None:
 async def far(ctx: Context) -> Call | None:
     return None
 """
-
-
-@pytest.fixture
-async def author(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Author]:
-    async with open_author(tmp_path, monkeypatch) as opened:
-        yield opened
 
 
 async def test_publishing_and_top_ups_give_forwarders_their_share_and_closing_returns_it(

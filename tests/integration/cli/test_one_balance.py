@@ -1,8 +1,6 @@
 """`funding.deposit` and `per_day` pay for a whole project, on two chains without nodes."""
 
-from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, suppress
-from pathlib import Path
 from typing import Any
 from unittest.mock import AsyncMock
 
@@ -10,7 +8,7 @@ import pytest
 from support.chain.fee_vaults import open_at_cost_vault, open_vault
 from support.chain.released_schedules import deploy_schedules_build
 from support.chain.safe_commands import functions
-from support.projects.declared_projects import SOURCE, Author, Interrupted, open_author
+from support.projects.declared_projects import SOURCE, Author, Interrupted
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.contracts.builds import Build
@@ -44,12 +42,6 @@ async def due(ctx: Context) -> bool:
 async def act(ctx: Context) -> int:
     return 1
 """
-
-
-@pytest.fixture
-async def author(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Author]:
-    async with open_author(tmp_path, monkeypatch) as opened:
-        yield opened
 
 
 def connect(author: Author) -> AbstractAsyncContextManager[Payer]:

@@ -1,6 +1,5 @@
 """The policy commands on two chains, with a real Safe as the policies' owner."""
 
-from collections.abc import AsyncIterator
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -9,9 +8,9 @@ from typing import Any
 import pytest
 from support.chain.real_safe import RealSafe
 from support.chain.safe_commands import SafeUser
+from support.chain.two_chains import TwoChains
 from unit.workflow.test_update_rules import define, hourly
 
-from hourglass.bls.signatures import SecretKey
 from hourglass.certificate.digests import definition_hash
 from hourglass.chain.calls import Account
 from hourglass.chain.contracts.builds import Build
@@ -19,9 +18,6 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.client import Client
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.trust_policy import definition_tuple
-from hourglass.localnet.anvil import Anvil
-from hourglass.localnet.deployment import OperatorRegistration, deploy_local
-from hourglass.localnet.second_chain import start_destination_chain
 from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.identifiers import Address, BasisPoints
 from hourglass.workflow.phases import PhaseType
@@ -79,7 +75,7 @@ DELAY_S = 3_600
 @dataclass
 class Team:
     user: SafeUser
-    safes: tuple[RealSafe, RealSafe]
+    safes: tuple[RealSafe, ...]
     creator: Account
     guard: str
 
@@ -114,18 +110,11 @@ class Team:
 
 
 @pytest.fixture
-async def team(tmp_path: Path) -> AsyncIterator[Team]:
-    async with Anvil.start() as home:
-        operator = OperatorRegistration(home.accounts[2].address, SecretKey(7), {1: (100,)})
-        deployed = await deploy_local(home, [operator], [home.accounts[1].address])
-        async with start_destination_chain(home, deployed, 1, is_ecdsa=False) as second:
-            first = await RealSafe.deploy(home)
-            safes = first, await RealSafe.deploy(second.anvil, first.owners)
-            chain = deployed.settings(home.rpc_url, home.chain_id) | {"reports": str(second.reports)}
-            user = SafeUser(first, tmp_path, {"chain": chain, "chains": [second.settings()]})
-            team = Team(user, safes, deployed.admin, str(deployed.guard))
-            await team.as_creator("workflow", "register", team.write(60), "--without-release")
-            yield team
+async def team(two_chains: TwoChains, tmp_path: Path, cached_reads: None) -> Team:
+    safes, deployed = two_chains.safes, two_chains.deployed
+    team = Team(SafeUser(safes[0], tmp_path, two_chains.settings), safes, deployed.admin, str(deployed.guard))
+    await team.as_creator("workflow", "register", team.write(60), "--without-release")
+    return team
 
 
 async def test_an_abandoned_proposal_is_undone_as_the_manual_says(team: Team) -> None:

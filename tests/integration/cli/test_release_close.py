@@ -1,10 +1,8 @@
 """`hourglass release close` and `schedule delete` return an author's money, on two chains without nodes."""
 
-from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, suppress
 from dataclasses import replace
 from datetime import datetime
-from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
@@ -13,7 +11,7 @@ from support.chain.earlier_vaults import VaultDeployment
 from support.chain.fee_vaults import PRICES, open_at_cost_vault
 from support.chain.safe_commands import functions
 from support.closed_port import CLOSED_URL
-from support.projects.declared_projects import CHAINS, Author, Interrupted, feeds_of, open_author
+from support.projects.declared_projects import CHAINS, Author, Interrupted, feeds_of
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.contracts.create2 import compute_create2_address
@@ -47,12 +45,6 @@ ticker = Workflow("ticker", timeout="10m")
 async def rate(ctx: Context) -> int:
     return {code}
 """
-
-
-@pytest.fixture
-async def author(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Author]:
-    async with open_author(tmp_path, monkeypatch) as opened:
-        yield opened
 
 
 def connect(author: Author) -> AbstractAsyncContextManager[Payer]:

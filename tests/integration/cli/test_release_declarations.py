@@ -2,11 +2,9 @@
 
 import asyncio
 import json
-from collections.abc import AsyncIterator
 from contextlib import suppress
 from dataclasses import replace
 from importlib.resources import files
-from pathlib import Path
 from typing import Any
 from unittest.mock import AsyncMock
 
@@ -22,7 +20,6 @@ from support.projects.declared_projects import (
     Author,
     Interrupted,
     feeds_of,
-    open_author,
 )
 
 from hourglass.chain.calls import CallContract
@@ -52,12 +49,6 @@ COIN = "templates/contracts/services/local/Coin.json"
 EARLIER_PHASE = (
     "@ticker.immediate(**TERMS, timeout=60)\nasync def first(ctx: Context) -> str:\n    return ''\n\n"
 )
-
-
-@pytest.fixture
-async def author(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Author]:
-    async with open_author(tmp_path, monkeypatch) as opened:
-        yield opened
 
 
 async def test_every_kind_of_feed_is_deployed_and_covered_on_both_chains_and_a_rerun_sends_nothing(

@@ -1,7 +1,5 @@
 """A project with `feeds` and `funding` on two chains without nodes, and the author who publishes it."""
 
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from copy import deepcopy
 from dataclasses import dataclass
 from pathlib import Path
@@ -12,17 +10,14 @@ import pytest
 import yaml
 from support.chain.real_safe import RealSafe
 from support.chain.safe_commands import SafeUser
+from support.chain.two_chains import TwoChains
 
-from hourglass.bls.signatures import SecretKey
 from hourglass.chain.calls import Account, Call, Receipt
 from hourglass.chain.contracts.call_descriptions import describe_call
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.sending import open_silent_payer
 from hourglass.errors import ConfigError
-from hourglass.localnet.anvil import Anvil
-from hourglass.localnet.deployment import OperatorRegistration, deploy_local
-from hourglass.localnet.second_chain import start_destination_chain
 from hourglass.operations.consumer_lookup import read_consumer
 from hourglass.operations.releases.handover import StreamMover
 from hourglass.workflow.identifiers import PhaseIndex
@@ -121,35 +116,26 @@ def feeds_of(output: Any, name: str = "Price") -> dict[int, str]:
     return {feed["chain id"]: feed["feed"] for feed in output["feeds"] if feed["name"] == name}
 
 
-@asynccontextmanager
-async def open_author(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Author]:
+def create_author(chains: TwoChains, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Author:
     (tmp_path / "project").mkdir()
     monkeypatch.chdir(tmp_path / "project")
     # test_release_build.py covers the trial load.
     monkeypatch.setattr("hourglass.operations.releases.rehearsal.load_bundle", AsyncMock(return_value=None))
     monkeypatch.setattr(StreamMover, "live_payloads", AsyncMock(return_value={b""}))
-    async with Anvil.start() as source_chain:
-        operator = OperatorRegistration(source_chain.accounts[2].address, SecretKey(7), {1: (100,)})
-        deployed = await deploy_local(source_chain, [operator], [source_chain.accounts[1].address])
-        async with start_destination_chain(source_chain, deployed, 1, is_ecdsa=False) as second:
-            first = await RealSafe.deploy(source_chain)
-            safes = dict(zip(CHAINS, (first, await RealSafe.deploy(second.anvil, first.owners)), strict=True))
-            chain = deployed.settings(source_chain.rpc_url, source_chain.chain_id) | {
-                "reports": str(second.reports)
-            }
-            # A handover needs the setting `aggregators`, and the mock above connects to none.
-            settings = {"chain": chain, "chains": [second.settings()], "aggregators": [source_chain.rpc_url]}
-            user = SafeUser(first, tmp_path, settings)
-            user.settings["key"] = {"file": user.key_file(deployed.admin)}
-            (tmp_path / "network.yaml").write_text(yaml.safe_dump(user.settings))
-            author, send = Author(user, safes, deployed.admin, deepcopy(PROJECT), []), TransactionSender.send
+    safe, admin = chains.safes[0], chains.deployed.admin
+    # A handover needs the setting `aggregators`, and the mock above connects to none.
+    user = SafeUser(safe, tmp_path, chains.settings | {"aggregators": [safe.chain.rpc_url]})
+    user.settings["key"] = {"file": user.key_file(admin)}
+    (tmp_path / "network.yaml").write_text(yaml.safe_dump(user.settings))
+    author = Author(user, dict(zip(CHAINS, chains.safes, strict=True)), admin, deepcopy(PROJECT), [])
+    send = TransactionSender.send
 
-            async def send_and_record(sender: Any, call: Call, *arguments: Any) -> Receipt:
-                receipt = await send(sender, call, *arguments)
-                author.sent.append(describe_call(call, sender.chain)[0])
-                if author.sent[-1] in author.stops_after:
-                    raise Interrupted
-                return receipt
+    async def send_and_record(sender: Any, call: Call, *arguments: Any) -> Receipt:
+        receipt = await send(sender, call, *arguments)
+        author.sent.append(describe_call(call, sender.chain)[0])
+        if author.sent[-1] in author.stops_after:
+            raise Interrupted
+        return receipt
 
-            monkeypatch.setattr(TransactionSender, "send", send_and_record)
-            yield author
+    monkeypatch.setattr(TransactionSender, "send", send_and_record)
+    return author
