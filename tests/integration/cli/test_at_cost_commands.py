@@ -24,6 +24,8 @@ from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import FIRST, OPERATORS, SECOND, THIRD_PARTY, TWO_PHASES, WEIGHTS
 from hourglass.workflow.identifiers import BlockNumber, ExecutionId
 
+pytestmark = pytest.mark.usefixtures("cached_reads")
+
 QUOTE = TERMS.quote(TWO_PHASES)
 covered = Workflow("covered", timeout=600)
 

@@ -22,6 +22,8 @@ from hourglass.testing.chain_under_test import (
     TWO_PHASES,
 )
 
+pytestmark = pytest.mark.usefixtures("cached_reads")
+
 
 @pytest.fixture
 async def market(shared_chain: SharedChain, tmp_path: Path) -> AsyncIterator[Market]:

@@ -42,7 +42,7 @@ from hourglass.workflow.release import release_of
 from hourglass.workflow.schedules.terms import build_schedule
 from hourglass.workflow.starting_event import decode_event_payload
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.processes, pytest.mark.usefixtures("cached_reads")]
 
 HOUR_S = 3_600
 LIMITS = SpendingLimits(ETHER, 500 * 10**9)
@@ -107,8 +107,15 @@ async def test_without_declarations_a_script_needs_yes_only_to_end_something(
     assert ((await run(editor, *publish)).exit_code, editor.sent) == (2, [])
 
 
-@pytest.mark.parametrize("funding", ["none", "balance"])
-@pytest.mark.parametrize("is_aggregator_up", [True, False], ids=["served", "unserved"])
+@pytest.mark.parametrize(
+    ("funding", "is_aggregator_up"),
+    [
+        pytest.param("balance", True, id="served-balance"),
+        pytest.param("none", False, id="unserved-none"),
+        pytest.param("none", True, id="served-none", marks=pytest.mark.soak),
+        pytest.param("balance", False, id="unserved-balance", marks=pytest.mark.soak),
+    ],
+)
 async def test_each_event_starts_once_while_an_interrupted_publish_replaces_its_schedule(
     editor: Editor, funding: str, is_aggregator_up: bool
 ) -> None:

@@ -54,6 +54,8 @@ from hourglass.workflow.starting_event import (
     encode_event_payload,
 )
 
+pytestmark = pytest.mark.usefixtures("cached_reads")
+
 SOURCE = """
 from hourglass import Consumer, Context, Workflow, price_above
 
