@@ -4,17 +4,19 @@ import gc
 import os
 import signal
 from collections.abc import AsyncIterator, Iterator
+from functools import cache
 
 import pytest
 import structlog
 from hypothesis import HealthCheck, settings
 from support.chain.shared_chain import SharedChain
 from support.chain.time_of_day import next_fixed_hour
-from support.effort import PATIENCE
+from support.effort import PATIENCE, share
 from support.process_state import isolated
 
 from hourglass.chain.endpoints.recursion_limit import preserve_recursion_limit
 from hourglass.common.logger import _setup_callbacks
+from hourglass.operations.project import solidity
 from hourglass.project.contract_addresses import CHAIN
 from hourglass.secrets.known import KNOWN
 from hourglass.testing.chain_under_test import ChainUnderTest
@@ -32,7 +34,12 @@ if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
     signal.signal(signal.SIGHUP, lambda *_: None)
 
 # The duration of a case depends more on the machine than on the code.
-settings.register_profile("any machine", deadline=None, suppress_health_check=[HealthCheck.too_slow])
+settings.register_profile(
+    "any machine",
+    max_examples=max(50, share(200)),
+    deadline=None,
+    suppress_health_check=[HealthCheck.too_slow],
+)
 settings.load_profile("any machine")
 
 
@@ -98,6 +105,14 @@ def _isolate_trust_settings(tmp_path_factory: pytest.TempPathFactory) -> Iterato
     """Keep tests from reading or changing the user's own `hourglass trust` settings."""
     with pytest.MonkeyPatch.context() as patched:
         patched.setenv("XDG_CONFIG_HOME", str(tmp_path_factory.mktemp("settings")))
+        yield
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _list_solidity_library_once() -> Iterator[None]:
+    """Every new project would otherwise resolve the imports of all contracts again."""
+    with pytest.MonkeyPatch.context() as patched:
+        patched.setattr(solidity, "library_files", cache(solidity.library_files))
         yield
 
 

@@ -31,7 +31,11 @@ PYTEST = (PYTHON, "-m", "pytest", "-q", "-n", WORKERS, "--dist", "worksteal")
 RANDOMIZED = tuple(
     str(path.relative_to(ROOT))
     for path in sorted((ROOT / "tests").rglob("test_*.py"))
-    if re.search(r"^from support.effort import .*\b(share|EFFORT)\b", path.read_text("utf-8"), re.MULTILINE)
+    if re.search(
+        r"^from (hypothesis\b|support.effort import .*\b(share|EFFORT)\b)",
+        path.read_text("utf-8"),
+        re.MULTILINE,
+    )
 )
 """The test files whose number of random cases depends on EFFORT."""
 STEPS: dict[str, tuple[str, ...]] = {
