@@ -11,7 +11,7 @@ import json
 import logging
 import sys
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager
 from dataclasses import dataclass, field
 from itertools import pairwise
@@ -177,7 +177,10 @@ class Run:
 
 @asynccontextmanager
 async def running(
-    timeout_s: int, heartbeat_s: int = HEARTBEAT_S, block_s: int | None = BLOCK_S
+    timeout_s: int,
+    heartbeat_s: int = HEARTBEAT_S,
+    block_s: int | None = BLOCK_S,
+    weights: Sequence[int] = WEIGHTS,
 ) -> AsyncIterator[Run]:
     """A network on which the stream is registered, with a feed on each chain. The smallest operator lies."""
     async with AsyncExitStack() as stack:
@@ -186,9 +189,9 @@ async def running(
         file.write_text(WORKFLOW.format(feeds=None, **terms), "utf-8")
         operators = tuple(
             OperatorPlan(
-                f"operator-{number}", weight, (spec,), {"LIE": "1000"} if weight == min(WEIGHTS) else {}
+                f"operator-{number}", weight, (spec,), {"LIE": "1000"} if weight == min(weights) else {}
             )
-            for number, weight in enumerate(WEIGHTS, 1)
+            for number, weight in enumerate(weights, 1)
         )
         plan = NetworkPlan(operators, aggregators=2, chains=2, block_s=block_s, api_port=await free_port())
         network = await stack.enter_async_context(start_local(plan))

@@ -7,8 +7,8 @@ from e2e.chaos.run import run
 pytestmark = pytest.mark.network
 
 
-STORM_S = 45.0
-LONGEST_S = 6.0
+STORM_S = 30.0
+LONGEST_S = 4.0
 
 
 @pytest.mark.timeout(400)

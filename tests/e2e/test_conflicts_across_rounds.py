@@ -57,9 +57,9 @@ async def test_cross_round_equivocation_is_slashed_only_for_a_committed_operator
     start: Start, workflows: Path, tmp_path: Path
 ) -> None:
     spec = f"{workflows / 'in_a_row.py'}:row"
-    play = await start(spec)
+    play = await start(spec, weights=(800, 120, 80))
     network, operator_set = play.network, play.network.deployment.operator_set_id(1)
-    cheater, uncommitted = network.agents[3:]
+    cheater, uncommitted = network.agents[1:]
 
     async def run(*words: str) -> Any:
         return await asyncio.to_thread(

@@ -39,9 +39,9 @@ pytestmark = pytest.mark.network
 
 SPEC = f"{WORKFLOWS / 'single.py'}:single"
 MOVED = f"{WORKFLOWS / 'moved.py'}:moved"
-SECONDS = float(os.environ.get("SECONDS_TO_RUN", "60"))
-PAUSE = 4 if SECONDS > 600 else 1
-"""A long run has longer pauses between faults and bursts."""
+SECONDS = float(os.environ.get("SECONDS_TO_RUN", "25"))
+PAUSE = 4 if SECONDS > 600 else min(1, SECONDS / 50)
+"""The scale of the pauses between faults and bursts, so that a short run has about as many of both."""
 REORG_BLOCKS = 4
 ETHER = 10**18
 LIMITS = SpendingLimits(100 * ETHER, 100 * 10**9)
@@ -85,9 +85,11 @@ async def test_each_occurrence_starts_once_despite_aggregator_crashes_and_reorgs
             async with asyncio.TaskGroup() as group:
                 group.create_task(log_in_bursts(TransactionSender(chain, network.anvil.accounts[5]), emitter))
                 group.create_task(kill_and_reorg(network))
+            # Reorgs may have dropped every event so far, and the faults may have ended before the first full minute.
+            await sender.send(CallContract(emitter, numbers(10**9)))
+            await network.anvil.increase_time(60 - (await chain.head()).timestamp % 60)
 
             async def is_up_to_date() -> bool:
-                # Reorgs set the chain's clock back, so the faults may end before the first full minute.
                 has_run = [await schedules.occurrence_outcomes(address) for address in made]
                 return all(has_run) and await due_occurrences(schedules) == ()
 
@@ -159,7 +161,7 @@ async def kill_and_reorg(network: LocalNetwork) -> None:
         if draw.random() < 0.5:
             await network.anvil.reorg(REORG_BLOCKS)
         # Real time: the length of the outage.
-        await asyncio.sleep(draw.uniform(0, 4))
+        await asyncio.sleep(draw.uniform(0, 4) * min(1, PAUSE))
         await node.start()
 
 

@@ -11,7 +11,7 @@ import pytest
 from e2e.long_stream import running
 from support.commands import run
 from support.effort import PATIENCE
-from support.nodes.local_network_driver import LocalNetworkDriver, Start, Witnessing
+from support.nodes.local_network_driver import THREE_OPERATORS, LocalNetworkDriver, Start, Witnessing
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.encoding.codec import load_contract
@@ -41,7 +41,7 @@ async def test_values_go_on_through_crashes_and_a_contract_takes_them(
     start: Start, witness: Witnessing, workflows: Path
 ) -> None:
     spec = f"{workflows / 'ticker.py'}:ticker"
-    play = await start(spec, aggregators=2)
+    play = await start(spec, aggregators=2, weights=THREE_OPERATORS)
     named = "--network", str(play.network.network_file)
     ticker = load_workflow(spec)
 
@@ -104,7 +104,7 @@ async def test_values_go_on_through_crashes_and_a_contract_takes_them(
 
 
 async def test_feeds_on_both_chains_keep_updating_after_leader_is_killed() -> None:
-    async with running(timeout_s=600, heartbeat_s=2, block_s=None) as made:
+    async with running(timeout_s=600, heartbeat_s=2, block_s=None, weights=(900, 100)) as made:
         await made.execute()
 
         async def until_both_are_newer() -> None:

@@ -26,36 +26,36 @@ async def ask(play: LocalNetworkDriver, *arguments: str) -> Any:
 async def test_an_operator_that_the_bus_shut_out_and_an_aggregator_without_money_are_named(
     start: Start, workflows: Path
 ) -> None:
-    play = await start(f"{workflows / 'single.py'}:single", environments=[{"GATE": ""}] * 5, secured=True)
-    await shut_out(play, 5)
+    play = await start(f"{workflows / 'single.py'}:single", weights=(520, 400, 80), secured=True)
+    await shut_out(play, 3)
     await set_balance(play, 0)
     started = await play.execute(f"{workflows / 'single.py'}:single", b"x")
     execution = "0x" + started.hex()
-    await play.until_signed(started, 0, 4)
+    await play.until_signed(started, 0, 2)
 
     async def named() -> bool:
         why = await ask(play, "why", execution)
         told = {proof["who"]: proof["reason"] for proof in why["proofs"]}
-        return (why["cause"], told.get("operator-5")) == ("insufficient_funds", "bus_denied")
+        return (why["cause"], told.get("operator-3")) == ("insufficient_funds", "bus_denied")
 
     await play.until("both causes", named)
     why = await ask(play, "why", execution)
     assert "although 92.0 % of the stake signed" in why["sentence"]
-    assert [proof["who"] for proof in why["proofs"] if proof["stake"]] == ["operator-5"], "all others signed"
+    assert [proof["who"] for proof in why["proofs"] if proof["stake"]] == ["operator-3"], "all others signed"
 
     told = await ask(play, "logs", "--execution", execution, "--phase", "shout")
     order = [row["what"] for row in told if row["source"] in ("chain", "bus")]
     assert order[:3] == ["WorkflowExecutionStarted", "PhaseStarted", "Asked"]
     # An operator that is asked again while it still works refuses first.
-    assert [what for what in order[3:] if what != "Refused"] == ["Attested"] * 4
+    assert [what for what in order[3:] if what != "Refused"] == ["Attested"] * 2
     mine = await ask(play, "logs", "--execution", execution, "--operator", "operator-2")
     assert {row["who"] for row in mine if row["source"] != "chain"} == {"operator-2"}
 
-    running = await ask(play, "status", "--state", "running", "--operator", "operator-5", "--since", "1h")
+    running = await ask(play, "status", "--state", "running", "--operator", "operator-3", "--since", "1h")
     assert [row["execution"] for row in running] == [execution]
     assert await ask(play, "status", "--workflow", "another") == []
     (phase,) = await ask(play, "status", execution)
-    assert phase["signed by"] == ["operator-1", "operator-2", "operator-3", "operator-4"]
+    assert phase["signed by"] == ["operator-1", "operator-2"]
     assert [transaction["what"] for transaction in phase["transactions"]] == ["PhaseStarted"]
 
 

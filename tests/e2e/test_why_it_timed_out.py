@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from forked import hourglass_program
 from support import commands
-from support.nodes.local_network_driver import WEIGHTS, LocalNetworkDriver, Start
+from support.nodes.local_network_driver import ONE_OPERATOR, TWO_OPERATORS, LocalNetworkDriver, Start
 from support.waiting import TIMEOUT_S
 
 from hourglass.avs.direct.mailbox import TaskTerms
@@ -52,10 +52,10 @@ async def timed_out(play: LocalNetworkDriver, spec: str) -> ExecutionId:
     """An execution of `single` without its largest operator, which never answered."""
     await play.agent(1).kill()
     execution = await play.execute(spec, b"x")
-    await play.until_signed(execution, 0, 3)
+    await play.until_signed(execution, 0, 1)
 
     async def named() -> bool:
-        return (await play.reasons(execution, 0)).get("operator-5") == "handler_failed"
+        return (await play.reasons(execution, 0)).get("operator-3") == "handler_failed"
 
     await play.until("the misbehaviour to be named", named)
     await play.network.anvil.increase_time(601)
@@ -67,15 +67,15 @@ async def test_a_silenced_operator_is_named_with_what_was_short_also_once_no_agg
     start: Start, workflows: Path
 ) -> None:
     spec, bad = f"{workflows / 'single.py'}:single", f"{workflows / 'misbehaving.py'}:single"
-    gates: list[dict[str, str]] = [{"GATE": ""}] * 4
-    play = await start(spec, specs={5: bad}, environments=[*gates, {"MISBEHAVIOUR": "raises"}])
+    environments = [{}, {}, {"MISBEHAVIOUR": "raises"}]
+    play = await start(spec, specs={3: bad}, environments=environments, weights=(400, 520, 80))
     execution = await timed_out(play, spec)
     identity = "0x" + execution.hex()
 
     (why,) = await ask(play, "debug", "--timeout-analysis", "--execution-id", identity)
     assert why["cause"] == "not_received", why
-    assert names(why["signed"]) == ["operator-2", "operator-3", "operator-4"]
-    assert reasons(why) == {"operator-1": "not_received", "operator-5": "handler_failed"}
+    assert names(why["signed"]) == ["operator-2"]
+    assert reasons(why) == {"operator-1": "not_received", "operator-3": "handler_failed"}
     assert (why["stake_signed"], why["stake_total"], why["stake_short"]) == ("520", "1000", "147")
     assert 0 < why["first_attestation_s"] < TIMEOUT_S
     assert why["deadline"] - why["started_at"] == 600
@@ -87,16 +87,16 @@ async def test_a_silenced_operator_is_named_with_what_was_short_also_once_no_agg
     assert answer["sentence"].startswith(
         "Phase 0 (shout) timed out at 52.0 % of the 66.67 % it needed: operator-1 (40.0 %) never"
     )
-    assert [proof["who"] for proof in answer["proofs"]] == ["operator-1", "operator-5"]
+    assert [proof["who"] for proof in answer["proofs"]] == ["operator-1", "operator-3"]
 
     rows = await ask(play, "logs", "--workflow-id", "single", "--phase", "shout")
     told = [row["what"] for row in rows if row["source"] == "chain"]
     assert told == ["WorkflowExecutionStarted", "PhaseStarted", "PhaseTimedOut", "WorkflowFailed"]
     assert all(row["time"] and row["transaction"] for row in rows if row["source"] == "chain")
     attested = {row["who"] for row in rows if row["what"] == "Attested"}
-    assert attested == {"operator-2", "operator-3", "operator-4"}
+    assert attested == {"operator-2"}
     assert any(
-        row["source"] == "log" and row["who"] == "operator-5" and row["detail"].startswith("handler_failed")
+        row["source"] == "log" and row["who"] == "operator-3" and row["detail"].startswith("handler_failed")
         for row in rows
     )
     (status,) = await ask(play, "status", "--execution-id", identity, code=1)
@@ -113,7 +113,7 @@ async def test_an_expired_task_is_explained_too_and_what_cannot_be_answered_is_a
 ) -> None:
     spec = (f"{workflows / 'tasks.py'}:mixed",)
     operators = tuple(
-        OperatorPlan(f"operator-{n}", weight, spec) for n, weight in enumerate(WEIGHTS, start=1)
+        OperatorPlan(f"operator-{n}", weight, spec) for n, weight in enumerate(TWO_OPERATORS, start=1)
     )
     plan = NetworkPlan(operators, tasks={1: TaskTerms(sla_s=600)}, pace={"solicit_s": 0.5})
     async with (
@@ -124,7 +124,7 @@ async def test_an_expired_task_is_explained_too_and_what_cannot_be_answered_is_a
         play = LocalNetworkDriver(network, chain, config)
         mailbox = await open_mailbox(chain, config.chain)
         assert mailbox is not None
-        await play.agent(1).kill()
+        await play.agent(2).kill()
         sender, which = (
             TransactionSender(chain, network.deployment.admin),
             OperatorSetId(network.deployment.avs, 1),
@@ -135,7 +135,7 @@ async def test_an_expired_task_is_explained_too_and_what_cannot_be_answered_is_a
         assert (open_["type"], open_["status"]) == ("TASK", "CREATED")
         assert await ask(play, "debug", "--timeout-analysis", "--execution-id", identity) == []
 
-        await play.until_signed(ExecutionId(task), 0, 4)
+        await play.until_signed(ExecutionId(task), 0, 1)
         await network.anvil.increase_time(601)
 
         async def over() -> bool:
@@ -144,7 +144,7 @@ async def test_an_expired_task_is_explained_too_and_what_cannot_be_answered_is_a
 
         await play.until("the task's end", over)
         (why,) = await ask(play, "debug", "--timeout-analysis", "--execution-id", identity)
-        assert reasons(why) == {"operator-1": why["cause"]}
+        assert reasons(why) == {"operator-2": why["cause"]}
         assert (why["stake_signed"], why["stake_short"]) == ("600", "67")
         (status,) = await ask(play, "status", "--execution-id", identity, code=1)
         assert status["status"] == "EXPIRED"
@@ -182,7 +182,7 @@ async def check_refusals(play: LocalNetworkDriver) -> None:
 
 async def test_followed_workflow_prints_events_live(start: Start, workflows: Path) -> None:
     spec = f"{workflows / 'single.py'}:single"
-    play = await start(spec)
+    play = await start(spec, weights=ONE_OPERATOR)
     first = await play.execute(spec, b"x")
     await play.until_ended(first)
     follower = await asyncio.create_subprocess_exec(
