@@ -46,7 +46,8 @@ def assert_counts(reader: Reader) -> None:
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("owner", ["key", "safe"])
+# Safes need every step that keys need. The Sepolia guide's test launches and publishes with keys.
+@pytest.mark.parametrize("owner", [pytest.param("key", marks=pytest.mark.soak), "safe"])
 async def test_launch_guide_yields_a_feed_on_both_chains_that_pays_every_operator(
     tmp_path: Path, owner: str
 ) -> None:

@@ -25,15 +25,31 @@ EFFECTS = {
 }
 """What a contract does, and what comes of it."""
 FAULTS = {"price-oracle": "observed wrong values", "keeper": "computed another call"}
+ON_DEMAND, FAST_BLOCKS = (), ("--block-time", "0.2")
+DEV_IN_CI = {
+    "security-monitor": ON_DEMAND,
+    "governance": FAST_BLOCKS,
+    "yield": FAST_BLOCKS,
+    "fraud-desk": ON_DEMAND,
+}
+"""test_tutorial.py runs the keeper's project, and test_installed.py the oracle's."""
+DEMOS_IN_CI = ("keeper", "fraud-desk")
+"""One demo for each way to detect the faulty operator. test_installed.py runs the oracle's."""
 
 
 @pytest.mark.timeout(3 * TIMEOUT_S)
 @pytest.mark.parametrize(
-    "options",
-    [(), ("--block-time", "0.2")],
-    ids=["on demand", "200 ms"],
+    ("template", "options"),
+    [
+        # A quorum needs both operators, so their results must agree.
+        *(pytest.param(name, (*mining, "--operators", "2"), id=name) for name, mining in DEV_IN_CI.items()),
+        *(
+            pytest.param(name, mining, id=f"{name}, five operators, {label}", marks=pytest.mark.soak)
+            for name in EFFECTS
+            for label, mining in (("on demand", ON_DEMAND), ("200 ms", FAST_BLOCKS))
+        ),
+    ],
 )
-@pytest.mark.parametrize("template", EFFECTS)
 def test_a_new_project_does_on_the_chain_what_it_is_for(
     template: str, options: tuple[str, ...], tmp_path: Path
 ) -> None:
@@ -63,7 +79,10 @@ def test_a_new_project_does_on_the_chain_what_it_is_for(
 
 
 @pytest.mark.timeout(3 * TIMEOUT_S)
-@pytest.mark.parametrize("template", EFFECTS)
+@pytest.mark.parametrize(
+    "template",
+    [pytest.param(name, marks=() if name in DEMOS_IN_CI else pytest.mark.soak) for name in EFFECTS],
+)
 def test_template_demo_prints_its_story_and_exits(template: str, tmp_path: Path) -> None:
     shown = run("demo", template, cwd=tmp_path)
     assert shown.returncode == 0, shown.stderr
