@@ -62,6 +62,22 @@ class Endpoint(DistantChain):
         return self.contracts_at(block)
 
 
+class MemoizingLedger(LongLedger):
+    """Applies each mempool transaction once per block, however many gas estimates build on it."""
+
+    _applied = (None, None, (), None)
+
+    def _pending_state(self):
+        head, pending = self.latest_block, self._executable_transactions()
+        block, base_fee_wei, applied, state = self._applied
+        if block is not head or base_fee_wei != self.base_fee_wei or pending[: len(applied)] != applied:
+            applied, state = (), head.state
+        for transaction in pending[len(applied) :]:
+            state = self._execute_transaction(transaction, head.header, state)[0].state
+        self._applied = head, self.base_fee_wei, pending, state
+        return state
+
+
 class Chain:
     """Logs and tables wait for the next block, as transactions do."""
 
@@ -73,7 +89,7 @@ class Chain:
             admin,
             CachingBackend(copy(default_backend())),
         )
-        self.ledger = LongLedger(home, tuple(aggregators), auto_mine=False)
+        self.ledger = MemoizingLedger(home, tuple(aggregators), auto_mine=False)
         self.ledger.publish_table(OPERATOR_SET, first_table, STALENESS_S, BLOCK_S)
         self.ledger.skip_empty_blocks(table_age_s // BLOCK_S, BLOCK_S)
         self.epoch = self.ledger.head.timestamp

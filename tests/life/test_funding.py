@@ -47,7 +47,7 @@ async def act_a_few_times(world):
 
 
 def test_operators_are_paid_after_a_week_without_sending_a_transaction():
-    world = run("fraud-desk", act_a_few_times, WEEK + DAY)
+    world = run("fraud-desk", act_a_few_times, WEEK + DAY, operators=2)
     head = world.chain.ledger.latest_block
     paid = {head.state.at_cost.sent[operator.address] for operator in world.operators}
     assert len(paid) == 1, "operators with equal stakes earn the same"

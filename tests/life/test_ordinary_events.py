@@ -22,8 +22,12 @@ from life.world import LAUNCHED_S, run_world
 pytestmark = pytest.mark.slow
 
 
-def run(template, script, seconds, lag=0, **options):
-    """Run `script` once the service works. Return the world, unless the oracle finds a fault."""
+def run(template, script, seconds, lag=0, operators=1, **options):
+    """Run `script` once the service works. Return the world, unless the oracle finds a fault.
+
+    Each operator costs CPU time, so only a test about operators has more than one.
+    """
+    assert operators > 3 or not lag, "only the operators after the third lag"
     worlds = []
 
     async def after_launch(world):
@@ -33,7 +37,7 @@ def run(template, script, seconds, lag=0, **options):
         await world.until(LAUNCHED_S)
         await script(world)
 
-    verdict = run_world(template, after_launch, LAUNCHED_S + seconds, **options)
+    verdict = run_world(template, after_launch, LAUNCHED_S + seconds, operators=operators, **options)
     assert not verdict.faults, "\n".join(verdict.faults)
     return worlds[0]
 
@@ -67,7 +71,7 @@ def test_a_watcher_acts_after_two_reboots(template):
         await reboot_two_operators(world)
         await demand(world)
 
-    assert count_on_time(run(template, script, HOUR)) == 1
+    assert count_on_time(run(template, script, HOUR, operators=5)) == 1
 
 
 @pytest.mark.parametrize("period_s", [HOUR, DAY + HOUR], ids=["same attempt", "next attempt"])
@@ -77,14 +81,14 @@ def test_a_passed_proposal_is_executed_after_two_reboots(period_s):
         await world.sleep(2 * MINUTE)
         await reboot_two_operators(world)
 
-    assert count_on_time(run("governance", script, period_s + HOUR)) == 1
+    assert count_on_time(run("governance", script, period_s + HOUR, operators=5)) == 1
 
 
 def test_a_passed_proposal_is_executed_although_two_endpoints_lag():
     async def script(world):
         world.service.propose(96)
 
-    assert count_on_time(run("governance", script, HOUR, lag=2)) == 1
+    assert count_on_time(run("governance", script, HOUR, lag=2, operators=5)) == 1
 
 
 @pytest.mark.parametrize("template", ["blank", "fraud-desk", "keeper", UNTIL_KEEPER, "security-monitor"])
@@ -93,7 +97,7 @@ def test_keeper_acts_although_two_endpoints_lag(template):
         await world.sleep(HOUR)
         await demand(world)
 
-    world = run(template, script, HOUR + 10 * MINUTE, lag=2)
+    world = run(template, script, HOUR + 10 * MINUTE, lag=2, operators=5)
     assert count_on_time(world) == 1
 
 
@@ -102,7 +106,7 @@ def test_the_markets_survive_one_slow_source_of_three():
         world.service.source_delays_s = {"c.prices.example": 1.0}
         await demand(world)
 
-    world = run("markets", script, 2 * BLOCK_S)
+    world = run("markets", script, 2 * BLOCK_S, operators=5)
     values = world.latest_value.proof_for(world.service.code.MARKETS).keyed
     assert [each.value for each in values] == [world.service.dollars * 10**8] * 3
 
@@ -112,7 +116,7 @@ def test_monitor_detects_a_shortfall_in_every_second_block():
         await demand(world)
         world.service.is_flapping = True
 
-    assert count_on_time(run("security-monitor", script, 2 * MINUTE, lag=1)) == 1
+    assert count_on_time(run("security-monitor", script, 2 * MINUTE, lag=1, operators=5)) == 1
 
 
 def test_an_orphaned_block_does_not_pause_the_vault():
@@ -148,7 +152,7 @@ def test_a_watcher_follows_a_new_table_once_its_own_has_no_quorum(template):
         await world.sleep(MINUTE)
         await demand(world)
 
-    (work,) = run(template, script, HOUR).service.works
+    (work,) = run(template, script, HOUR, operators=5).service.works
     assert work.done_at < LAUNCHED_S + 10 * MINUTE
 
 
@@ -278,7 +282,7 @@ def test_a_vote_whose_operators_have_left_raises_an_alert_and_passes_in_its_next
             await operator.stop()
         world.publish_table()
 
-    world = run("governance", script, DAY + HOUR)
+    world = run("governance", script, DAY + HOUR, operators=5)
     assert world.alerts.firings[0].at < HOUR
     assert alerts_of(world) == {"PhaseAtRisk"}
     assert not undone(world)

@@ -17,7 +17,7 @@ from life.world import LAUNCHED_S, run_world
 pytestmark = pytest.mark.slow
 
 
-def health_after(template, script, seconds):
+def health_after(template, script, seconds, operators=1):
     """Run `script` once the service works, and return the verdict at its end, which must come within `seconds`."""
     verdicts = []
 
@@ -26,7 +26,7 @@ def health_after(template, script, seconds):
         await script(world)
         verdicts.append(await world.status.read())
 
-    run_world(template, after_launch, LAUNCHED_S + seconds)
+    run_world(template, after_launch, LAUNCHED_S + seconds, operators=operators)
     (health,) = verdicts
     return health
 
@@ -68,7 +68,7 @@ def test_a_vote_is_unhealthy_if_too_many_endpoints_have_stopped_syncing(monkeypa
                 operator.endpoint.lag = ledger.head.number - frozen_at
             await world.sleep(1)
 
-    assert health_after("governance", script, 8 * MINUTE).problems[0].reason is Reason.CHAIN_UNREACHABLE
+    assert health_after("governance", script, 8 * MINUTE, operators=5).problems[0].reason is Reason.CHAIN_UNREACHABLE
 
 
 def test_a_restarted_aggregator_does_not_hide_a_missed_hourly_tick():
@@ -97,7 +97,7 @@ def test_a_vote_that_fails_after_a_new_version_was_published_is_unhealthy():
             operator.start()
         await world.sleep(MINUTE)
 
-    assert health_after("governance", script, 2 * HOUR).problems[0].reason is Reason.QUORUM_NOT_REACHED
+    assert health_after("governance", script, 2 * HOUR, operators=5).problems[0].reason is Reason.QUORUM_NOT_REACHED
 
 
 def test_a_feed_is_unhealthy_once_the_rest_of_its_daily_limit_cannot_pay_for_a_due_update():

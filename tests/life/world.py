@@ -41,7 +41,7 @@ LAUNCHED_S = 4 * MINUTE
 
 
 class World:
-    def __init__(self, template, group, table_age_s, trace):
+    def __init__(self, template, group, table_age_s, trace, operators):
         self._group, self._tasks, self._trace = group, set(), trace
         self.moments, self.periods, self.current, self.crashes = set(), [], {}, []
         self.changed_at = self.woke_at = self.skipped_s = 0
@@ -49,12 +49,12 @@ class World:
         self.absences = defaultdict(list)
         """For each operator, the times at which it could not take part."""
         aggregators = [account.address for account in AGGREGATOR_ACCOUNTS]
-        rows = operator_table_rows(OPERATOR_SET, [STAKE] * OPERATORS, OPERATOR_KEYS)
+        rows = operator_table_rows(OPERATOR_SET, [STAKE] * operators, OPERATOR_KEYS[:operators])
         self.chain, self.hub = Chain(ACCOUNT.address, aggregators, rows, table_age_s), MemoryHub()
         self.alerts = Alerts(self.chain.epoch)
         self.service = SERVICES[template](self)
         self.author = Author(self)
-        self.operators = [Operator(self, number) for number in range(OPERATORS)]
+        self.operators = [Operator(self, number) for number in range(operators)]
         self.aggregators = [Aggregator(self, number) for number in range(AGGREGATORS)]
         self.machines = [*self.operators, *self.aggregators]
         longest_s = max(phase.timeout_s for phase in self.service.project.workflow.compile().phases)
@@ -82,7 +82,7 @@ class World:
 
     def publish_table(self):
         stakes = [0 if operator.is_retired else STAKE for operator in self.operators]
-        self.chain.next_table = operator_table_rows(OPERATOR_SET, stakes, OPERATOR_KEYS)
+        self.chain.next_table = operator_table_rows(OPERATOR_SET, stakes, OPERATOR_KEYS[: len(stakes)])
 
     def log(self, text):
         if self._trace is not None:
@@ -229,12 +229,12 @@ class World:
             structlog.configure(**before)
 
 
-def run_world(template, script, seconds, seed=0, table_age_s=2 * HOUR, trace=None) -> oracle.Verdict:
+def run_world(template, script, seconds, seed=0, table_age_s=2 * HOUR, trace=None, operators=OPERATORS) -> oracle.Verdict:
     """Launch a template, run `script(world)` beside it, and judge the first `seconds`."""
 
     async def main():
         group, backend = asyncio.TaskGroup(), default_backend()
-        world = World(template, group, table_age_s, trace)
+        world = World(template, group, table_age_s, trace, operators)
         with (
             world.alerts.installed(),
             world.hearing_logs(logging.ERROR if trace is None else logging.INFO),
