@@ -1,27 +1,26 @@
-"""The two pages that a newcomer reads first, from top to bottom, on the package as users install it: in an environment
-of its own, in a folder without the source."""
+"""Follows the README on the package as users install it: in its own environment, in a folder without the source."""
 
 import os
-import re
+import shutil
 import signal
 import subprocess
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
-from e2e.installation import copy_installation, split_readme_commands
-from support.commands import READY
-from support.guides.pages import blocks
+from support.commands import local_network
+from support.guides.pages import blocks, run_guide_command
+from support.machines.wheels import copy_source
 from support.waiting import TIMEOUT_S, eventually_blocking
 
 pytestmark = pytest.mark.network
 
 
-EXECUTION = re.compile(r"0x[0-9a-f]{64}")
 KEEPS_RUNNING = "hourglass dev"
-ACTED = "has acted on"
+PRICE_SHOWN = "Contracts now read from the feed"
 SINGLE_FILE = """\
 from hourglass import Context, Workflow, price_above, stake_weighted_median
 
@@ -37,13 +36,6 @@ async def agree(ctx: Context) -> int:
 async def update(ctx: Context) -> bytes:
     return b"%s=%d" % (ctx.payload, ctx.result(agree))  # runs only if the agreed price is high enough
 """
-RUN_SINGLE_FILE = """\
-hourglass dev --workflow my_workflow.py:oracle
-hourglass workflow register my_workflow.py:oracle
-hourglass workflow execute price-oracle --input ETH/USD
-hourglass status 0x… --watch
-hourglass why 0x…
-"""
 
 
 @dataclass(slots=True)
@@ -52,8 +44,6 @@ class Newcomer:
 
     folder: Path
     environment: dict[str, str] = field(init=False)
-    execution: str = ""
-    """The id that a command has printed last."""
 
     def __post_init__(self) -> None:
         # With a home of its own, it finds nothing that was installed before.
@@ -63,23 +53,10 @@ class Newcomer:
         path = f"{self.folder}/.venv/bin:{inherited['PATH']}"
         self.environment = inherited | home | {"PATH": path}
 
-    def follow(self, block: str, shown: str = READY) -> str:
-        """Type the commands of a block. What keeps running gets another terminal, as soon as it has shown this."""
-        said = ""
-        for line in block.splitlines():
-            command = line.partition("  #")[0]
-            if KEEPS_RUNNING in command:
-                rest = block.partition(line)[2]
-                with self.running(command, shown):
-                    return said + self.follow(rest)
-            said += self.type(command)
-        return said
-
     def type(self, command: str) -> str:
         """What a command has printed."""
-        written = command.replace("0x…", self.execution[:10])
         done = subprocess.run(
-            ["bash", "-c", written],
+            ["bash", "-c", command],
             cwd=self.folder,
             env=self.environment,
             capture_output=True,
@@ -87,9 +64,7 @@ class Newcomer:
             timeout=5 * TIMEOUT_S,
             check=False,
         )
-        assert done.returncode == 0, f"{written}\n{done.stdout}{done.stderr}"
-        if found := EXECUTION.findall(done.stdout):
-            self.execution = found[0]
+        assert done.returncode == 0, f"{command}\n{done.stdout}{done.stderr}"
         return done.stdout
 
     @contextmanager
@@ -111,13 +86,13 @@ class Newcomer:
             process.send_signal(signal.SIGINT)
             process.wait(TIMEOUT_S)
 
-    def wait_for(self, shown: str, process: subprocess.Popen[bytes] | None = None) -> None:
+    def wait_for(self, shown: str, process: subprocess.Popen[bytes]) -> None:
         """Until what keeps running has printed this."""
         log = self.folder / "dev.log"
 
         def is_shown() -> bool:
             output = log.read_text("utf-8")
-            assert shown in output or process is None or process.poll() is None, output
+            assert shown in output or process.poll() is None, output
             return shown in output
 
         eventually_blocking(
@@ -125,24 +100,56 @@ class Newcomer:
         )
 
 
+def install(folder: Path, script: str) -> None:
+    """Run installation commands beside a copy of the source, which the package must not need afterwards."""
+    source = copy_source(folder / "hourglass-workflow")
+    inherited = {name: value for name, value in os.environ.items() if not name.startswith("PYTHON")}
+    finished = subprocess.run(
+        ["bash", "-ec", script],
+        cwd=folder,
+        # Python then compiles only the modules that are imported.
+        env=inherited | {"PATH": f"{Path(sys.executable).parent}:{inherited['PATH']}", "PIP_COMPILE": "0"},
+        capture_output=True,
+        text=True,
+        timeout=5 * TIMEOUT_S,
+        check=False,
+    )
+    assert finished.returncode == 0, finished.stdout + finished.stderr
+    shutil.rmtree(source)
+
+
 @pytest.mark.timeout(1_800)
-def test_a_newcomer_gets_through_the_first_two_pages(
-    tmp_path: Path, tmp_path_factory: pytest.TempPathFactory
-) -> None:
-    folder = tmp_path / "anywhere"
-    copy_installation(folder, tmp_path_factory)
-    reader = Newcomer(folder)
+def test_a_fresh_installation_runs_the_demo_and_tests_runs_and_publishes_a_project(tmp_path: Path) -> None:
+    (readme,) = blocks("README.md", "sh", "## Build your own service")
+    *installation, demo, create, serve = (line.partition("  #")[0].strip() for line in readme.splitlines())
+    tutorial_installation, create_keeper, *_, test_keeper = blocks("docs/tutorial.md", "sh")
+    assert " && ".join(tutorial_installation.splitlines()).startswith(" && ".join(installation)), (
+        "the tutorial installs as the README does, and only adds packages"
+    )
+    install(tmp_path, tutorial_installation)
+    reader = Newcomer(tmp_path)
 
-    _, try_it = split_readme_commands()
-    said = reader.follow(try_it, shown="Contracts now read from the feed")
-    assert "operator-5 observed wrong values" in said
-    assert "Contracts now read from the feed" in said
-    (folder / "my_workflow.py").write_text(SINGLE_FILE, "utf-8")
-    assert "COMPLETED" in reader.follow(RUN_SINGLE_FILE)
+    printed = reader.type(demo)
+    assert "operator-5 observed wrong values" in printed
+    assert PRICE_SHOWN in printed
+    reader.type(create)
+    with reader.running(f"{serve} --operators 1", PRICE_SHOWN):
+        status = reader.type("cd my-oracle && hourglass release publish --yes && hourglass release status")
+        assert "my-oracle v2 (current)" in status
+    assert "An idle month" in reader.type(f"set -e\n{create_keeper}{test_keeper}")
 
+
+def test_a_folder_without_a_template_deploys_its_feed_and_runs_single_files(tmp_path: Path) -> None:
     page, section = "docs/developers/start-a-project.md", "## Add your own contracts"
-    (folder / "hourglass.yaml").write_text(blocks(page, "text", section)[0], "utf-8")
-    (folder / "prices.py").write_text(blocks(page, "python", section)[0], "utf-8")
-    with reader.running("hourglass dev --workflow prices.py:prices", READY):
-        reader.type("hourglass workflow register prices.py:prices && hourglass workflow execute prices")
-        reader.wait_for(f"Feed {ACTED}")
+    (tmp_path / "hourglass.yaml").write_text(blocks(page, "text", section)[0], "utf-8")
+    (tmp_path / "prices.py").write_text(blocks(page, "python", section)[0], "utf-8")
+    (tmp_path / "my_workflow.py").write_text(SINGLE_FILE, "utf-8")
+    with local_network(tmp_path, "prices.py:prices", "my_workflow.py:oracle", operators=1) as shell:
+        shell.run_json("workflow", "register", "my_workflow.py:oracle")
+        execution = shell.run_json("workflow", "execute", "price-oracle", "--input", "ETH/USD")["execution"]
+        assert "COMPLETED" in run_guide_command(shell, "hourglass status 0x… --watch", execution[:10])
+        run_guide_command(shell, "hourglass why 0x…", execution[:10])
+
+        shell.run_json("workflow", "register", "prices.py:prices")
+        shell.run_json("workflow", "execute", "prices")
+        eventually_blocking(lambda: "Feed has acted on" in shell.printed(), details=shell.printed)
