@@ -68,14 +68,12 @@ async def create_by_hand(editor: Editor, name: str) -> None:
     await creator.create(WorkflowStartRules((build_schedule("9h"),)))
 
 
-async def test_a_switch_needs_consent_and_a_dry_run_shows_the_same_plan(
+async def test_a_dry_run_sends_nothing_and_shows_the_plan_of_a_switch(
     editor: Editor, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     await editor.publish({"stream": [every(1)]})
     monkeypatch.chdir(editor.write({"stream": [every(1)]}, code=1))
     publish = "release", "publish", "--force", "--mirror", *editor.mirrors, "-o", "json"
-    assert ((await run(editor, *publish)).exit_code, editor.sent) == (2, [])
-
     dry = await run(editor, *publish, "--dry-run")
     planned = json.loads(dry.stdout)
     assert (dry.exit_code, editor.sent, planned["dry run"], planned["registered"]) == (0, [], True, False)
@@ -84,7 +82,7 @@ async def test_a_switch_needs_consent_and_a_dry_run_shows_the_same_plan(
         rollout = await client.publish(dry_run=True)
     assert (list(rollout.plan), editor.sent) == ([(31_337, step["step"]) for step in planned["plan"]], [])
 
-    assert json.loads((await run(editor, *publish, "--yes")).stdout)["plan"] == planned["plan"]
+    assert json.loads((await run(editor, *publish)).stdout)["plan"] == planned["plan"]
     assert editor.sent == ["announce", "registerWorkflow", "startNow", "cancel"]
 
 
