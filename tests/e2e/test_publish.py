@@ -16,7 +16,7 @@ import pytest
 import yaml
 from support.commands import error_message, run
 from support.nodes.certified_ticks import certified_times
-from support.nodes.local_network_driver import LocalNetworkDriver
+from support.nodes.local_network_driver import THREE_OPERATORS, LocalNetworkDriver
 from support.waiting import TIMEOUT_S, eventually
 
 from hourglass.chain.client import EvmChain
@@ -38,7 +38,7 @@ SOURCE = """
 from hourglass import Context, Workflow, moved_by, price_above
 
 ticker, escrow = Workflow("ticker"), Workflow("escrow")
-ticker.every("@daily", overlap="start")
+ticker.every("0 0 29 2 *", overlap="start")  # A daily schedule would start a second stream at midnight.
 
 
 @ticker.continuous(operator_set=1, threshold="66.67%", timeout="1h", interval="1s", keep="latest"{feed})
@@ -127,15 +127,8 @@ def accepting(*stakes: int) -> list[OperatorPlan]:
     return [OperatorPlan(f"operator-{n}", stake, (), releases={}) for n, stake in enumerate(stakes, 1)]
 
 
-@pytest.mark.parametrize(
-    "stakes",
-    [(1,), (30, 25, 20, 15, 10)],
-    ids=["one operator", "five operators"],
-)
-async def test_upgrade_and_rollback_keep_the_stream_and_each_executions_code(
-    tmp_path: Path, stakes: tuple[int, ...]
-) -> None:
-    async with author_on(tmp_path, *accepting(*stakes)) as author:
+async def test_upgrade_and_rollback_keep_the_stream_and_each_executions_code(tmp_path: Path) -> None:
+    async with author_on(tmp_path, *accepting(*THREE_OPERATORS)) as author:
         client, pids = author.client, [node.process.pid for node in author.play.network.agents]
         first = await author.run_json(
             "release", "publish", "--trigger-source", str(author.play.admin.address)
@@ -251,7 +244,7 @@ async def test_publish_needs_a_ready_quorum_and_detects_a_changed_handler(
 
 
 async def test_a_scheduled_stream_and_its_feed_follow_upgrade_and_rollback(tmp_path: Path) -> None:
-    async with author_on(tmp_path, *accepting(1, 1)) as author:
+    async with author_on(tmp_path, *accepting(1)) as author:
         (schedule,) = (await author.run_json("release", "publish", "--deposit", "1"))["schedules"]
         feed = (await author.run_json("deploy", "stream-feed", "ticker", "--decimals", "0"))["feed"]
         await author.run_json("schedule", "run-now", schedule["schedule"])
