@@ -11,6 +11,8 @@ from hourglass.avs.slashing.slasher import SlashingScope
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.create2 import SALT, compute_create2_address
 from hourglass.chain.encoding.codec import load_contract
+from hourglass.errors import ChainError
+from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
 
 MACHINE, TIMELOCK, REGISTRAR = "WorkflowStateMachine", "TimelockController", "WorkflowAVSRegistrar"
@@ -47,6 +49,8 @@ class AvsSite:
     creations: dict[str, Creation] = field(default_factory=dict)
     """The contracts whose addresses were computed instead of given, by role and in deployment order."""
     history: History = field(init=False)
+    _seen_contracts: set[Address] = field(default_factory=set, init=False)
+    """The addresses at which `read` has found code, which it need not download again."""
 
     def __post_init__(self) -> None:
         self.history = History(self.chain)
@@ -75,9 +79,16 @@ class AvsSite:
         self, contract: str, at: Address, function: str, *arguments: Any, default: Any = None
     ) -> Any:
         """Return a view function's first result, or `default` if the contract is not deployed. Raises ChainError."""
-        if not await self.chain.has_code(at):
+        if at not in self._seen_contracts and not await self.chain.has_code(at):
             return default
-        return (await self.chain.view(load_contract(contract), at, function, *arguments))[0]
+        self._seen_contracts.add(at)
+        try:
+            return (await self.chain.view(load_contract(contract), at, function, *arguments))[0]
+        except ChainError as error:
+            # A reorg may have removed the contract since the first read.
+            if error.reason is Reason.CONTRACT_MISSING and not await self.chain.has_code(at):
+                return default
+            raise
 
     async def events(
         self, contract: str, at: Address, event: str, *topics: bytes, since: int | None

@@ -13,7 +13,7 @@ from hourglass.avs.log_cache import LogCache
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.builds import builds_of
-from hourglass.chain.contracts.create2 import FACTORY, SALT, compute_create2_address
+from hourglass.chain.contracts.create2 import FACTORY, SALT, compute_create2_addresses
 from hourglass.chain.contracts.roles import ROLES
 from hourglass.chain.contracts.slashing import SENTENCE_OF, Stage, view_slasher
 from hourglass.chain.encoding.codec import load_contract
@@ -31,8 +31,7 @@ SALTS = tuple(keccak(SALT + bytes([generation])) for generation in range(256))
 def list_addresses(contract: str, *arguments: Any) -> Iterator[Address]:
     """Yield every address at which `hourglass avs apply` may have deployed a contract with these arguments."""
     for build in builds_of(contract):
-        code = build.contract.encode_creation_code(*arguments)
-        yield from (compute_create2_address(code, salt) for salt in SALTS)
+        yield from compute_create2_addresses(build.contract.encode_creation_code(*arguments), SALTS)
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,6 +3,8 @@
 Deployment is idempotent, and a lost address can be recomputed.
 """
 
+from collections.abc import Iterable, Iterator
+
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.transactions.sender import TransactionSender
@@ -23,8 +25,14 @@ def compute_create2_address(code: bytes, salt: bytes = SALT) -> Address:
 
     `salt` is 32 bytes, and distinguishes contracts with identical code.
     """
-    digest = keccak(b"\xff" + bytes(FACTORY) + salt + keccak(code))
-    return Address(digest[-ADDRESS_BYTES:])
+    return next(compute_create2_addresses(code, (salt,)))
+
+
+def compute_create2_addresses(code: bytes, salts: Iterable[bytes]) -> Iterator[Address]:
+    """Yield the creation code's CREATE2 address for each salt. The code is hashed only once."""
+    code_hash = keccak(code)
+    for salt in salts:
+        yield Address(keccak(b"\xff" + bytes(FACTORY) + salt + code_hash)[-ADDRESS_BYTES:])
 
 
 async def deploy_if_missing(
