@@ -19,6 +19,8 @@ from hourglass.testing.chain_under_test import FIRST, SECOND, TWO_PHASES, ChainU
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address
 
+pytestmark = pytest.mark.usefixtures("cached_reads")
+
 MACHINE, OLD_VERSION = "WorkflowStateMachine", "0.5.0"
 NEWCOMER, OTHER = str(Address(b"\x61" * 20)), str(Address(b"\x62" * 20))
 

@@ -9,9 +9,11 @@ from typing import Any
 
 import pytest
 import yaml
+from support.chain.cached_reads import cache_reads
 from support.chain.real_safe import RealSafe
 from support.chain.transactions import transact
-from support.guides.avs_launch import Launch, changes, join, start_launch, waits
+from support.guides.avs_launch import Launch, changes, join, waits
+from support.guides.saved_launches import SavedLaunches
 from support.servers.faulty_endpoint import FaultyEndpoint, faulty_endpoint
 from support.waiting import eventually
 
@@ -51,8 +53,8 @@ OTHER = str(Address(b"\x11" * 20))
 
 
 @pytest.fixture
-async def launch(tmp_path: Path) -> AsyncIterator[Launch]:
-    async with start_launch(tmp_path) as started:
+async def launch(launches: SavedLaunches, tmp_path: Path) -> AsyncIterator[Launch]:
+    async with launches.restore(tmp_path) as started:
         started.edit(timelock_delay_s=DELAY_S)
         yield started
 
@@ -397,8 +399,10 @@ async def kill_apply(launch: Launch, times: int, endpoints: list[FaultyEndpoint]
 
 @pytest.mark.parametrize("times", [2, pytest.param(100, marks=[pytest.mark.soak, pytest.mark.timeout(900)])])
 async def test_apply_resumes_after_being_killed_without_a_duplicate_or_a_gap(
-    launch: Launch, times: int
+    own_launch: Launch, times: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    launch = own_launch
+    launch.edit(timelock_delay_s=DELAY_S)
     expected = await transactions_of_a_launch(launch)
     settings, (source, destination) = launch.settings(), launch.rehearsal.chains
     async with faulty_endpoint(source.rpc_url) as first, faulty_endpoint(destination.rpc_url) as second:
@@ -408,6 +412,7 @@ async def test_apply_resumes_after_being_killed_without_a_duplicate_or_a_gap(
         )
         assert await kill_apply(launch, times, [first, second]) == min(times, sum(expected))
     launch.edit(**settings)
+    cache_reads(monkeypatch)
     assert (await launch.apply("owner"))["complete"]
     assert await launch.nonces("owner") == expected
     await assert_only_timelocks_rule(

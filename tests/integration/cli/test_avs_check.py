@@ -11,7 +11,8 @@ import pytest
 from support.chain.real_safe import RealSafe, published
 from support.chain.released_schedules import FIRST as FIRST_SCHEDULES
 from support.chain.transactions import transact
-from support.guides.avs_launch import Launch, join, start_launch
+from support.guides.avs_launch import Launch, join
+from support.guides.saved_launches import SavedLaunches
 from typer.testing import CliRunner
 
 from hourglass.avs.control import Strength, find_control
@@ -37,8 +38,8 @@ OTHER = Address(b"\x11" * 20)
 
 
 @pytest.fixture
-async def launch(tmp_path: Path) -> AsyncIterator[Launch]:
-    async with start_launch(tmp_path) as started:
+async def launch(launches: SavedLaunches, tmp_path: Path) -> AsyncIterator[Launch]:
+    async with launches.restore(tmp_path) as started:
         yield started
 
 
@@ -182,8 +183,10 @@ async def test_a_careless_avs_gets_a_d(launch: Launch) -> None:
 
 @pytest.mark.processes
 async def test_a_rehearsal_waits_for_blocks_and_confirmations_and_still_transports_tables(
-    launch: Launch,
+    own_launch: Launch,
 ) -> None:
+    launch = own_launch
+    launch.edit(fees=None, slashing=None, chains=[])
     await join(launch, "operator-1", Address.parse((await launch.apply("owner"))["avs"]))
     assert load_avs(launch.file)[0].chain.confirmations == MIN_CONFIRMATIONS
     announced = asyncio.Queue[str]()
@@ -196,7 +199,11 @@ async def test_a_rehearsal_waits_for_blocks_and_confirmations_and_still_transpor
 
 
 @pytest.mark.processes
-async def test_a_rehearsal_retries_a_table_whose_receipt_is_late(launch, monkeypatch):
+async def test_a_rehearsal_retries_a_table_whose_receipt_is_late(
+    own_launch: Launch, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    launch = own_launch
+    launch.edit(fees=None, slashing=None, chains=[])
     await launch.apply("owner")
     announced = asyncio.Queue()
     async with asyncio.TaskGroup() as tasks:

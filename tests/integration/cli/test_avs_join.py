@@ -11,7 +11,7 @@ import yaml
 from support.chain.real_safe import RealSafe
 from support.chain.transactions import transact
 from support.closed_port import CLOSED_ADDRESS
-from support.guides.avs_launch import Launch, start_launch
+from support.guides.avs_launch import Launch
 from support.guides.avs_operators import (
     allocation,
     first_run,
@@ -22,6 +22,7 @@ from support.guides.avs_operators import (
     waits,
     words,
 )
+from support.guides.saved_launches import SavedLaunches
 from support.servers.secured_bus import agent, aggregator, secured_bus
 from typer.testing import CliRunner
 
@@ -46,15 +47,20 @@ EMITTER = "0x60403603806040 5f37 602035 5f35 825f a2".replace(" ", "")
 """Code that emits its calldata as a log with two topics."""
 
 
+async def launch_two_sets(launch: Launch) -> None:
+    (first,) = launch.settings()["operator_sets"]
+    sets, operators = [first, first | {"id": 2, "curve": "ecdsa"}], [launch.address("operator-1")]
+    launch.edit(bus=None, chains=[], operator_sets=sets, operators=operators)
+    await launch.apply("owner")
+
+
 @pytest.fixture
-async def launch(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Launch]:
+async def launch(
+    launches: SavedLaunches, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> AsyncIterator[Launch]:
     make_keystores_cheap(monkeypatch)
-    async with start_launch(tmp_path) as started:
-        (first,) = started.settings()["operator_sets"]
-        sets, operators = [first, first | {"id": 2, "curve": "ecdsa"}], [started.address("operator-1")]
-        started.edit(bus=None, chains=[], operator_sets=sets, operators=operators)
-        await started.apply("owner")
-        yield started
+    async with launches.restore(tmp_path, launch_two_sets) as restored:
+        yield restored
 
 
 def edit_invitation(launch: Launch, **changes: Any) -> dict[str, Any]:
@@ -171,7 +177,7 @@ async def test_forged_invitation_is_rejected_before_anything_is_written(
         ({"name": "a" * 2**20}, "larger than 1 MiB"),
     ]
     for changes, message in cases:
-        (tmp_path / "invitation.yaml").write_text(yaml.safe_dump(good | changes))
+        (tmp_path / "invitation.yaml").write_text(yaml.dump(good | changes, Dumper=yaml.CSafeDumper))
         with pytest.raises(ConfigError, match=message):
             await join(launch, *first_run(launch))
     assert not (tmp_path / "operator").exists()
@@ -179,7 +185,7 @@ async def test_forged_invitation_is_rejected_before_anything_is_written(
 
 
 async def test_joining_revives_no_allocation_of_a_dropped_strategy(launch: Launch) -> None:
-    sets, avs = launch.settings()["operator_sets"], Address.parse((await launch.apply("owner"))["avs"])
+    sets, avs = launch.settings()["operator_sets"], Address.parse(edit_invitation(launch)["avs"])
     operator, manager = launch.account("operator-1"), launch.rehearsal.addresses.allocation_manager
     await launch.command(*words(launch, "-y", *first_run(launch), "--allocate", "50%"))
     await launch.send(operator, MANAGER, manager, "deregisterFromOperatorSets", (operator.address, avs, [1]))

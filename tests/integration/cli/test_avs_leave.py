@@ -9,9 +9,10 @@ from typing import Any
 
 import pytest
 from support.chain.real_safe import RealSafe
-from support.guides.avs_launch import EARLIER_FEES, Launch, start_launch
+from support.guides.avs_launch import EARLIER_FEES, Launch
 from support.guides.avs_launch import join as join_with_own_tools
 from support.guides.avs_operators import allocation, first_run, is_member, join, make_keystores_cheap, waits
+from support.guides.saved_launches import SavedLaunches
 from typer.testing import CliRunner
 
 from agent.config import AgentConfig
@@ -49,18 +50,22 @@ async def reply(ctx: Context) -> int:
     return 1
 
 
+async def launch_two_sets(launch: Launch, fees: dict[str, Any]) -> None:
+    (first,) = launch.settings()["operator_sets"]
+    launch.edit(bus=None, chains=[], operator_sets=[first, first | {"id": 2, "curve": "ecdsa"}], fees=fees)
+    await launch.apply("owner")
+
+
 @pytest.fixture
 async def launch(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest
+    launches: SavedLaunches, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest
 ) -> AsyncIterator[Launch]:
     """By default, the AVS has the earlier vault, in which an operator that leaves has pay to claim."""
     make_keystores_cheap(monkeypatch)
-    async with start_launch(tmp_path) as started:
-        (first,) = started.settings()["operator_sets"]
-        started.edit(bus=None, chains=[], operator_sets=[first, first | {"id": 2, "curve": "ecdsa"}])
-        started.edit(fees=getattr(request, "param", EARLIER_FEES))
-        await started.apply("owner")
-        yield started
+    async with launches.restore(
+        tmp_path, launch_two_sets, fees=getattr(request, "param", EARLIER_FEES)
+    ) as restored:
+        yield restored
 
 
 @pytest.fixture

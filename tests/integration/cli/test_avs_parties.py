@@ -6,7 +6,8 @@ from typing import Any
 
 import pytest
 import yaml
-from support.guides.avs_launch import Launch, start_launch
+from support.guides.avs_launch import Launch
+from support.guides.saved_launches import SavedLaunches
 
 from aggregator.config import AggregatorConfig
 from hourglass.cli.common.network import load_network
@@ -19,13 +20,16 @@ pytestmark = pytest.mark.processes
 OWNERS_TOKEN = "token-of-the-owner"
 
 
+async def launch_with_secret_endpoint(launch: Launch) -> None:
+    chain = launch.settings()["chain"]
+    launch.edit(chain=chain | {"rpc_url": f"{chain['rpc_url']}/?key={OWNERS_TOKEN}"})
+    await launch.apply("owner")
+
+
 @pytest.fixture
-async def launch(tmp_path: Path) -> AsyncIterator[Launch]:
-    async with start_launch(tmp_path, has_all_parties=True) as started:
-        chain = started.settings()["chain"]
-        started.edit(chain=chain | {"rpc_url": f"{chain['rpc_url']}/?key={OWNERS_TOKEN}"})
-        await started.apply("owner")
-        yield started
+async def launch(launches: SavedLaunches, tmp_path: Path) -> AsyncIterator[Launch]:
+    async with launches.restore(tmp_path, launch_with_secret_endpoint, has_all_parties=True) as restored:
+        yield restored
 
 
 def endpoints(launch: Launch) -> list[str]:
@@ -159,9 +163,9 @@ async def test_a_later_invitation_completes_the_bus_and_each_kept_difference_is_
 
 
 async def test_an_aggregator_that_joins_before_the_owner_has_signed_is_told_to_join_again(
-    tmp_path: Path,
+    launches: SavedLaunches, tmp_path: Path
 ) -> None:
-    async with start_launch(tmp_path, has_all_parties=True) as launch:
+    async with launches.restore(tmp_path, has_all_parties=True) as launch:
         assert not (await launch.apply())["complete"]
         home = tmp_path / "aggregator-1"
         options = "--as=aggregator", f"--folder={home}", key(launch, home.name), *endpoints(launch)

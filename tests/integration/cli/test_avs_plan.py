@@ -3,12 +3,14 @@
 import asyncio
 import json
 from collections.abc import AsyncIterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import pytest
 from support.chain.transactions import transact
-from support.guides.avs_launch import Launch, changes, join, start_launch
+from support.guides.avs_launch import Launch, changes, join
+from support.guides.saved_launches import SavedLaunches
 from typer.testing import CliRunner
 
 from hourglass.avs.config import NATIVE_ETHER
@@ -19,7 +21,7 @@ from hourglass.avs.planning.probes import LEAVES, probe_strategy
 from hourglass.avs.steps import eigenlayer, mistakes
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.cli.app import app
-from hourglass.errors import ConfigError
+from hourglass.errors import ChainError, ConfigError
 from hourglass.localnet.deployment import DeploymentScript
 from hourglass.localnet.rehearsal import Rehearsal
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
@@ -40,8 +42,8 @@ def returns(word: str | int, size: int = 32) -> str:
 
 
 @pytest.fixture
-async def launch(tmp_path: Path) -> AsyncIterator[Launch]:
-    async with start_launch(tmp_path) as started:
+async def launch(launches: SavedLaunches, tmp_path: Path) -> AsyncIterator[Launch]:
+    async with launches.restore(tmp_path) as started:
         yield started
 
 
@@ -138,6 +140,18 @@ async def test_only_a_strategy_is_accepted_as_one(launch: Launch) -> None:
         await set_code(launch, str(launch.rehearsal.addresses.allocation_manager), REVERTS)
         assert "has no contract" in str(await probe_strategy(deployment.stake, Address.parse(TOKEN)))
         assert await probe_strategy(deployment.stake, Address.parse(NATIVE_ETHER)) is None
+
+
+async def test_a_contract_that_a_reorg_removes_is_read_as_not_deployed(launch: Launch) -> None:
+    await set_code(launch, MOCK, returns(30))
+    async with launch.open() as deployment:
+        read_delay = partial(deployment.source.read, TIMELOCK, Address.parse(MOCK), "getMinDelay", default=0)
+        assert await read_delay() == 30
+        await set_code(launch, MOCK, "0x00")
+        with pytest.raises(ChainError, match="invalid response"):
+            await read_delay()
+        await set_code(launch, MOCK, "0x")
+        assert await read_delay() == 0
 
 
 async def test_a_calculator_is_tested_before_it_is_used(launch: Launch) -> None:

@@ -15,11 +15,13 @@ from unittest.mock import AsyncMock, patch
 
 import pytest
 import yaml
+from support.chain.cached_reads import cache_reads
 from support.chain.consumer_contracts import deploy_receiver
 from support.chain.real_safe import RealSafe
-from support.folders import ROOT
-from support.guides.avs_launch import Launch, changes, join, start_launch, waits
-from support.system_tools import unavailable
+from support.guides.avs_launch import Launch, changes, join, waits
+from support.guides.avs_operators import make_keystores_cheap
+from support.guides.saved_launches import SavedLaunches
+from support.released_code import unpack_release
 from support.waiting import TIMEOUT_S
 from typer.testing import CliRunner
 
@@ -239,8 +241,8 @@ class Drill:
 
 
 @pytest.fixture
-async def launch(tmp_path: Path) -> AsyncIterator[Launch]:
-    async with start_launch(tmp_path) as started:
+async def launch(launches: SavedLaunches, tmp_path: Path) -> AsyncIterator[Launch]:
+    async with launches.restore(tmp_path) as started:
         yield started
 
 
@@ -252,12 +254,8 @@ class EarlierRelease:
 
     @classmethod
     def unpack(cls, folder: Path) -> "EarlierRelease":
-        archive = subprocess.run(["git", "archive", RELEASE], cwd=ROOT, capture_output=True)
-        if archive.returncode:
-            unavailable(f"{RELEASE[:7]} is not in this copy's history")
         folder.mkdir()
-        subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
-        return cls(folder)
+        return cls(unpack_release(RELEASE, folder))
 
     async def python(self, *words: str) -> str:
         line = [sys.executable, *words]
@@ -278,30 +276,61 @@ class EarlierRelease:
         return json.loads(await self.python("-m", "hourglass.cli", *words, "-o", "json"))
 
 
-@asynccontextmanager
-async def start_drill(
-    launch: Launch, operator_set: dict[str, Any], release: EarlierRelease | None = None, **settings: Any
-) -> AsyncIterator[Drill]:
-    sets = [launch.settings()["operator_sets"][0] | operator_set]
-    launch.edit(**{"chains": [], "fees": None, "bus": None, "operator_sets": sets} | settings)
+async def launch_with_operators(
+    launch: Launch,
+    operator_set: dict[str, Any],
+    release: EarlierRelease | None = None,
+    has_destination: bool = False,
+    **settings: Any,
+) -> None:
+    current = launch.settings()
+    sets, chains = [current["operator_sets"][0] | operator_set], current["chains"] if has_destination else []
+    launch.edit(**{"chains": chains, "fees": None, "bus": None, "operator_sets": sets} | settings)
     avs = Address.parse((await (release.apply(launch) if release else launch.apply("owner")))["avs"])
     for name in OPERATORS:
         await join(launch, name, avs, is_ecdsa=operator_set.get("curve") == "ecdsa")
     await launch.rehearsal.transport_tables()
-    recorded = (
-        load_avs(launch.file)[1].of_chain(launch.source.chain_id).contracts.model_dump(exclude_none=True)
-    )
+
+
+@asynccontextmanager
+async def connect_drill(launch: Launch) -> AsyncIterator[Drill]:
+    _, record = load_avs(launch.file)
+    recorded = record.of_chain(launch.source.chain_id).contracts.model_dump(exclude_none=True)
     async with EvmChain.connect(load_network(launch.file.with_name("network.yaml")).chain) as chain:
         contracts = {role: Address.parse(address) for role, address in recorded.items()}
-        yield Drill(launch, OperatorSetId(avs, 1), chain, contracts)
+        yield Drill(launch, OperatorSetId(Address.parse(record.avs), 1), chain, contracts)
+
+
+@asynccontextmanager
+async def start_drill(
+    launch: Launch, operator_set: dict[str, Any], release: EarlierRelease | None = None, **settings: Any
+) -> AsyncIterator[Drill]:
+    """Launch an AVS for one test. `restore_drill` is cheaper if other tests have the same settings."""
+    await launch_with_operators(launch, operator_set, release, **settings)
+    async with connect_drill(launch) as drill:
+        yield drill
+
+
+@asynccontextmanager
+async def restore_drill(
+    launches: SavedLaunches, folder: Path, has_destination: bool = False, **operator_set: Any
+) -> AsyncIterator[Drill]:
+    options = {"operator_set": {"curve": "bn254"} | operator_set, "has_destination": has_destination}
+    async with (
+        launches.restore(folder, launch_with_operators, **options) as launch,
+        connect_drill(launch) as drill,
+    ):
+        yield drill
 
 
 @pytest.mark.parametrize("curve", ["bn254", "ecdsa"])
-async def test_a_double_signer_is_slashed_after_the_veto_window(launch: Launch, curve: str) -> None:
-    async with start_drill(launch, {"curve": curve}) as drill:
+async def test_a_double_signer_is_slashed_after_the_veto_window(
+    launches: SavedLaunches, tmp_path: Path, curve: str
+) -> None:
+    async with restore_drill(launches, tmp_path, curve=curve) as drill:
         await drill.submit_double_signature("operator-2")
         (slash,) = (await drill.evidence("slashes", str(drill.key)))["slashes"]
-        assert (slash["operator"], slash["basis"]) == (launch.address("operator-2"), "proof")
+        assert (slash["operator"], slash["basis"]) == (drill.launch.address("operator-2"), "proof")
         assert (await drill.execute_slashes(), await drill.stakes()) == (["pending"], UNTOUCHED)
         await drill.pass_time(WINDOW_S)
         assert await drill.execute_slashes() == ["executed"]
@@ -360,8 +389,9 @@ async def test_an_arbiter_slashes_for_a_state_machine_on_another_chain(launch: L
         assert await drill.stakes() == [75 * ETHER] * 3 + [100 * ETHER]
 
 
-async def test_vetoed_ruling_slashes_nothing(launch: Launch) -> None:
-    async with start_drill(launch, {"recipient": str(RECIPIENT)}) as drill:
+async def test_vetoed_ruling_slashes_nothing(launches: SavedLaunches, tmp_path: Path) -> None:
+    async with restore_drill(launches, tmp_path, recipient=str(RECIPIENT)) as drill:
+        launch = drill.launch
         submission = await drill.submit_result(*await drill.start(workflow("immediate")))
         ruled = await drill.evidence("signers", submission, "--accuse", "-y", key="arbiter")
         now, outsider = (await drill.chain.head()).timestamp, launch.address("operator-4")
@@ -379,8 +409,9 @@ async def test_vetoed_ruling_slashes_nothing(launch: Launch) -> None:
         assert (await drill.stakes(), await drill.tokens_of(RECIPIENT)) == (UNTOUCHED, 0)
 
 
-async def test_owner_alone_cannot_slash(launch: Launch) -> None:
-    async with start_drill(launch, {"recipient": str(RECIPIENT)}) as drill:
+async def test_owner_alone_cannot_slash(launches: SavedLaunches, tmp_path: Path) -> None:
+    async with restore_drill(launches, tmp_path, recipient=str(RECIPIENT)) as drill:
+        launch = drill.launch
         manager, victim = launch.rehearsal.addresses.allocation_manager, launch.address("operator-1")
         timelock, slasher = drill.contracts["timelock"], drill.contracts["slasher"]
 
@@ -416,9 +447,11 @@ async def test_owner_alone_cannot_slash(launch: Launch) -> None:
         assert await drill.stakes() == UNTOUCHED
 
 
-async def test_only_a_value_that_honest_operators_check_is_an_offence(launch: Launch) -> None:
-    async with start_drill(launch, {"curve": "ecdsa"}) as drill:
-        chain, owner = drill.chain, launch.account("owner").address
+async def test_only_a_value_that_honest_operators_check_is_an_offence(
+    launches: SavedLaunches, tmp_path: Path
+) -> None:
+    async with restore_drill(launches, tmp_path, curve="ecdsa") as drill:
+        chain, owner = drill.chain, drill.launch.account("owner").address
         slot, view, table = await drill.start(workflow("coordination", reduce=stake_weighted_median))
         median = await drill.submit_result(slot, view, table)
         with pytest.raises(RefusedError, match="has no tolerance"):
@@ -459,9 +492,9 @@ async def test_only_a_value_that_honest_operators_check_is_an_offence(launch: La
 
 @pytest.mark.parametrize("curve", ["bn254", "ecdsa"])
 async def test_forged_alarm_slashes_the_signers_of_its_tick_or_else_its_own_signers(
-    launch: Launch, curve: str
+    launches: SavedLaunches, tmp_path: Path, curve: str
 ) -> None:
-    async with start_drill(launch, {"curve": curve}) as drill:
+    async with restore_drill(launches, tmp_path, curve=curve) as drill:
         attempt, forgers = await drill.start(monitor()), OPERATORS[1:]
         tick = drill.certify_tick(*attempt, 1, forgers)
 
@@ -511,8 +544,10 @@ async def test_forged_alarm_slashes_the_signers_of_its_tick_or_else_its_own_sign
         assert ruled["value time"] == format_timestamp(attempt[1].started_at)
 
 
-async def test_a_report_is_an_offence_only_if_it_misstates_the_source_chain(launch: Launch) -> None:
-    async with start_drill(launch, {"curve": "ecdsa"}, chains=launch.settings()["chains"]) as drill:
+async def test_a_report_is_an_offence_only_if_it_misstates_the_source_chain(
+    launches: SavedLaunches, tmp_path: Path
+) -> None:
+    async with restore_drill(launches, tmp_path, curve="ecdsa", has_destination=True) as drill:
         slot, view, table = await drill.start(workflow("immediate"))
         # The state machine stores only the hash of so long a result.
         result, now, definition = b"\x01" * 4_097, view.started_at, view.definition_hash
@@ -533,13 +568,15 @@ async def test_a_report_is_an_offence_only_if_it_misstates_the_source_chain(laun
         assert not await drill.is_report_an_offence(slot, view, table, *reports["result"], QUORUM[:2])
 
 
-async def test_a_disputed_price_is_shown_in_decimals_for_a_result_and_for_its_report(launch: Launch) -> None:
+async def test_a_disputed_price_is_shown_in_decimals_for_a_result_and_for_its_report(
+    launches: SavedLaunches, tmp_path: Path
+) -> None:
     async def price(ctx: Context) -> Decimal:
         return Decimal("5001.00")
 
     built = Workflow("price")
     built.immediate(**PHASE, decimals=2)(price)
-    async with start_drill(launch, {"curve": "ecdsa"}, chains=launch.settings()["chains"]) as drill:
+    async with restore_drill(launches, tmp_path, curve="ecdsa", has_destination=True) as drill:
         slot, view, table = await drill.start(built)
         false_price = encode(["int256"], [540_025])
         report = false_price, (view.started_at, view.started_at), view.definition_hash
@@ -552,9 +589,11 @@ async def test_a_disputed_price_is_shown_in_decimals_for_a_result_and_for_its_re
         assert (invented["decoded value"], "decimals" in invented) == ("540025", False)
 
 
-async def test_only_a_quorum_can_be_accused_whichever_version_its_tick_names(launch: Launch) -> None:
-    async with start_drill(launch, {"curve": "ecdsa"}) as drill:
-        chain, owner = drill.chain, launch.account("owner").address
+async def test_only_a_quorum_can_be_accused_whichever_version_its_tick_names(
+    launches: SavedLaunches, tmp_path: Path
+) -> None:
+    async with restore_drill(launches, tmp_path, curve="ecdsa") as drill:
+        chain, owner = drill.chain, drill.launch.account("owner").address
         # An author's server can give one operator another answer, and the bus shows that signature to everyone.
         slot, view, table = await drill.start(workflow("immediate"))
         lone = drill.certify(
@@ -601,8 +640,11 @@ def without_offset(certificate: bytes) -> bytes:
         "name that is not UTF-8",
     ],
 )
-async def test_forgers_cannot_hide_their_certificate_from_the_arbiter(launch: Launch, disguise: str) -> None:
-    async with start_drill(launch, {"curve": "ecdsa"}, chains=launch.settings()["chains"]) as drill:
+async def test_forgers_cannot_hide_their_certificate_from_the_arbiter(
+    launches: SavedLaunches, tmp_path: Path, disguise: str
+) -> None:
+    async with restore_drill(launches, tmp_path, curve="ecdsa", has_destination=True) as drill:
+        launch = drill.launch
         chain, owner = drill.chain, launch.account("owner").address
         slot, view, table = await drill.start(monitor())
         deliver, options = partial(load_contract("RemoteDeliveries").encode_call, "deliver"), []
@@ -657,8 +699,10 @@ async def test_forgers_cannot_hide_their_certificate_from_the_arbiter(launch: La
         assert [row["operator"] for row in answer["signers"]] == drill.addresses(QUORUM)
 
 
-async def test_a_trace_supplies_a_certificate_whose_offsets_point_backwards(launch: Launch) -> None:
-    async with start_drill(launch, {"curve": "ecdsa"}) as drill:
+async def test_a_trace_supplies_a_certificate_whose_offsets_point_backwards(
+    launches: SavedLaunches, tmp_path: Path
+) -> None:
+    async with restore_drill(launches, tmp_path, curve="ecdsa") as drill:
         slot, view, table = await drill.start(workflow("immediate"))
         standard = drill.certify(table, digests.message_hash(slot, drill.key, view.inputs_hash, b"false"))
         header, signatures = standard[32:96], standard[128:]
@@ -675,8 +719,9 @@ async def test_a_trace_supplies_a_certificate_whose_offsets_point_backwards(laun
         assert [row["operator"] for row in answer["signers"]] == drill.addresses(QUORUM)
 
 
-async def test_the_check_warns_if_the_arbiter_is_an_operator(launch: Launch) -> None:
-    async with start_drill(launch, {"curve": "ecdsa"}) as drill:
+async def test_the_check_warns_if_the_arbiter_is_an_operator(launches: SavedLaunches, tmp_path: Path) -> None:
+    async with restore_drill(launches, tmp_path, curve="ecdsa") as drill:
+        launch = drill.launch
         assert [verdict for verdict, _ in await drill.check("slashing")] == ["passes"]
         launch.edit(open_registration=True)
         await launch.settle()
@@ -685,8 +730,11 @@ async def test_the_check_warns_if_the_arbiter_is_an_operator(launch: Launch) -> 
         assert (verdict, f"with the operator {launch.address('arbiter')}" in seen) == ("warns", True)
 
 
-async def test_an_arbiter_cannot_hide_a_ruling_from_the_vetoer(launch: Launch) -> None:
-    async with start_drill(launch, {"curve": "ecdsa", "recipient": str(RECIPIENT)}) as drill:
+async def test_an_arbiter_cannot_hide_a_ruling_from_the_vetoer(
+    launches: SavedLaunches, tmp_path: Path
+) -> None:
+    async with restore_drill(launches, tmp_path, curve="ecdsa", recipient=str(RECIPIENT)) as drill:
+        launch = drill.launch
         launch.edit(slashing=launch.settings()["slashing"] | {"penalty": "100%"})
         await launch.settle()
         async with launch.open() as deployment:
@@ -706,7 +754,8 @@ async def test_an_arbiter_cannot_hide_a_ruling_from_the_vetoer(launch: Launch) -
 
 
 async def test_the_cost_of_corruption_counts_only_stake_that_a_false_result_would_lose(
-    launch: Launch,
+    launches: SavedLaunches,
+    tmp_path: Path,
 ) -> None:
     async def act(ctx: Context) -> int:
         return 1
@@ -715,7 +764,8 @@ async def test_the_cost_of_corruption_counts_only_stake_that_a_false_result_woul
         ((_, seen),) = await drill.check("value at risk")
         return seen.partition("quorum ")[2].partition(" ")[0]
 
-    async with start_drill(launch, {"curve": "ecdsa"}) as drill:
+    async with restore_drill(launches, tmp_path, curve="ecdsa") as drill:
+        launch = drill.launch
         # Stake that came after the table has no part in a quorum.
         await join(launch, "operator-5", drill.key.avs, is_ecdsa=True)
         await drill.start(workflow("immediate"))
@@ -746,12 +796,17 @@ async def test_the_cost_of_corruption_counts_only_stake_that_a_false_result_woul
         assert costs == ["66.67", "66.67", "33.335", "33.335", "0", "0", "0"]
 
 
-async def test_an_avs_without_slashing_adopts_it_and_an_operator_commits(launch: Launch) -> None:
+async def test_an_avs_without_slashing_adopts_it_and_an_operator_commits(
+    own_launch: Launch, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    make_keystores_cheap(monkeypatch)
+    launch = own_launch
     slashing, folder = launch.settings()["slashing"], launch.file.parent
     release = EarlierRelease.unpack(folder / "release")
     await release.write_avs_file(launch)
     assert "slashing" not in launch.settings()
     async with start_drill(launch, {"curve": "ecdsa"}, release) as drill:
+        cache_reads(monkeypatch)
         invitation = yaml.safe_load((folder / "invitation.yaml").read_text())
         joining = "avs", "join", str(folder / "invitation.yaml"), "-y", "--folder", str(folder / "operator")
         first_run = "--rpc-url", launch.source.rpc_url, "--key", str(folder / "operator-5.key")
@@ -785,8 +840,11 @@ async def test_an_avs_without_slashing_adopts_it_and_an_operator_commits(launch:
             await launch.plan()
 
 
-async def test_a_slasher_counts_as_unchecked_unless_its_history_is_clean(launch: Launch) -> None:
-    async with start_drill(launch, {"recipient": str(RECIPIENT)}) as drill:
+async def test_a_slasher_counts_as_unchecked_unless_its_history_is_clean(
+    launches: SavedLaunches, tmp_path: Path
+) -> None:
+    async with restore_drill(launches, tmp_path, recipient=str(RECIPIENT)) as drill:
+        launch = drill.launch
         manager, timelock = launch.rehearsal.addresses.allocation_manager, drill.contracts["timelock"]
         launch.edit(slashing=launch.settings()["slashing"] | {"penalty": "100%"})
         await launch.apply("deployer")

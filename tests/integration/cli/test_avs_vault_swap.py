@@ -7,7 +7,8 @@ from typing import Any
 import pytest
 import yaml
 from support.chain.real_safe import RealSafe
-from support.guides.avs_launch import EARLIER_FEES, Launch, changes, start_launch, waits
+from support.guides.avs_launch import EARLIER_FEES, Launch, changes, waits
+from support.guides.saved_launches import SavedLaunches
 
 from hourglass.avs.default_fees import DEFAULT_FEES
 from hourglass.avs.deployment import MACHINE
@@ -17,8 +18,8 @@ pytestmark = pytest.mark.processes
 
 
 @pytest.fixture
-async def launch(tmp_path: Path) -> AsyncIterator[Launch]:
-    async with start_launch(tmp_path) as started:
+async def launch(launches: SavedLaunches, tmp_path: Path) -> AsyncIterator[Launch]:
+    async with launches.restore(tmp_path) as started:
         started.edit(chains=[], slashing=None, fees=EARLIER_FEES)
         yield started
 

@@ -31,7 +31,7 @@ from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.streams.series import encode_continuous_metadata
 from messages.subjects import agent_consumer_name
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.processes, pytest.mark.usefixtures("cached_reads")]
 
 
 LATEST = encode_continuous_metadata(1, 0, "stake_weighted_median", keeps_latest=True)

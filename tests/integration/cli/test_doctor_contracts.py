@@ -45,6 +45,8 @@ from hourglass.testing.chain_under_test import (
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.identifiers import Address
 
+pytestmark = pytest.mark.usefixtures("cached_reads")
+
 DESTINATION = 31_338
 
 

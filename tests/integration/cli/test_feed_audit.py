@@ -10,8 +10,8 @@ from typing import Any
 from unittest.mock import AsyncMock, patch
 
 import pytest
-from integration.cli.test_avs_slashing import OPERATORS, PHASE, QUORUM, Drill, start_drill
-from support.guides.avs_launch import start_launch
+from integration.cli.test_avs_slashing import OPERATORS, PHASE, QUORUM, Drill, restore_drill
+from support.guides.saved_launches import SavedLaunches
 from support.waiting import TIMEOUT_S
 
 from aggregator.extensions.delivery.audit.feed_logs import READS_PER_BLOCK, FeedLogs
@@ -181,11 +181,8 @@ class Oracle:
 
 
 @pytest.fixture
-async def drill(tmp_path: Path) -> AsyncIterator[Drill]:
-    async with (
-        start_launch(tmp_path) as launch,
-        start_drill(launch, {}, chains=launch.settings()["chains"]) as started,
-    ):
+async def drill(launches: SavedLaunches, tmp_path: Path) -> AsyncIterator[Drill]:
+    async with restore_drill(launches, tmp_path, has_destination=True) as started:
         yield started
 
 

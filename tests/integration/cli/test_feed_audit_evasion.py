@@ -7,7 +7,7 @@ from typing import Any
 from unittest.mock import AsyncMock, patch
 
 import pytest
-from integration.cli.test_avs_slashing import OPERATORS, Drill, start_drill
+from integration.cli.test_avs_slashing import OPERATORS, Drill, restore_drill
 from integration.cli.test_feed_audit import (
     IMPOSTOR,
     PRICE,
@@ -17,7 +17,7 @@ from integration.cli.test_feed_audit import (
     single,
 )
 from structlog.testing import capture_logs
-from support.guides.avs_launch import start_launch
+from support.guides.saved_launches import SavedLaunches
 
 from aggregator.extensions.delivery.audit import feed_logs, job
 from aggregator.extensions.delivery.audit.genuine_feeds import RuntimeTemplate
@@ -39,11 +39,8 @@ ANSWER_UPDATED = next(iter(EVENTS))
 
 
 @pytest.fixture
-async def drill(tmp_path: Path) -> AsyncIterator[Drill]:
-    async with (
-        start_launch(tmp_path) as launch,
-        start_drill(launch, {}, chains=launch.settings()["chains"]) as started,
-    ):
+async def drill(launches: SavedLaunches, tmp_path: Path) -> AsyncIterator[Drill]:
+    async with restore_drill(launches, tmp_path, has_destination=True) as started:
         yield started
 
 

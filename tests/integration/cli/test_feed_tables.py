@@ -8,7 +8,7 @@ from unittest.mock import patch
 
 import pytest
 from integration.cli.test_avs_slashing import DAY_S, ETHER, OPERATORS, QUORUM, Drill, start_drill, workflow
-from support.guides.avs_launch import start_launch
+from support.guides.saved_launches import SavedLaunches
 
 from hourglass.avs.deployment import MANAGER
 from hourglass.certificate.digests import definition_hash
@@ -169,9 +169,9 @@ async def check_lost_stake(service: Service, folder: Path) -> None:
 
 
 async def test_a_default_feed_lasts_as_long_as_its_stream_and_an_earlier_feed_is_reported(
-    tmp_path: Path,
+    launches: SavedLaunches, tmp_path: Path
 ) -> None:
-    async with start_launch(tmp_path) as launch, start_drill(launch, {"min_stake": "50 ether"}) as drill:
+    async with launches.restore(tmp_path) as launch, start_drill(launch, {"min_stake": "50 ether"}) as drill:
         _, view, table = await drill.start(STREAM)
         service = Service(drill, view.workflow_id)
         await service.deploy_feeds(tmp_path)

@@ -26,6 +26,8 @@ from hourglass.localnet.deployment import DeploymentScript
 from hourglass.testing.chain_under_test import TWO_PHASES
 from hourglass.workflow.identifiers import Address
 
+pytestmark = pytest.mark.usefixtures("cached_reads")
+
 NEWCOMER = str(Address(b"\x61" * 20))
 
 

@@ -19,7 +19,7 @@ from hourglass.cli.keys.rotation import rotate_key
 from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.deployment import SETUP_GAS, DeploymentScript
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.processes, pytest.mark.usefixtures("cached_reads")]
 
 
 DELAY, NEW = 50, SecretKey(987_654_321)

@@ -12,7 +12,7 @@ from support.chain.real_safe import RealSafe
 from support.chain.safe_commands import SafeUser
 from support.chain.shared_chain import SharedChain
 from support.chain.transactions import transact
-from support.guides.avs_launch import start_launch
+from support.guides.saved_launches import SavedLaunches
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.create2 import FACTORY
@@ -254,8 +254,11 @@ async def test_dev_prints_the_warning_about_the_caller(project: Project) -> None
 
 
 @pytest.mark.processes
-async def test_a_launched_rehearsal_has_the_local_chain_id_but_is_no_local_network(tmp_path: Path) -> None:
-    async with start_launch(tmp_path) as launch:
+async def test_a_launched_rehearsal_has_the_local_chain_id_but_is_no_local_network(
+    launches: SavedLaunches, tmp_path: Path
+) -> None:
+    async with launches.restore(tmp_path) as launch:
+        launch.edit(chains=[], fees=None, slashing=None)
         await launch.apply()
         async with launch.open() as deployment:
             source = deployment.source

@@ -9,8 +9,9 @@ from typing import Any
 
 import pytest
 from support.chain.real_safe import RealSafe
-from support.guides.avs_launch import join, start_launch
+from support.guides.avs_launch import join
 from support.guides.pages import blocks
+from support.guides.saved_launches import SavedLaunches
 from typer.testing import CliRunner
 
 from hourglass.cli.app import app
@@ -38,13 +39,13 @@ async def price(ctx: Context) -> int:
 
 @pytest.mark.processes
 async def test_an_owner_follows_the_guides_after_the_launch(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    launches: SavedLaunches, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("HOURGLASS_NETWORK", str(tmp_path / "network.yaml"))
-    (tmp_path / "workflow.py").write_text(WORKFLOW)
-    (tmp_path / "aggregator.yaml").write_text(blocks(PAGES[1], "yaml")[0])
-    async with start_launch(tmp_path) as launch:
+    async with launches.restore(tmp_path) as launch:
+        (tmp_path / "workflow.py").write_text(WORKFLOW)
+        (tmp_path / "aggregator.yaml").write_text(blocks(PAGES[1], "yaml")[0])
         safe = await RealSafe.deploy(launch.source)
         launch.edit(chains=[], fees=None, owner=str(safe.address), creators=[str(safe.address)])
         await join(launch, "operator-1", Address.parse((await launch.settle(safe))["avs"]))

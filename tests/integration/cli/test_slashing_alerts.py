@@ -13,11 +13,12 @@ from unittest.mock import AsyncMock, Mock, patch
 import pytest
 import yaml
 from forked import hourglass_program
-from integration.cli.test_avs_slashing import DAY_S, RECIPIENT, WINDOW_S, Drill, start_drill
+from integration.cli.test_avs_slashing import DAY_S, RECIPIENT, WINDOW_S, Drill, restore_drill, start_drill
 from support.closed_port import CLOSED_ADDRESS
-from support.guides.avs_launch import start_launch
-from support.guides.avs_operators import first_run, join
+from support.guides.avs_launch import Launch
+from support.guides.avs_operators import first_run, join, make_keystores_cheap
 from support.guides.cron_lines import cron_mail
+from support.guides.saved_launches import SavedLaunches
 from support.servers.webhook_receiver import TOKEN, Pager, open_pager
 from support.waiting import TIMEOUT_S, eventually
 from typer.testing import CliRunner
@@ -48,8 +49,14 @@ FAILS_WITH_AMPLE_GAS = "0x620f42405a10600d575b6009565b60205ff3"
 
 
 @pytest.fixture
-async def drill(tmp_path: Path) -> AsyncIterator[Drill]:
-    async with start_launch(tmp_path) as launch, start_drill(launch, {"curve": "ecdsa"}) as started:
+async def drill(launches: SavedLaunches, tmp_path: Path) -> AsyncIterator[Drill]:
+    async with restore_drill(launches, tmp_path, curve="ecdsa") as restored:
+        yield restored
+
+
+@pytest.fixture
+async def own_drill(own_launch: Launch) -> AsyncIterator[Drill]:
+    async with start_drill(own_launch, {"curve": "ecdsa"}) as started:
         yield started
 
 
@@ -96,8 +103,10 @@ async def run_agent(folder: Path, pager: Pager) -> AsyncIterator[Path]:
 
 
 async def test_a_joined_agent_alerts_its_operator_and_the_alerts_commands_work(
-    drill: Drill, tmp_path: Path
+    own_drill: Drill, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    make_keystores_cheap(monkeypatch)
+    drill = own_drill
     launch, timelock, manager = drill.launch, drill.contracts["timelock"], manager_of(drill)
     joined = await join(launch, *first_run(launch, "operator-5"), "--allocate", "50%")
     file, victim = Path(joined["settings"]), joined["operator"]
@@ -162,8 +171,9 @@ async def test_a_joined_agent_alerts_its_operator_and_the_alerts_commands_work(
 
 
 async def test_an_agent_that_cannot_reach_the_bus_logs_the_command_that_replaces_its_watch(
-    drill: Drill,
+    drill: Drill, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    make_keystores_cheap(monkeypatch)
     launch = drill.launch
     joined = await join(launch, *first_run(launch, "operator-5"), "--allocate", "50%")
     file = Path(joined["settings"]).parent / "agent.yaml"
@@ -171,17 +181,13 @@ async def test_an_agent_that_cannot_reach_the_bus_logs_the_command_that_replaces
     file.write_text(yaml.safe_dump(yaml.safe_load(file.read_text()) | {"bus": bus}))
     slash = await accuse(drill, "operator-5", 1)
 
-    async def run(*words: str) -> subprocess.CompletedProcess[str]:
-        line = hourglass_program(), *words
-        return await asyncio.to_thread(
-            subprocess.run, line, cwd=file.parent, capture_output=True, text=True, timeout=TIMEOUT_S
-        )
-
-    agent = await run("agent", "run", "--config", file.name)
+    monkeypatch.chdir(file.parent)
+    line = hourglass_program(), "agent", "run", "--config", file.name
+    agent = await asyncio.to_thread(subprocess.run, line, capture_output=True, text=True, timeout=TIMEOUT_S)
     assert agent.returncode == 3
     (command,) = re.findall("`hourglass (evidence .*?)`", agent.stdout + agent.stderr)
-    checked = await run(*command.split(), "-o", "json")
-    assert (checked.returncode, slash in checked.stdout) == (5, True)
+    checked = await asyncio.to_thread(CliRunner().invoke, app, [*command.split(), "-o", "json"])
+    assert (checked.exit_code, slash in checked.stdout) == (5, True)
 
 
 class Watcher:

@@ -53,10 +53,10 @@ class Launch:
         return str(self.account(name).address)
 
     def settings(self) -> dict[str, Any]:
-        return dict(yaml.safe_load(self.file.read_text()))
+        return dict(yaml.load(self.file.read_text(), yaml.CSafeLoader))
 
     def edit(self, **settings: Any) -> None:
-        self.file.write_text(yaml.safe_dump(self.settings() | settings))
+        self.file.write_text(yaml.dump(self.settings() | settings, Dumper=yaml.CSafeDumper))
 
     def open(self) -> Any:
         return open_deployment(*load_avs(self.file))
@@ -119,13 +119,17 @@ class Launch:
 async def start_launch(folder: Path, has_all_parties: bool = False) -> AsyncIterator[Launch]:
     """By default, the AVS has one aggregator, its owner is its only creator, and somebody else runs its bus."""
     async with start_rehearsal() as rehearsal:
-        draft, file = await write_rehearsal_files(folder, rehearsal), folder / "avs.yaml"
-        if not has_all_parties:
-            first = draft.aggregators[:1]
-            file.write_text(
-                replace(draft, aggregators=first, aggregator_urls={}, creators=(), bus_folder=None).text()
-            )
-        yield Launch(rehearsal, file)
+        yield await write_launch_files(folder, rehearsal, has_all_parties)
+
+
+async def write_launch_files(folder: Path, rehearsal: Rehearsal, has_all_parties: bool) -> Launch:
+    draft, file = await write_rehearsal_files(folder, rehearsal), folder / "avs.yaml"
+    if not has_all_parties:
+        first = draft.aggregators[:1]
+        file.write_text(
+            replace(draft, aggregators=first, aggregator_urls={}, creators=(), bus_folder=None).text()
+        )
+    return Launch(rehearsal, file)
 
 
 def changes(plan: Any) -> list[str]:

@@ -1,21 +1,21 @@
 """Runs an operator's `hourglass avs` commands against a launch."""
 
+from functools import partial
 from typing import Any
 
 import pytest
 from support.guides.avs_launch import Launch
 
 from hourglass.avs.deployment import MANAGER
-from hourglass.keystores import encryption
+from hourglass.cli.common import key_files
+from hourglass.localnet.node_files import LIGHT_SCRYPT_N
 from hourglass.localnet.rehearsal import STRATEGY
 
 
 def make_keystores_cheap(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Derive keystores' keys with the least work. Only this process can then read the keystores that it writes."""
-    derive = encryption._scrypt
-    monkeypatch.setattr(
-        encryption, "_scrypt", lambda password, salt, _n, *rest: derive(password, salt, 2, *rest)
-    )
+    """Let commands in this process write keystores that take almost no work to encrypt and to open."""
+    for name in ("write_keystore", "write_ethereum_keystore"):
+        monkeypatch.setattr(key_files, name, partial(getattr(key_files, name), scrypt_n=LIGHT_SCRYPT_N))
 
 
 def words(launch: Launch, *more: str) -> list[str]:
