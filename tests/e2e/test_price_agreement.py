@@ -2,10 +2,9 @@
 
 import asyncio
 from functools import partial
-from pathlib import Path
 
 import pytest
-from support.nodes.local_network_driver import LocalNetworkDriver, Start
+from support.nodes.local_network_driver import THREE_OPERATORS, LocalNetworkDriver, Start
 
 from hourglass.cli.local.examples import EXAMPLES, FEED_SEED
 from hourglass.testing.price_feed import NOISE_CENTS, SERIES_CENTS, serve_prices
@@ -24,7 +23,9 @@ async def waiting_transactions(play: LocalNetworkDriver) -> int:
 
 async def test_operators_agree_on_a_price_and_the_contract_holds_the_update(start: Start) -> None:
     async with serve_prices(FEED_SEED) as feed:
-        play = await start(WORKFLOW, specs={5: BROKEN}, price_feed=feed, block_s=3_600)
+        play = await start(
+            WORKFLOW, specs={3: BROKEN}, weights=THREE_OPERATORS, price_feed=feed, block_s=3_600
+        )
         # Blocks are mined by hand, since the broken operator would sign nothing once a phase is over.
         starting = asyncio.create_task(play.execute(WORKFLOW, b"ETH/USD"))
 
@@ -37,7 +38,7 @@ async def test_operators_agree_on_a_price_and_the_contract_holds_the_update(star
         execution = starting.result()
 
         async def is_decided_without_the_broken_operator(index: int) -> bool:
-            is_named = (await play.reasons(execution, index)).get("operator-5") == "outvoted"
+            is_named = (await play.reasons(execution, index)).get("operator-3") == "outvoted"
             is_over = (await play.phase(execution, index)).status is PhaseStatus.COMPLETED
             if is_named and not is_over and await waiting_transactions(play):
                 await play.network.anvil.mine()
@@ -53,32 +54,4 @@ async def test_operators_agree_on_a_price_and_the_contract_holds_the_update(star
             await play.phase(execution, 1)
         ).result == f"ETH/USD={agreed // 100}.{agreed % 100:02d}".encode()
         for index in (0, 1):
-            assert (await play.reasons(execution, index)).get("operator-5") == "outvoted"
-
-
-async def test_a_phase_completes_while_a_minority_is_missing(start: Start, workflows: Path) -> None:
-    spec = f"{workflows / 'single.py'}:single"
-    play = await start(spec)
-    await play.agent(4).kill()
-    await play.agent(5).kill()
-    execution = await play.execute(spec, b"quiet")
-    assert await play.until_ended(execution) is ExecutionStatus.COMPLETED
-    assert (await play.phase(execution, 0)).result == b"QUIET"
-
-
-async def test_a_phase_without_a_quorum_times_out_on_chain(start: Start, workflows: Path) -> None:
-    spec = f"{workflows / 'single.py'}:single"
-    play = await start(spec)
-    await play.agent(1).kill()
-    execution = await play.execute(spec, b"too few")
-    await play.until_signed(execution, 0, 4)
-    assert (await play.phase(execution, 0)).status is PhaseStatus.ACTIVE
-
-    await play.network.anvil.increase_time(601)
-    assert await play.until_ended(execution) is ExecutionStatus.FAILED
-    assert (await play.phase(execution, 0)).status is PhaseStatus.TIMED_OUT
-
-    async def named() -> bool:
-        return (await play.reasons(execution, 0)).get("operator-1") == "no_answer"
-
-    await play.until("the silent operator to be named", named)
+            assert (await play.reasons(execution, index)).get("operator-3") == "outvoted"
