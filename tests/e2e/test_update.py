@@ -9,7 +9,7 @@ import subprocess
 import sys
 from asyncio.subprocess import PIPE, Process
 from collections.abc import AsyncIterator, Mapping
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -55,22 +55,20 @@ RELEASES = {
     "2766dd98": "2766dd98c3cd1dc1b8c95375dc48f04ef8bd6e58",
     "4362441f": "4362441f4560ea030ea3d45febc05219066cd10f",
 }
-WITHOUT_NETWORK = ("babd88a9",)
-"""Releases that get no live network, because the releases before and after them have one and the same version."""
+ONLY_IN_SOAK = ("babd88a9", "f1ac5e8d")
+"""CI runs one network per version, and these commits are 0.5.0 too. test_released_signers.py reads their journals."""
 PROGRAMS = {"hourglass": hourglass_program, "nats-server": find_nats_server}
 NODES = {
     "signer": "hourglass signer serve",
     "operator": "hourglass agent run",
     "aggregator": "hourglass aggregator run",
 }
-ORDER = ("operator-1", "signer-1", "signer-2", "operator-2", "operator-3", "aggregator-1", "aggregator-2")
-"""One agent is updated before its signer, another one after it."""
-SHORT = ("operator-3", "aggregator-1")
-"""An update that stops halfway, so that a new aggregator works with old agents."""
+ORDER = ("operator-2", "signer-2", "operator-3", "aggregator-1", "signer-1", "operator-1", "aggregator-2")
+"""One agent is updated before its signer, another one after it. Every quorum needs operator-1, so old and new agents
+sign together: first for old aggregators, and then beside a new aggregator.
+"""
 COLD = "operator-3"
 """This operator removes its account key with the update, while nodes of the earlier release still run."""
-BETWEEN_S = 3.0
-"""From the start of one execution to the next."""
 ANSWER_S = 5 * TIMEOUT_S
 
 
@@ -196,33 +194,28 @@ async def network_of(commit: str, folder: Path) -> AsyncIterator[OldNetwork]:
 
 @dataclass
 class Executions:
-    """Starts one after the other, and reads what operators sign."""
+    """Starts executions, and reads what operators sign."""
 
     network: OldNetwork
     chain: EvmChain
     bus: NatsBus
+    workflow: WorkflowId
     started: list[ExecutionId] = field(default_factory=list)
     seen: Witness = field(default_factory=Witness)
-    _hurry: asyncio.Event = field(default_factory=asyncio.Event)
 
-    async def keep_starting(self, workflow: WorkflowId) -> None:
+    async def start(self) -> ExecutionId:
         secret = bytes.fromhex(self.network.told["user"])
-        sender = TransactionSender(self.chain, Account(address_of(secret), secret))
-        while True:
-            receipt = await sender.send(ExecuteWorkflow(workflow, b"ETH/USD"))
-            (one,) = (e.event for e in receipt.events if isinstance(e.event, WorkflowExecutionStarted))
-            self.started.append(one.execution_id)
-            with suppress(TimeoutError):
-                async with asyncio.timeout(BETWEEN_S):
-                    await self._hurry.wait()
-            self._hurry.clear()
+        sender = TransactionSender(self.chain, Account(address_of(secret), secret), timeout_s=TIMEOUT_S)
+        receipt = await sender.send(ExecuteWorkflow(self.workflow, b"ETH/USD"))
+        (event,) = (
+            logged.event for logged in receipt.events if isinstance(logged.event, WorkflowExecutionStarted)
+        )
+        self.started.append(event.execution_id)
+        return event.execution_id
 
     async def run_next(self) -> None:
-        """Start the next execution without the pause, and wait for its end."""
-        before = len(self.started)
-        self._hurry.set()
-        await eventually(lambda: len(self.started) > before, "the next execution to start")
-        await self.ended(self.started[before])
+        """Start an execution, and wait for its end."""
+        await self.ended(await self.start())
 
     async def read(self) -> None:
         """What the stream holds now."""
@@ -234,14 +227,18 @@ class Executions:
     async def until_signs(self, operator: str) -> None:
         """Wait until this operator's agent has signed in an execution that starts from now on."""
         before = len(self.started)
-        self._hurry.set()
-        await eventually(
-            lambda: any(
-                execution.hex() in self.network.signed_by(operator) for execution in self.started[before:]
-            ),
-            f"a signature of {operator}",
-            timeout_s=ANSWER_S,
-        )
+        await self.start()
+
+        async def has_signed() -> bool:
+            signed = self.network.signed_by(operator)
+            if any(execution.hex() in signed for execution in self.started[before:]):
+                return True
+            view = await self.chain.execution(self.started[-1])
+            if view is not None and view.status is not ExecutionStatus.RUNNING:
+                await self.start()  # The other operators have formed the quorum.
+            return False
+
+        await eventually(has_signed, f"a signature of {operator}", timeout_s=ANSWER_S)
 
     async def ended(self, execution: ExecutionId) -> ExecutionStatus:
         async def ended_view() -> Any:
@@ -252,19 +249,13 @@ class Executions:
 
 
 @pytest.mark.parametrize(
-    ("commit", "order"),
+    "commit",
     [
-        pytest.param(RELEASES["0.5.0"], SHORT, id="in part"),
-        *(
-            pytest.param(commit, ORDER, id=name)
-            for name, commit in RELEASES.items()
-            if name not in WITHOUT_NETWORK
-        ),
+        pytest.param(commit, id=name, marks=pytest.mark.soak if name in ONLY_IN_SOAK else ())
+        for name, commit in RELEASES.items()
     ],
 )
-async def test_network_update_fails_no_running_execution(
-    commit: str, order: tuple[str, ...], tmp_path: Path
-) -> None:
+async def test_network_update_fails_no_running_execution(commit: str, tmp_path: Path) -> None:
     async with network_of(commit, tmp_path) as network, AsyncExitStack() as stack:
         there = "--network", str(network.network_file)
         old = sys.executable, "-m", "hourglass.cli"
@@ -281,34 +272,31 @@ async def test_network_update_fails_no_running_execution(
         assert config.bus is not None
         chain = await stack.enter_async_context(EvmChain.connect(config.chain))
         bus = await stack.enter_async_context(NatsBus.connect(config.bus))
-        executions = Executions(network, chain, bus)
-        starting = asyncio.create_task(executions.keep_starting(workflow))
-        try:
-            await network.run_documented("hourglass bus init")
-            await network.run_documented("nats-server --signal reload")
-            for name in order:
-                kind, _, number = name.partition("-")
-                if name == "aggregator-1":
-                    # A new one creates the stream of answers again, empty.
-                    await executions.read()
-                await network.replace(name)
-                if kind != "aggregator":
-                    await executions.until_signs(f"operator-{number}")
-            if order == ORDER:  # It comes last, once all nodes are new.
-                upgraded = await network.run_documented("hourglass deploy upgrade", "--yes")
-                has_current_machine = commit in [
-                    RELEASES[name] for name in ("dbc3f360", "2766dd98", "4362441f")
-                ]
-                assert ("upgraded in block" in upgraded) != has_current_machine
-            for _ in range(5):
+        executions = Executions(network, chain, bus, workflow)
+        await executions.start()
+        await network.run_documented("hourglass bus init")
+        await network.run_documented("nats-server --signal reload")
+        for name in ORDER:
+            kind, _, number = name.partition("-")
+            if name == "aggregator-1":
                 await executions.run_next()
-        finally:
-            starting.cancel()
-            with suppress(asyncio.CancelledError):
-                await starting
+                # A new one creates the stream of answers again, empty.
+                await executions.read()
+            await executions.start()
+            await network.replace(name)
+            await (
+                executions.run_next()
+                if kind == "aggregator"
+                else executions.until_signs(f"operator-{number}")
+            )
+        await executions.start()
+        upgraded = await network.run_documented("hourglass deploy upgrade", "--yes")
+        has_current_machine = commit in [RELEASES[name] for name in ("dbc3f360", "2766dd98", "4362441f")]
+        assert ("upgraded in block" in upgraded) != has_current_machine
+        await executions.run_next()
         ends = await asyncio.gather(*map(executions.ended, executions.started))
         await executions.read()
         assert set(ends) == {ExecutionStatus.COMPLETED}
-        assert len(ends) > len(order)
+        assert len(ends) > len(ORDER)
         assert len(executions.seen.attestations) > len(ends)
         assert executions.seen.slots_signed_twice() == []
