@@ -29,14 +29,17 @@ def test_a_node_that_has_followed_twice_as_many_executions_takes_no_more_memory(
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("ticks", [4_200, pytest.param(10_000, marks=pytest.mark.soak)])
-def test_nodes_take_no_more_memory_after_twice_as_many_ticks(
-    ticks: int, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize(
+    ("ticks", "added"), [(4_200, 1_400), pytest.param(10_000, 10_000, marks=pytest.mark.soak)]
+)
+def test_nodes_take_no_more_memory_after_more_ticks(
+    ticks: int, added: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The nodes' caches are full after about 4,000 ticks."""
     # Every signature is valid here, and the pairings would take a quarter of the time.
     monkeypatch.setattr(type(default_backend()), "pairing_is_one", lambda _backend, _pairs: True)
-    before, after = stream_memory.measure([ticks, 2 * ticks])
-    assert after.values > 2 * ticks - 100
-    assert after.agent_mib < before.agent_mib + 0.5
-    assert after.aggregator_mib < before.aggregator_mib + 0.5
+    before, after = stream_memory.measure([ticks, ticks + added])
+    assert after.values > ticks + added - 100
+    limit_mib = min(0.5, added / 8_400)
+    assert after.agent_mib < before.agent_mib + limit_mib
+    assert after.aggregator_mib < before.aggregator_mib + limit_mib

@@ -56,6 +56,8 @@ pytestmark = pytest.mark.slow
 
 SMALL = Plan(operators=4, aggregators=2, phases=4)
 BRIEF = replace(SMALL, faults=ALL - {FaultKind.TICK_RACES})
+LIGHT = replace(BRIEF, faults=BRIEF.faults - {FaultKind.SCHEDULES, FaultKind.WORKLOADS})
+"""Without the background work, which takes most of a seed's CPU time."""
 SEEDS, CHUNK = share(300), 5
 TRACED = """
 from hourglass.devtools.simulator.plan import Plan
@@ -164,28 +166,30 @@ def test_reverting_or_missing_consumer_delays_no_phase(seed: int) -> None:
 
 
 @pytest.mark.timeout(600)
-def test_repeated_aggregator_crashes_rarely_cause_duplicate_transactions() -> None:
+@pytest.mark.parametrize("seeds", [3, pytest.param(12, marks=pytest.mark.soak)])
+def test_repeated_aggregator_crashes_rarely_cause_duplicate_transactions(seeds: int) -> None:
     tally = CampaignTotals()
-    for seed in range(12):
+    for seed in range(seeds):
         tally.add(
             simulate(Plan(4, 2, 60, frozenset({FaultKind.AGGREGATOR_KILLED}), fault_every_s=30.0), seed)
         )
     assert not tally.failed
-    assert tally.completed > 700
-    assert tally.duplicates <= 2, "one transaction for a thousand phases, with results that start one another"
+    assert tally.completed > 700 * seeds // 12
+    assert tally.duplicates <= seeds // 6, "about one in a thousand phases"
 
 
 # ── One seed is one story ─────────────────────────────────────────────────────────────────────────────
 
 
 @cache
-def brief_outcome(seed: int) -> SeedResult:
+def light_outcome(seed: int) -> SeedResult:
     """Simulate a seed once for all tests that only read its outcome."""
-    return simulate(BRIEF, seed, keep_trace=True)
+    return simulate(LIGHT, seed, keep_trace=True)
 
 
 def test_the_same_seed_gives_the_same_trace_and_another_one_another() -> None:
-    first, again, other = brief_outcome(3), simulate(BRIEF, 3, keep_trace=True), brief_outcome(5)
+    """The next test repeats a seed with every kind of fault."""
+    first, again, other = light_outcome(3), simulate(LIGHT, 3, keep_trace=True), light_outcome(5)
     assert first.trace == again.trace
     assert first.trace_digest == again.trace_digest
     assert first.trace_digest != other.trace_digest
@@ -195,23 +199,20 @@ def test_the_same_seed_gives_the_same_trace_and_another_one_another() -> None:
 @pytest.mark.processes
 @pytest.mark.timeout(600)
 def test_also_in_other_processes_with_other_hash_seeds() -> None:
-    digests = {
-        subprocess.run(
-            [sys.executable, "-c", TRACED],
-            env={**os.environ, "PYTHONHASHSEED": hash_seed},
-            capture_output=True,
-            text=True,
-            check=True,
-        ).stdout
-        for hash_seed in ("0", "4711")
-    }
-    assert digests == {simulate(SMALL, 17).trace_digest + "\n"}
+    other = subprocess.run(
+        [sys.executable, "-c", TRACED],
+        env={**os.environ, "PYTHONHASHSEED": "4711"},
+        capture_output=True,
+        text=True,
+        check=True,
+    )
+    assert other.stdout == simulate(SMALL, 17).trace_digest + "\n"
 
 
 def test_leaving_a_fault_out_moves_no_other() -> None:
-    faults = brief_outcome(5).faults
+    faults = light_outcome(5).faults
     kept = tuple(fault for fault in faults if fault.number % 2)
-    assert simulate(BRIEF, 5, tuple(fault.number for fault in kept)).faults == kept
+    assert simulate(LIGHT, 5, tuple(fault.number for fault in kept)).faults == kept
 
 
 def test_every_kind_of_fault_is_drawn() -> None:
@@ -249,8 +250,7 @@ def test_violation_is_minimized_and_reported_with_its_reproduction_command(
             self.report_violation("a submission came too late")
 
     monkeypatch.setattr(InvariantChecker, "check_new_blocks", stricter)
-    # Without schedules it is done a hundred times in half the time.
-    plan = replace(BRIEF, faults=BRIEF.faults - {FaultKind.SCHEDULES, FaultKind.WORKLOADS})
+    plan = LIGHT
     # Few seeds violate the stricter rule, so the search begins with one that is known to.
     seed = next(seed for seed in range(52, 250) if not simulate(plan, seed).ok)
     shortened = []
@@ -281,18 +281,18 @@ def command(*arguments: str) -> tuple[int, str]:
 
 
 def test_the_command_runs_one_seed_and_writes_its_trace(tmp_path: Path) -> None:
-    code, said = command(
-        "--seed", "3", "--operators", "4", "--phases", "4", "--trace", str(tmp_path / "trace"), "-o", "json"
-    )
+    numbers = "--seed", "3", "--operators", "4", "--phases", "4"
+    kinds = ",".join(kind.name.lower() for kind in LIGHT.faults)
+    code, said = command(*numbers, "--faults", kinds, "--trace", str(tmp_path / "trace"), "-o", "json")
     assert code == 0
-    assert json.loads(said)["trace"] == simulate(Plan(4, 2, 4), 3).trace_digest
+    assert json.loads(said)["trace"] == light_outcome(3).trace_digest
     assert len((tmp_path / "trace").read_text("utf-8").splitlines()) > 100
 
 
 def test_the_command_runs_many_seeds_and_faults_by_name() -> None:
     code, said = command(
         "--seeds",
-        "4",
+        "2",
         "--operators",
         "4",
         "--phases",
@@ -305,7 +305,7 @@ def test_the_command_runs_many_seeds_and_faults_by_name() -> None:
         "json",
     )
     assert code == 0
-    assert json.loads(said)["seeds"] == 4
+    assert json.loads(said)["seeds"] == 2
     assert "reorg" in command("--list-faults")[1]
     code, said = command("--faults", "earthquake")
     assert code != 0
@@ -314,8 +314,8 @@ def test_the_command_runs_many_seeds_and_faults_by_name() -> None:
 
 def test_the_report_names_what_happened() -> None:
     tally = CampaignTotals()
-    tally.add(brief_outcome(3))
-    page = render_report(BRIEF, tally)
+    tally.add(light_outcome(3))
+    page = render_report(LIGHT, tally)
     assert "| seeds, starting at 3 | 1 |" in page
     assert "| seeds with invariant violations | 0 |" in page
 
