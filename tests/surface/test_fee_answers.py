@@ -3,6 +3,7 @@
 The static analysis takes every branch of a command, so it misses a field that only one vault's branch has lost.
 """
 
+import json
 import re
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field, replace
@@ -132,7 +133,9 @@ async def test_a_completed_stream_credits_its_charged_ticks_and_is_refunded_at_o
     result = StreamValue((await world.view(execution, FIRST)).started_at, 3, bytes(32)).encode()
     await world.send(await world.build_result_submission(execution, FIRST, result))
 
-    rows = await market.run_json("fees", "ticks", f"0x{execution.hex()}")
+    ran = await market.run("ticks", f"0x{execution.hex()}")
+    assert "`missed` is 0 even for an absent operator" in ran.stderr
+    rows = json.loads(ran.stdout)
     assert {(row["charged"], row["signed"], row["missed"]) for row in rows} == {(3, 3, 0)}
     bill = await market.run_json("fees", "bill", f"0x{execution.hex()}")
     assert (bill["state"], bill["refund from"]) == ("refunded", "0 s after the execution ends")

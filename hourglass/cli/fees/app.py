@@ -84,6 +84,11 @@ async def ticks(
             rows = await found.operator_rows()
         else:
             rows = await found.operator_rows(with_earlier_fields=output is Format.json)
+    if rows and output is Format.json and not isinstance(found, StreamBill):
+        print_note(
+            "! This vault records no attendance for a stream, so `missed` is 0 even for an absent operator. To see "
+            "absences, run `hourglass operator score`."
+        )
     print_rows(
         output, "Settled ticks" if isinstance(found, StreamBill) else "Ticks, and pay before absences", rows
     )
