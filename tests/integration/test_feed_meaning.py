@@ -29,6 +29,8 @@ from hourglass.workflow.identifiers import Address
 
 __all__ = ["service"]
 
+pytestmark = pytest.mark.usefixtures("cached_reads")
+
 PRICE = 5_000 * 10**8
 UNSTATED = (
     ("workflow.py", "decimals=8,", "decimals=None,"),

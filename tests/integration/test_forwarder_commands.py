@@ -13,6 +13,8 @@ from hourglass.workflow.review.definition_warnings import Severity
 
 __all__ = ["service"]
 
+pytestmark = pytest.mark.usefixtures("cached_reads")
+
 WATCH = '@keeper.watch(every="1m",'
 FIRST_PHASE = (
     "@keeper.immediate(timeout=60)\nasync def first(ctx: Context) -> int:\n    return 1\n\n\n" + WATCH

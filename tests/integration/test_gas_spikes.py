@@ -40,6 +40,8 @@ from hourglass.workflow.schedules.terms import DAY_S
 from hourglass.workflow.streams.keyed.tree import KeyedTree
 from hourglass.workflow.streams.series import decode_continuous_metadata
 
+pytestmark = pytest.mark.usefixtures("cached_reads")
+
 service = test_shipped_settings.service
 
 GWEI, PRICE = 10**9, 5_000 * 10**8

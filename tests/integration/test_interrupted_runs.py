@@ -40,10 +40,12 @@ async def endless():
 def test_endless():
     asyncio.run(endless())
 """
+UNHANDLED = [pytest.param(how, marks=pytest.mark.soak) for how in (signal.SIGTERM, signal.SIGHUP)]
+"""pytest handles neither signal, so each ends it as SIGKILL does."""
 
 
 @pytest.mark.processes
-@pytest.mark.parametrize("how", [signal.SIGKILL, signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
+@pytest.mark.parametrize("how", [signal.SIGKILL, signal.SIGINT, *UNHANDLED])
 def test_all_that_a_run_has_started_ends_with_it(tmp_path: Path, how: signal.Signals) -> None:
     file = tmp_path / "test_endless.py"
     file.write_text(ENDLESS)

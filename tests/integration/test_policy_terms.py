@@ -22,6 +22,8 @@ from hourglass.project.workflow_files import load_workflow
 
 __all__ = ["service"]
 
+pytestmark = pytest.mark.usefixtures("cached_reads")
+
 STRICT = 'operator_set=1, threshold="80%", required_stake=50'
 ON_EVENT = 'keeper.on_event(target, "Placed(uint256)")\n@keeper.immediate(timeout="5m",'
 RELAXED = {

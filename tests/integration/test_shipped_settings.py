@@ -67,6 +67,8 @@ from hourglass.workflow.streams.keyed.tree import KeyedTree
 from hourglass.workflow.streams.latest import StreamFormat, StreamValue
 from hourglass.workflow.streams.series import alarm_plan_of, sends_calls
 
+pytestmark = pytest.mark.usefixtures("cached_reads")
+
 LAUNCH_GUIDE = "docs/developers/launch.md"
 NAME, ETHER, PRICE = "service", 10**18, 5_000
 RECOVERY_PERIODS = 8

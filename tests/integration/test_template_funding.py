@@ -26,7 +26,7 @@ from hourglass.operations.review.forecast import Forecast, Service
 from hourglass.operations.review.funding_review import forecast_on_network
 from hourglass.workflow.schedules.terms import DAY_S
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.processes, pytest.mark.usefixtures("cached_reads")]
 
 HOUR_S = 3_600
 

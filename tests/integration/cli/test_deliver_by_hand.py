@@ -20,6 +20,8 @@ from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, ChainUnderTest, open_anvil_chain
 from hourglass.workflow.identifiers import Address, WorkflowId
 
+pytestmark = pytest.mark.usefixtures("cached_reads")
+
 PRICE = (5_008).to_bytes(32, "big")
 WORKFLOW = """
 from hourglass import Context, Workflow

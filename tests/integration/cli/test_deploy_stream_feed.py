@@ -44,6 +44,8 @@ from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.streams.latest import StreamValue
 from hourglass.workflow.streams.series import encode_continuous_metadata
 
+pytestmark = pytest.mark.usefixtures("cached_reads")
+
 LATEST = encode_continuous_metadata(1, 0, "stake_weighted_median", keeps_latest=True)
 STREAM = build_phase_definition("price", kind=PhaseType.CONTINUOUS, metadata=LATEST)
 

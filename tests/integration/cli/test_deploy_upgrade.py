@@ -34,6 +34,8 @@ from hourglass.testing.chain_under_test import (
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address
 
+pytestmark = pytest.mark.usefixtures("cached_reads")
+
 MACHINE = load_contract("WorkflowStateMachine")
 
 

@@ -24,6 +24,8 @@ from hourglass.operations.payer import Payer
 from hourglass.testing.chain_under_test import ChainUnderTest, open_anvil_chain
 from hourglass.workflow.identifiers import Address
 
+pytestmark = pytest.mark.usefixtures("cached_reads")
+
 ETHER = 10**18
 RELAYER, FEED = Address(b"\x4e" * 20), Address(b"\xfe" * 20)
 

@@ -2,6 +2,7 @@
 
 import json
 import shutil
+from contextlib import chdir
 from dataclasses import replace
 from hashlib import sha256
 from pathlib import Path
@@ -12,11 +13,15 @@ from unittest.mock import AsyncMock
 import pytest
 from support.commands import run
 from support.released_code import generate_projects, releases_since, run_released, unpack_release
+from typer.testing import CliRunner
 
 from hourglass.certificate.digests import definition_hash
+from hourglass.cli.app import app
 from hourglass.errors import ConfigError
 from hourglass.operations.releases.building import build_project
 from hourglass.operations.releases.local_source import definition_to_register
+from hourglass.project.contract_addresses import LOCAL_CHAIN
+from hourglass.project.fresh_imports import fresh_imports
 from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
 from hourglass.releases.bundle import open_bundle, pack_bundle
@@ -123,12 +128,12 @@ def built(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 def verify(folder: Path, archive: Path, *, with_bundle: bool = False) -> Any:
     options = ("--bundle", str(archive)) if with_bundle else ()
-    done = run(
-        "release", "verify", sha256(archive.read_bytes()).hexdigest(), *options, "-o", "json", cwd=folder
-    )
+    words = "release", "verify", sha256(archive.read_bytes()).hexdigest(), *options, "-o", "json"
+    with chdir(folder), fresh_imports(folder, LOCAL_CHAIN):
+        done = CliRunner().invoke(app, words, catch_exceptions=False)
     assert done.stdout, done.stderr
     outcome = json.loads(done.stdout)
-    assert done.returncode == (0 if outcome["matches"] else 1)
+    assert done.exit_code == (0 if outcome["matches"] else 1)
     return outcome
 
 

@@ -31,6 +31,8 @@ from hourglass.workflow.identifiers import Address, Digest, ExecutionId
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.review.definition_warnings import Severity
 
+pytestmark = pytest.mark.usefixtures("cached_reads")
+
 SECRETS = b"\x31" * 32, b"\x32" * 32
 KEYS = tuple(map(address_of, SECRETS))
 TEAM, BOARD, BURNER, REVERTER, CARELESS = (Address(bytes([number]) * 20) for number in range(0x71, 0x76))

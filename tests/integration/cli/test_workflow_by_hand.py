@@ -19,6 +19,8 @@ from hourglass.localnet.deployment import Deployment
 from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.reasons import Reason
 
+pytestmark = pytest.mark.usefixtures("cached_reads")
+
 GATES = f"{WORKFLOWS / 'gates.py'}:gates"
 REPORT = """
 from hourglass import Context, Workflow
