@@ -2,6 +2,7 @@
 
 import pytest
 from e2e.flood.run import flooded
+from support.nodes.local_network_driver import THREE_OPERATORS
 
 pytestmark = pytest.mark.network
 
@@ -12,4 +13,4 @@ FLOOD_S = 8.0
 @pytest.mark.timeout(400)
 async def test_member_flooding_the_bus_is_identified_and_blocks_no_other_node() -> None:
     said: list[str] = []
-    assert await flooded(FLOOD_S, said.append) == [], "\n".join(said)
+    assert await flooded(FLOOD_S, said.append, THREE_OPERATORS) == [], "\n".join(said)

@@ -267,28 +267,30 @@ async def test_a_clock_that_is_ahead_is_named_and_no_endpoint_is_blamed(watched:
         await node.process.start()
 
 
-@pytest.mark.parametrize("place", [0, -1], ids=["agent", "aggregator"])
-async def test_an_endpoint_that_changes_its_chain_is_named(watched: Watched, place: int) -> None:
-    node, endpoint = watched.nodes[place], watched.endpoint
+async def test_an_endpoint_that_changes_its_chain_is_named(watched: Watched) -> None:
+    nodes, endpoint = (watched.nodes[0], watched.nodes[-1]), watched.endpoint
     async with Anvil.start(chain_id=1) as other:
         endpoint.node = other.rpc_url
         try:
-            await until_both_say(node, Reason.WRONG_CHAIN, "`chain.chain_id`")
+            for node in nodes:
+                await until_both_say(node, Reason.WRONG_CHAIN, "`chain.chain_id`")
         finally:
             endpoint.node = watched.network.anvil.rpc_url
-    await until_both_are_content(node)
+    for node in nodes:
+        await until_both_are_content(node)
 
 
 @pytest.mark.parametrize("client", ["anvil/", "Geth/"])
-@pytest.mark.parametrize("place", [0, -1], ids=["agent", "aggregator"])
-async def test_an_endpoint_that_lags_is_named(watched: Watched, place: int, client: str) -> None:
-    node, endpoint = watched.nodes[place], watched.endpoint
+async def test_an_endpoint_that_lags_is_named(watched: Watched, client: str) -> None:
+    nodes, endpoint = (watched.nodes[0], watched.nodes[-1]), watched.endpoint
     endpoint.lag, endpoint.replacements = LAG_BLOCKS, {'"anvil/': f'"{client}'}
     try:
-        await until_both_say(node, Reason.ENDPOINT_LAGS, "replace the endpoint")
+        for node in nodes:
+            await until_both_say(node, Reason.ENDPOINT_LAGS, "replace the endpoint")
     finally:
         endpoint.lag, endpoint.replacements = 0, {}
-    await until_both_are_content(node)
+    for node in nodes:
+        await until_both_are_content(node)
 
 
 async def test_an_aggregator_without_money_or_a_place_in_the_list_says_so_and_serves_its_console(

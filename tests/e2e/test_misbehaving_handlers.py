@@ -16,30 +16,30 @@ async def test_handlers_that_raise_die_or_return_the_wrong_type_are_named_and_do
     spec, bad = f"{workflows / 'single.py'}:single", f"{workflows / 'misbehaving.py'}:single"
     play = await start(
         spec,
-        specs={3: bad, 4: bad, 5: bad},
+        specs={2: bad, 3: bad, 4: bad},
+        weights=(650, 150, 120, 80),
         environments=[
-            {"GATE": ""},
-            {"GATE": ""},
+            {},
             {"MISBEHAVIOUR": "raises"},
             {"MISBEHAVIOUR": "wrong type"},
             {"MISBEHAVIOUR": "dies"},
         ],
     )
-    # Two operators alone hold 65 %, not enough: the third joins once its misbehaviour has been seen.
+    # The first operator holds 65 %, which is no quorum. The second joins once its misbehaviour has been seen.
     execution = await play.execute(spec, b"x")
 
     async def named() -> bool:
         reasons = await play.reasons(execution, 0)
         return reasons == {
-            "operator-3": "handler_failed",
-            "operator-4": "handler_wrong_type",
-            "operator-5": "performer_crashed",
+            "operator-2": "handler_failed",
+            "operator-3": "handler_wrong_type",
+            "operator-4": "performer_crashed",
         }
 
     await play.until("each misbehaviour to be named", named)
-    await play.agent(3).kill()
-    config = play.network.folder / "operator-3" / "config.yaml"
+    await play.agent(2).kill()
+    config = play.network.folder / "operator-2" / "config.yaml"
     config.write_text(config.read_text().replace("misbehaving.py", "single.py"))
-    await play.agent(3).start()
+    await play.agent(2).start()
     assert await play.until_ended(execution) is ExecutionStatus.COMPLETED
     assert (await play.phase(execution, 0)).result == b"X"

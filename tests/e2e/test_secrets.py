@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 import yaml
 from support.closed_port import CLOSED_ADDRESS, CLOSED_PORT, CLOSED_URL
-from support.nodes.local_network_driver import LocalNetworkDriver, Start
+from support.nodes.local_network_driver import THREE_OPERATORS, LocalNetworkDriver, Start
 from support.servers.faulty_endpoint import FaultyEndpoint, faulty_endpoint
 from support.servers.served_signer import move_keys_out
 from support.waiting import TIMEOUT_S
@@ -249,9 +249,10 @@ async def test_keys_and_passwords_do_not_leak_during_failures(
 ) -> None:
     monkeypatch.chdir(tmp_path)  # where cores would be
     spec, bad = f"{workflows / 'single.py'}:single", f"{workflows / 'misbehaving.py'}:single"
-    play = await start(spec, specs={5: bad}, environments=[{"GATE": ""}] * 4 + [{"MISBEHAVIOUR": "raises"}])
+    environments = [{}, {}, {"MISBEHAVIOUR": "raises"}]
+    play = await start(spec, specs={3: bad}, environments=environments, weights=THREE_OPERATORS)
     secrets = secrets_in(play.network.folder)
-    assert len(secrets) > 15
+    assert len(secrets) > 3 * len(play.network.agents) + 3
     async with faulty_endpoint(play.network.anvil.rpc_url) as endpoint:
         nodes = cast(play, endpoint)
         try:

@@ -39,7 +39,7 @@ async def test_every_node_is_replaced_during_a_continuous_phase_and_no_tick_is_m
 ) -> None:
     spec = f"{workflows / 'steady.py'}:steady"
     over = tmp_path / "over"
-    play = await start(spec, environments=[{"GATE": str(over)}] * 5, aggregators=2, weights=[{1: 200}] * 5)
+    play = await start(spec, environments=[{"GATE": str(over)}] * 4, aggregators=2, weights=[250] * 4)
     async with witness(play.network) as seen, NatsBus.connect(play.config.bus) as bus:
         execution = await play.execute(spec)
         await play.until_active(execution, 0)

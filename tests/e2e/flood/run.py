@@ -1,10 +1,10 @@
-"""A network on a secured bus, one of whose five operators floods, and what must be true all the same."""
+"""A network on a secured bus, one of whose operators floods, and what must be true all the same."""
 
 import asyncio
 import statistics
 import sys
 import time
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -32,8 +32,8 @@ from messages.subjects import set_token
 WORKFLOW = f"{Path(__file__).with_name('workflow.py')}:steady"
 PACE_S = 0.5
 """Between two executions."""
-CALM_S = 5.0
-"""Before the flood, and after it."""
+MAX_CALM_S = 5.0
+"""The longest measurement before the flood, and after it. A short flood gets an eighth of its own length."""
 STOPPED_S = 3.0 * PATIENCE
 """The longest time for which the aggregator may do nothing else, on a machine that others use, too."""
 NODE_MB, SERVER_MB = 256, 2_560
@@ -58,17 +58,17 @@ class Seen:
     """Each process's memory."""
 
 
-async def flooded(seconds: float, say: Callable[[str], None]) -> list[str]:
+async def flooded(seconds: float, say: Callable[[str], None], weights: Sequence[int] = WEIGHTS) -> list[str]:
     """What was not as it must be; empty if all was."""
-    seen = Seen()
-    async with open_pager() as pager, network_with(pager) as play:
+    seen, calm_s = Seen(), min(MAX_CALM_S, seconds / 8)
+    async with open_pager() as pager, network_with(pager, weights) as play:
         watching = asyncio.create_task(_watch_memory(play.network, seen))
         try:
-            await _execute_while(play, seen, "before", _for(CALM_S))
+            await _execute_while(play, seen, "before", _for(calm_s))
             flood = asyncio.create_task(_flood(play.network, seconds))
             await _execute_while(play, seen, "during", lambda: not flood.done())
             say(f"sent: {await flood}")
-            await _execute_while(play, seen, "after", _for(CALM_S))
+            await _execute_while(play, seen, "after", _for(calm_s))
             await play.until(f"the alert {FLOODS}", lambda: pager.alerts_named(FLOODS))
         finally:
             watching.cancel()
@@ -82,8 +82,8 @@ async def flooded(seconds: float, say: Callable[[str], None]) -> list[str]:
 
 
 @asynccontextmanager
-async def network_with(pager: Pager) -> AsyncIterator[LocalNetworkDriver]:
-    """Five operators, of whom the last is to flood. The aggregator tells the pager."""
+async def network_with(pager: Pager, weights: Sequence[int]) -> AsyncIterator[LocalNetworkDriver]:
+    """Operators of whom the last is to flood. The aggregator tells the pager."""
 
     async def prepare(network: LocalNetwork) -> None:
         token = network.folder / "token"
@@ -92,7 +92,7 @@ async def network_with(pager: Pager) -> AsyncIterator[LocalNetworkDriver]:
         alerts = {"url": pager.url, "token_file": str(token), "after_s": {FLOODS: 0}}
         file.write_text(yaml.safe_dump(yaml.safe_load(file.read_text()) | {"alerts": alerts}))
 
-    operators = [OperatorPlan(f"operator-{n}", weight, (WORKFLOW,)) for n, weight in enumerate(WEIGHTS, 1)]
+    operators = [OperatorPlan(f"operator-{n}", weight, (WORKFLOW,)) for n, weight in enumerate(weights, 1)]
     async with start_local(NetworkPlan(tuple(operators), secured=True), prepare=prepare) as network:
         config = load_network(network.network_file)
         async with EvmChain.connect(config.chain) as chain:
