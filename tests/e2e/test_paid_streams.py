@@ -275,7 +275,9 @@ async def test_honest_aggregator_pays_the_operators_that_another_omits() -> None
         execution = "0x" + stream.execution.hex()
         rows = {row["operator"]: row for row in await service.run("fees", "ticks", execution)}
         *present, absent = (rows[str(node.account.address)] for node in service.network.agents)
-        assert [row["missed"] for row in present] == [0, 0, 0]
+        assert [row["missed"] for row in present[:2]] == [0, 0], "there is no quorum without either"
+        # No quorum waits for the third operator, which can therefore miss a tick on a busy machine.
+        assert present[2]["missed"] < proof.tick, "the liar reported that it had missed all of these ticks"
         assert absent["signed"] == 0
         _phase, claim = await service.run("fees", "claim", execution, "--operator", present[2]["operator"])
         assert wei(claim["share"]) >= present[2]["signed"] * PER_TICK * STAKES[2] // sum(STAKES) > 0
