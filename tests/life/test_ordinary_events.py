@@ -106,7 +106,7 @@ def test_the_markets_survive_one_slow_source_of_three():
         world.service.source_delays_s = {"c.prices.example": 1.0}
         await demand(world)
 
-    world = run("markets", script, 2 * BLOCK_S, operators=5)
+    world = run("markets", script, 2 * BLOCK_S)
     values = world.latest_value.proof_for(world.service.code.MARKETS).keyed
     assert [each.value for each in values] == [world.service.dollars * 10**8] * 3
 

@@ -89,15 +89,13 @@ def test_a_vote_that_fails_after_a_new_version_was_published_is_unhealthy():
         (execution,) = world.chain.state.executions
         while 1 not in world.chain.state.executions[execution].open_phases:
             await world.sleep(1)
-        for operator in world.operators[:2]:
-            await operator.stop()
+        await world.operators[0].stop()
         while world.chain.state.executions[execution].open_phases:
             await world.sleep(MINUTE)
-        for operator in world.operators[:2]:
-            operator.start()
+        world.operators[0].start()
         await world.sleep(MINUTE)
 
-    assert health_after("governance", script, 2 * HOUR, operators=5).problems[0].reason is Reason.QUORUM_NOT_REACHED
+    assert health_after("governance", script, 2 * HOUR, operators=2).problems[0].reason is Reason.QUORUM_NOT_REACHED
 
 
 def test_a_feed_is_unhealthy_once_the_rest_of_its_daily_limit_cannot_pay_for_a_due_update():

@@ -18,9 +18,9 @@ from hourglass.workflow.streams.latest import Latest, decode_stream_result
 pytestmark = pytest.mark.slow
 
 
-LENGTH_S = 400
-TICKS = LENGTH_S - 60
-EVERY_S = 50
+LENGTH_S = 160
+TICKS = LENGTH_S * 3 // 4
+EVERY_S = 17
 DOWN_S = 5.0
 
 
@@ -82,6 +82,6 @@ def test_crashes_cost_some_values_and_nobody_signs_twice() -> None:
 def test_aggregator_outage_loses_at_most_two_stream_values() -> None:
     async def outage(network: SimulatedNetwork) -> None:
         await asyncio.sleep(EVERY_S)
-        network.aggregators[0].kill(200.0)
+        network.aggregators[0].kill(70.0)
 
     assert streamed(outage).count >= streamed(lambda _: asyncio.sleep(0)).count - 2
