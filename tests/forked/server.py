@@ -40,6 +40,7 @@ FORK_SERVER = "hourglass.localnet.fork_server"
 def preload(folder: Path) -> None:
     import_module(FORK_SERVER).preload_libraries()
     import_module("hourglass.localnet.forked_nodes").FORK_SERVER_COMMAND = (str(folder / "fork-server"),)
+    import_module("hourglass.runtime.cli_command").CLI_COMMAND = (str(folder / "hourglass"),)
     for module in PRELOADED_MODULES:
         import_module(module)
     for package in PRELOADED_PACKAGES:

@@ -24,6 +24,7 @@ from hourglass.cli.devkit.context import operator_registrations as registrations
 from hourglass.cli.devkit.context import operator_sets as sets_of
 from hourglass.cli.devkit.network import write_network
 from hourglass.cli.devkit.tasks import run_task
+from hourglass.runtime.cli_command import CLI_COMMAND
 from hourglass.settings.usage_errors import invalid_config_error
 
 app = typer.Typer()
@@ -92,9 +93,9 @@ def call(
     if isinstance(request, CommandCall):
         network = write_network(devkit_context, project)
         sys.stdout.flush()
-        arguments = [sys.executable, "-P", "-m", "hourglass.cli", *request.arguments, f"--network={network}"]
+        arguments = [*CLI_COMMAND, *request.arguments, f"--network={network}"]
         # Replace this process, so that the command handles signals, standard streams and the exit code directly.
-        os.execv(sys.executable, arguments)
+        os.execv(arguments[0], arguments)
 
     result, code = asyncio.run(run_task(devkit_context, project, request.payload))
     _print_json(result)
@@ -124,7 +125,7 @@ def check(
 ) -> None:
     """Validate the workflow definitions, then run the project's tests."""
     for module in load_settings_by_name(DEVNET).workflow.modules:
-        _run(sys.executable, "-P", "-m", "hourglass.cli", "workflow", "validate", module, "--network=none")
+        _run(*CLI_COMMAND, "workflow", "validate", module, "--network=none")
     if not Path("tests").is_dir():
         print_note("The project has no folder tests/.")
         return

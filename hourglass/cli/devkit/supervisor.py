@@ -12,6 +12,7 @@ import sys
 
 from hourglass.cli.devkit.context import load_devkit_settings, read_context
 from hourglass.cli.devkit.running import run
+from hourglass.runtime.cli_command import CLI_COMMAND
 
 COMMAND = "supervise"
 STOP_TIMEOUT_S = 30.0
@@ -23,7 +24,7 @@ def start_supervised(context_json: str) -> int:
         # A background process starts with SIGINT ignored.
         signal.signal(number, signal.default_int_handler)
     supervisor = subprocess.Popen(
-        [sys.executable, "-P", "-m", "hourglass.cli", "devkit", COMMAND],
+        [*CLI_COMMAND, "devkit", COMMAND],
         stdin=subprocess.PIPE,
         text=True,
         start_new_session=True,

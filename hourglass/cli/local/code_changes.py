@@ -7,7 +7,6 @@ match.
 import asyncio
 import json
 import os
-import sys
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field
@@ -21,6 +20,7 @@ from rich.markup import escape
 from hourglass.cli.common.screen import out, parse_markup
 from hourglass.cli.local.handler_output import read_new_log_records
 from hourglass.errors import HourglassError
+from hourglass.runtime.cli_command import CLI_COMMAND
 
 if TYPE_CHECKING:
     from hourglass.localnet.local_network import LocalNetwork, LocalNode
@@ -237,7 +237,9 @@ class ReloadWatcher:
         """
         options = "-n", str(self.network.network_file), *(("-o", "json") if as_json else ())
         command = await asyncio.create_subprocess_exec(
-            *(sys.executable, "-P", "-m", "hourglass.cli", *arguments, *options),
+            *CLI_COMMAND,
+            *arguments,
+            *options,
             stdin=asyncio.subprocess.DEVNULL,
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.PIPE,
