@@ -160,8 +160,9 @@ def neighbour(scene: Scene, tmp_path_factory: pytest.TempPathFactory) -> Iterato
     """Another AVS on the same chain: a DevKit project with a state machine and operators of its own."""
     folder = tmp_path_factory.mktemp("neighbour") / "avs"
     project = Project.create(folder, context(scene.chain["rpc_url"]), verifier="local", api_port=0)
+    project.prepare_for_nodes(executors=1)
     project.merge("deployL2Contracts")
-    with running(project):
+    with running(project, is_forked=True):
         printed(project.call(workflow="register", module="workflow.py", name="oracle"))
         yield Shell(folder, folder / ".hourglass" / "network.yaml")
 

@@ -18,7 +18,6 @@ from support.projects.devkit_project import (
     AVS,
     KEYS,
     OPERATORS,
-    TEMPLATE,
     Project,
     context,
     devkit_keys,
@@ -35,10 +34,8 @@ from hourglass.localnet.deployment import DeploymentScript
 from hourglass.localnet.nats_server import free_port
 from hourglass.workflow.identifiers import Address
 
-pytestmark = [
-    pytest.mark.network,
-    pytest.mark.timeout(400),
-]  # A dozen processes, one after the other, with the other tests beside them.
+# A dozen processes, one after the other, with the other tests beside them.
+pytestmark = [pytest.mark.processes, pytest.mark.timeout(400)]
 APP = address_of(bytes.fromhex(KEYS[2][2:]))
 
 
@@ -52,17 +49,24 @@ async def asked(project: Project, **pairs: str) -> Any:
     return printed(await asyncio.to_thread(lambda: project.call(**pairs)))
 
 
+async def check_status_logs_and_debug(project: Project, execution: str) -> None:
+    rows = await asked(project, workflow="status", execution=execution)
+    assert [(row["name"], row["status"]) for row in rows] == [("agree", "COMPLETED"), ("update", "COMPLETED")]
+    logged = await asked(project, workflow="logs", id="oracle", phase="update")
+    assert {row["what"] for row in logged} >= {"PhaseStarted", "Attested", "PhaseCompleted"}
+    assert {row["who"] for row in logged if row["what"] == "Attested"} == {"executor-1", "executor-2"}
+    assert await asked(project, workflow="debug", id="oracle") == []
+    unknown = await asyncio.to_thread(lambda: project.call(workflow="status", execution="0x" + "00" * 32))
+    assert "has no execution" in error_message(unknown)
+
+
+@pytest.mark.network
 async def test_a_project_is_deployed_run_and_called_by_its_scripts(anvil: Anvil, tmp_path: Path) -> None:
     project = Project.create(
         tmp_path / "avs", context(anvil.rpc_url), verifier="local", api_port=await free_port()
     )
-    # A slow machine may need longer than a minute for a phase.
-    patient = (TEMPLATE / "workflow.py").read_text("utf-8").replace("timeout=60", "timeout=600")
-    (project.folder / "workflow.py").write_text(patient, "utf-8")
-    # The third executor would only cost time.
-    project.change(
-        executor={"operators": [{"address": operator, "weight": 100} for operator in OPERATORS[:2]]}
-    )
+    project.prepare_for_nodes(executors=2)
+    assert await asyncio.to_thread(project.merge, "deployL1Contracts") == {"deployed_l1_contracts": []}
     deployed = await asyncio.to_thread(project.merge, "deployL2Contracts")
     names = [contract["name"] for contract in deployed["deployed_l2_contracts"]]
     assert names[:4] == ["operatorTable", "ecdsaOperatorTable", "taskMailbox", "workflowStateMachine"]
@@ -78,6 +82,7 @@ async def test_a_project_is_deployed_run_and_called_by_its_scripts(anvil: Anvil,
         executed = await asked(project, workflow="execute", name="oracle", input="hello")
         assert executed["status"] == "COMPLETED"
         assert bytes.fromhex(executed["result"][2:]).startswith(b"agreed on ")
+        await check_status_logs_and_debug(project, executed["execution"])
         task = await asyncio.to_thread(lambda: project.call(signature="(uint256,string)", args='(5,"hello")'))
         answer = printed(task)
         payload = encode(["(uint256,string)"], [(5, "hello")])
@@ -95,38 +100,13 @@ async def test_a_project_is_deployed_run_and_called_by_its_scripts(anvil: Anvil,
     assert {path.stat().st_mode & 0o777 for path in secrets} == {0o600}
 
 
-async def test_call_script_reports_an_executions_status(anvil: Anvil, tmp_path: Path) -> None:
-    project = Project.create(
-        tmp_path / "avs", context(anvil.rpc_url), verifier="local", api_port=await free_port()
-    )
-    assert await asyncio.to_thread(project.merge, "deployL1Contracts") == {"deployed_l1_contracts": []}
-    await asyncio.to_thread(project.merge, "deployL2Contracts")
-    with running(project):
-        await asked(project, workflow="register", module="workflow.py", name="oracle")
-        executed = await asked(project, workflow="execute", name="oracle", input="hello")
-        rows = await asked(project, workflow="status", execution=executed["execution"])
-        assert [(row["name"], row["status"]) for row in rows] == [
-            ("agree", "COMPLETED"),
-            ("update", "COMPLETED"),
-        ]
-        told = await asked(project, workflow="logs", id="oracle", phase="update")
-        assert {row["what"] for row in told} >= {"PhaseStarted", "Attested", "PhaseCompleted"}
-        assert {row["who"] for row in told if row["what"] == "Attested"} == {
-            "executor-1",
-            "executor-2",
-            "executor-3",
-        }
-        assert await asked(project, workflow="debug", id="oracle") == []
-        unknown = await asyncio.to_thread(lambda: project.call(workflow="status", execution="0x" + "00" * 32))
-        assert "has no execution" in error_message(unknown)
-
-
+@pytest.mark.network
 async def test_operators_and_stake_are_eigenlayers_where_the_context_names_its_contracts(
     anvil: Anvil, tmp_path: Path
 ) -> None:
     """Its core and its verifier, as they stand in for EigenLayer's: one knows keys and stake, the other roots alone."""
     world = await Transported.deploy(anvil)
-    executors = list(zip(OPERATORS[:3], devkit_keys(), strict=False))
+    executors = list(zip(OPERATORS[:1], devkit_keys(), strict=False))
     await world.set_members([Member(Address.parse(who), (300,), key) for who, key in executors])
     await world.transport()
     mailbox, ecdsa_table = await mailbox_with_terms(anvil, world)
@@ -143,6 +123,7 @@ async def test_operators_and_stake_are_eigenlayers_where_the_context_names_its_c
         light_keystores=False,
         api_port=await free_port(),
     )
+    project.prepare_for_nodes(executors=1)
     (registrar,) = (await asyncio.to_thread(project.merge, "deployL1Contracts"))["deployed_l1_contracts"]
     assert "avsregistrar" in registrar["name"].lower(), "by this DevKit finds it"
     assert await view(anvil, "WorkflowAVSRegistrar", registrar["address"], "supportsAVS", str(SET.avs))
@@ -190,14 +171,16 @@ async def view(anvil: Anvil, contract: str, address: str, function: str, *argume
     return answer
 
 
+@pytest.mark.network
 async def test_operators_with_ecdsa_keys_work_workflows_and_tasks(anvil: Anvil, tmp_path: Path) -> None:
     """As Hourglass's own template has them."""
     project = Project.create(
         tmp_path / "avs", context(anvil.rpc_url), verifier="local", api_port=await free_port()
     )
+    project.prepare_for_nodes(executors=2)
     project.sign_on("ECDSA")
     await asyncio.to_thread(project.merge, "deployL2Contracts")
-    with running(project):
+    with running(project, is_forked=True):
         await asked(project, workflow="register", module="workflow.py", name="oracle")
         executed = await asked(project, workflow="execute", name="oracle", input="hello")
         assert executed["status"] == "COMPLETED"

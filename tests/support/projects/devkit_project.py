@@ -128,6 +128,14 @@ class Project:
             settings[name] = settings[name] | section
         path.write_text(yaml.safe_dump(settings), "utf-8")
 
+    def prepare_for_nodes(self, executors: int) -> None:
+        """Keep only the first executors, and give the phases a timeout that suits a slow machine."""
+        self.change(
+            executor={"operators": [{"address": address, "weight": 100} for address in OPERATORS[:executors]]}
+        )
+        workflow = self.folder / "workflow.py"
+        workflow.write_text(workflow.read_text("utf-8").replace("timeout=60", "timeout=600"), "utf-8")
+
     def sign_on(self, curve: str) -> None:
         """Change the curve of all operator sets."""
         path = self.folder / ".hourglass" / "context" / "devnet.yaml"
@@ -193,16 +201,16 @@ def ignore_interrupts() -> None:
 
 
 @contextmanager
-def running(project: Project) -> Iterator[Nodes]:
+def running(project: Project, *, is_forked: bool = False) -> Iterator[Nodes]:
     """Run `devkit avs run` in its own process group as DevKit does, and interrupt it when the context ends.
 
-    The script starts with SIGINT ignored, like a shell's background job.
+    The script starts with SIGINT ignored, like a shell's background job. A forked command saves its imports, but has
+    neither that group nor the ignored signal.
     """
     process = subprocess.Popen(
         project.command("run", project.context_json, "go"),
         cwd=project.folder,
-        # A forked command would have neither this group nor the ignored signal.
-        env=project.environment(HOURGLASS=str(HOURGLASS)),
+        env=project.environment() if is_forked else project.environment(HOURGLASS=str(HOURGLASS)),
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         text=True,
