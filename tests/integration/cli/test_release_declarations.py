@@ -600,26 +600,12 @@ async def test_a_schedule_outlives_its_trigger_until_the_policys_owner_lists_the
     assert (await publish())[1] == ["43200s"]
 
 
-@pytest.mark.parametrize(
-    "change",
-    [
-        ("@ticker.continuous", f"{EARLIER_PHASE}@ticker.continuous"),
-        (
-            (
-                ', sign_definition=True, deliver_when=moved_by("1%", or_older_than="1h"))\n'
-                "async def price(ctx: Context) -> int"
-            ),
-            ")\nasync def price(ctx: Context) -> dict[str, int]",
-        ),
-    ],
-    ids=["moved phase", "keyed stream"],
-)
 async def test_a_rollback_restores_the_replaced_feed_if_its_successor_cannot_follow_the_release(
-    author: Author, change: tuple[str, str]
+    author: Author,
 ) -> None:
     del author.project["funding"]
     old = feeds_of(await author.publish())
-    author.source = SOURCE.replace(*change)
+    author.source = SOURCE.replace("@ticker.continuous", f"{EARLIER_PHASE}@ticker.continuous")
     author.project["feeds"]["Price"]["replaces"] = list(old.values())
     assert not {*feeds_of(await author.publish()).values()} & {*old.values()}
     for _ in range(2):

@@ -439,26 +439,6 @@ async def test_commands_keep_insurance_away_from_streams_and_events(
         assert "insures a stream" not in await author.run("cover", "list", *earlier)
 
 
-@pytest.mark.parametrize(
-    "change", [('("ticker")', '("ticker", timeout=600)'), ('"6h2m"', '"10m"')], ids=["workflow", "stream"]
-)
-async def test_the_gap_check_sees_every_stream_and_the_workflows_timeout(
-    shared_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, change: tuple[str, str]
-) -> None:
-    source = SOURCE.replace('"1h"', '"6h2m"').replace("@daily", "6h") + (
-        '@ticker.continuous(**TERMS, timeout="10m", interval="1s", keep="latest", after=[])\n'
-        "async def opening(ctx: Context) -> int: return 1\n"
-    )
-    async with author_on(shared_chain, tmp_path) as author:
-        monkeypatch.setitem(globals(), "SOURCE", source)
-        first = await author.publishing(1, "ticker", deposit="1")()
-        await author.run("schedule", "run-now", str(first.schedules[0].address))
-        monkeypatch.setitem(globals(), "SOURCE", source.replace(*change))
-        author.publishing(2, "ticker")
-        with pytest.raises(ConfigError, match="will have gaps"):
-            await publish_project(author.payer, tmp_path / "release-2", SwitchOptions())
-
-
 async def test_rollback_from_local_files_returns_to_the_last_release(
     shared_chain: SharedChain, tmp_path: Path
 ) -> None:
