@@ -156,7 +156,11 @@ async def test_price_crash_during_a_gas_spike_invalidates_the_old_price(service:
             assert await relayer.certify(price, gwei=500, after_s=600) == price
 
 
-async def test_price_crash_halts_the_feed_after_third_parties_exhaust_their_limit(service: Service) -> None:
+async def test_price_crash_halts_the_feed_after_third_parties_exhaust_their_limit(
+    service: Service, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # The previous test covers the template's trial load.
+    monkeypatch.setattr("hourglass.operations.releases.rehearsal.load_bundle", AsyncMock(return_value=None))
     relayer = await Relayer(await funded_template(service)).start_day()
     assert await relayer.certify(PRICE, gwei=1) == PRICE
     relayer.lost_to_third_parties_wei = ETHER

@@ -24,7 +24,7 @@ from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import FIRST, OPERATORS, SECOND, THIRD_PARTY, TWO_PHASES, WEIGHTS
 from hourglass.workflow.identifiers import BlockNumber, ExecutionId
 
-pytestmark = pytest.mark.usefixtures("cached_reads")
+pytestmark = [pytest.mark.processes, pytest.mark.usefixtures("cached_reads")]
 
 QUOTE = TERMS.quote(TWO_PHASES)
 covered = Workflow("covered", timeout=600)
@@ -36,8 +36,9 @@ async def work(ctx: Context) -> int:
 
 
 @pytest.fixture
-async def market(shared_chain: SharedChain, tmp_path: Path) -> AsyncIterator[Market]:
-    async with open_market(shared_chain, tmp_path) as opened:
+async def market(fixed_hour_chain: SharedChain, tmp_path: Path) -> AsyncIterator[Market]:
+    """The vault resets what was spent today at midnight UTC."""
+    async with open_market(fixed_hour_chain, tmp_path) as opened:
         await list_aggregator(opened)
         yield opened
 
