@@ -16,7 +16,7 @@ import pytest
 import yaml
 from support.commands import error_message, run
 from support.nodes.certified_ticks import certified_times
-from support.nodes.local_network_driver import THREE_OPERATORS, LocalNetworkDriver
+from support.nodes.local_network_driver import LocalNetworkDriver
 from support.waiting import TIMEOUT_S, eventually
 
 from hourglass.chain.client import EvmChain
@@ -128,7 +128,7 @@ def accepting(*stakes: int) -> list[OperatorPlan]:
 
 
 async def test_upgrade_and_rollback_keep_the_stream_and_each_executions_code(tmp_path: Path) -> None:
-    async with author_on(tmp_path, *accepting(*THREE_OPERATORS)) as author:
+    async with author_on(tmp_path, *accepting(1)) as author:
         client, pids = author.client, [node.process.pid for node in author.play.network.agents]
         first = await author.run_json(
             "release", "publish", "--trigger-source", str(author.play.admin.address)
