@@ -13,6 +13,7 @@ from support.closed_port import CLOSED_ADDRESS
 from support.commands import run
 from support.servers.faulty_endpoint import faulty_endpoint
 
+from agent.config import AgentConfig
 from hourglass.chain.calls import RegisterWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.transactions.sender import TransactionSender
@@ -63,6 +64,22 @@ def _probe_the_machine_once() -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(sandbox, "probe_sandbox", once(sandbox.probe_sandbox))
         patch.setattr(handlers, "probe_host", once(handlers.probe_host))
+        yield
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _load_unchanged_workflows_once() -> Iterator[None]:
+    """Reuse a successful load if the settings for handlers are the same, because each load starts an interpreter."""
+    load, loaded = handlers._load_workflows, {}
+
+    async def cached(settings: AgentConfig) -> Any:
+        key = repr((settings.workflows, settings.handler_environment, settings.egress, settings.sandbox))
+        if key not in loaded:
+            loaded[key] = await load(settings)
+        return loaded[key]
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(handlers, "_load_workflows", cached)
         yield
 
 
