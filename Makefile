@@ -47,9 +47,9 @@ next-share: .setup/dev ## Make CI run the next share of the tests; do this at th
 
 ready: .setup/dev .setup/chain .setup/helm .setup/typescript compiled
 
-compiled: .setup/contracts
-	@echo "Compiling the contracts: this takes one to six minutes if they have changed"
-	@cd contracts && node_modules/.bin/forge build
+compiled: .setup/run .setup/contracts
+	@echo "Compiling the contracts: this takes one to ten minutes if they have changed"
+	@PYTHONPATH=contracts $(BIN)/python -c 'import export_abi; export_abi.compile_contracts()'
 
 system-tools: .setup/dev ## Install the system programs that some tests need, such as Docker and Chromium, with apt
 	@PYTHONPATH=tests $(BIN)/python -m support.system_tools

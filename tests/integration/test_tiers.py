@@ -29,8 +29,11 @@ def test_plain(): pass
 
 def test_costly(): pass
 
+@pytest.fixture(scope="session")
+def set_up(): subprocess.run(BURN)
+
 @pytest.mark.processes
-def test_process(): subprocess.run(BURN)
+def test_process(set_up): subprocess.run(BURN)
 
 @pytest.mark.network
 def test_network(): subprocess.run(["true", "hourglass", "dev"])
@@ -120,7 +123,8 @@ def test_a_run_refuses_a_guarantee_without_a_test_in_the_gate_until_the_plan_mov
     run(tmp_path, "tiers", "plan")
     placed = plan.read(tmp_path)
     assert placed[NETWORK].share == GATE
-    assert placed[Tier.INTEGRATION, f"{SAMPLE}::test_process"].cpu_s > 0.25, "a child's CPU time counts"
+    cpu_s = placed[Tier.INTEGRATION, f"{SAMPLE}::test_process"].cpu_s
+    assert 0.25 < cpu_s < 0.55, "a child's CPU time counts, but not that of the session's set-up"
 
 
 @pytest.mark.parametrize(

@@ -1,6 +1,7 @@
 """pytest plugin: `--record` writes each test's CPU time and the failed tests to a file."""
 
 import json
+import os
 import time
 from collections.abc import Iterator
 from contextlib import suppress
@@ -21,7 +22,7 @@ class Record:
     cpu_s: float = 0
     """The CPU time of pytest and every process that it started. Containers are not among these."""
     tests: dict[str, float] = field(default_factory=dict)
-    """The CPU seconds of each test that ran. A shared fixture counts towards its first test."""
+    """The CPU seconds of each test that ran. A module's fixture counts towards its first test."""
     failed: list[str] = field(default_factory=list)
 
     @classmethod
@@ -39,27 +40,47 @@ def descendants_cpu_s() -> float:
     return total
 
 
-def _cpu_s(item: pytest.Item) -> float:
-    marks = marks_of(item)
-    if "containers" in marks:
-        # Containers are not this process's descendants. Assume that they keep one core busy.
-        return time.monotonic()
-    # Listing the processes takes longer than most unit tests.
-    return time.process_time() + (descendants_cpu_s() if marks & ALLOWED_BY["processes"] else 0)
-
-
 class Meter:
-    """Measures each test, in the process that runs it."""
+    """Measures each test, in the process that runs it.
+
+    The session's fixtures and the Solidity compiler do not count. Their cost depends on caches and on the tests' order.
+    """
+
+    def __init__(self, compiler_log: Path) -> None:
+        self._compiler_log, self._marks, self._began_s = compiler_log, set[str](), 0.0
+        compiler_log.write_text("", "utf-8")
+        os.environ["SOLC_CPU_LOG"] = str(compiler_log)
+
+    def _read_s(self) -> float:
+        if "containers" in self._marks:
+            # Containers are not this process's descendants. Assume that they keep one core busy.
+            return time.monotonic()
+        if not self._marks & ALLOWED_BY["processes"]:
+            # Listing the processes takes longer than most unit tests.
+            return time.process_time()
+        compiler_s = sum(map(float, self._compiler_log.read_text("utf-8").split()))
+        return time.process_time() + descendants_cpu_s() - compiler_s
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_protocol(self, item: pytest.Item) -> None:
-        self._began_s = _cpu_s(item)
+        self._marks = marks_of(item)
+        self._began_s = self._read_s()
 
     @pytest.hookimpl(wrapper=True)
-    def pytest_runtest_makereport(self, item: pytest.Item, call: pytest.CallInfo[None]) -> Iterator[None]:
+    def pytest_fixture_setup(self, fixturedef: pytest.FixtureDef[object]) -> Iterator[None]:
+        if fixturedef.scope != "session":
+            return (yield)
+        spent_s = self._read_s() - self._began_s
+        try:
+            return (yield)
+        finally:
+            self._began_s = self._read_s() - spent_s
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_runtest_makereport(self, call: pytest.CallInfo[None]) -> Iterator[None]:
         report = yield
         if call.when == "teardown":
-            report.cpu_s = round(max(0, _cpu_s(item) - self._began_s), 3)
+            report.cpu_s = round(max(0, self._read_s() - self._began_s), 4)
         return report
 
 
@@ -68,7 +89,6 @@ class Recorder:
 
     def __init__(self, path: Path) -> None:
         self._path, self._record, self._began = path, Record(), time.monotonic()
-        path.parent.mkdir(parents=True, exist_ok=True)
         path.unlink(missing_ok=True)
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
@@ -92,6 +112,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     if path := config.getoption("record"):
-        config.pluginmanager.register(Meter())
+        path.parent.mkdir(parents=True, exist_ok=True)
+        worker = getattr(config, "workerinput", {}).get("workerid", "main")
+        config.pluginmanager.register(Meter(path.absolute().with_suffix(f".{worker}.solc")))
         if not hasattr(config, "workerinput"):
             config.pluginmanager.register(Recorder(path))
