@@ -6,13 +6,15 @@ from pathlib import Path
 
 import httpx
 import pytest
+from support.process_state import isolated
 from support.waiting import on_virtual_time
 
 from hourglass.project.workflow_files import load_file
 from hourglass.testing.consumers import DeliveredResult
 from hourglass.testing.network import memory_network
 
-example = load_file(Path(__file__).parents[2] / "examples" / "resolver.py")
+with isolated():  # Collection runs outside the fixtures that unload a project.
+    example = load_file(Path(__file__).parents[2] / "examples" / "resolver.py")
 DAY_S = 86_400
 ANSWERS = (
     {"outcome": "yes", "confidence": 0.9, "sources": ["a", "b"]},

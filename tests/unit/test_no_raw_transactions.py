@@ -7,6 +7,7 @@ METHOD = '"eth_sendTransaction'
 ALLOWED = {
     "console/test_trading_page.py",  # A fake wallet serves the method.
     "integration/localnet/test_forked_chain.py",  # The relay must reject the method.
+    "support/chain/cached_reads.py",  # A proxy recognizes the method.
     "support/chain/transactions.py",
     "unit/devtools/test_bench_throughput.py",  # A fake endpoint serves the method.
     "unit/test_no_raw_transactions.py",
