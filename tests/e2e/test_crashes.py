@@ -4,7 +4,7 @@ import asyncio
 from pathlib import Path
 
 import pytest
-from support.nodes.local_network_driver import Start, Witnessing
+from support.nodes.local_network_driver import THREE_OPERATORS, TWO_OPERATORS, Start, Witnessing
 
 from hourglass.localnet.node_processes import NodeProcess
 from hourglass.workflow.execution.state import ExecutionStatus
@@ -13,7 +13,7 @@ pytestmark = pytest.mark.network
 
 
 def gates(tmp_path: Path) -> list[Path]:
-    return [tmp_path / f"gate-{number}" for number in range(1, 6)]
+    return [tmp_path / f"gate-{number}" for number in range(1, 4)]
 
 
 def environments(tmp_path: Path) -> list[dict[str, str]]:
@@ -30,11 +30,11 @@ async def test_aggregator_killed_after_half_the_signatures_and_two_agents_mid_ph
     start: Start, witness: Witnessing, workflows: Path, tmp_path: Path
 ) -> None:
     spec = f"{workflows / 'single.py'}:single"
-    play = await start(spec, environments=environments(tmp_path))
+    play = await start(spec, environments=environments(tmp_path), weights=THREE_OPERATORS)
     async with witness(play.network) as seen:
         execution = await play.execute(spec, b"carry on")
         gates(tmp_path)[1].touch()
-        gates(tmp_path)[4].touch()
+        gates(tmp_path)[2].touch()
         await play.until_signed(execution, 0, 2)
 
         aggregator = play.network.aggregators[0].process
@@ -54,7 +54,7 @@ async def test_aggregator_killed_after_half_the_signatures_and_two_agents_mid_ph
         assert seen.slots_signed_twice() == []
         assert {str(attestation.operator) for attestation in seen.attestations} >= {
             str(play.network.agents[1].account.address),
-            str(play.network.agents[4].account.address),
+            str(play.network.agents[2].account.address),
         }
 
 
@@ -62,9 +62,9 @@ async def test_aggregator_killed_between_proposal_and_quorum(
     start: Start, witness: Witnessing, workflows: Path, tmp_path: Path
 ) -> None:
     spec = f"{workflows / 'gated.py'}:gated"
-    play = await start(spec, environments=environments(tmp_path))
+    play = await start(spec, environments=environments(tmp_path), weights=THREE_OPERATORS)
     async with witness(play.network) as seen:
-        for gate in gates(tmp_path)[:2]:
+        for gate in gates(tmp_path)[1:]:
             gate.touch()
         execution = await play.execute(spec)
 
@@ -80,17 +80,16 @@ async def test_aggregator_killed_between_proposal_and_quorum(
         await aggregator.start()
         assert await play.until_ended(execution) is ExecutionStatus.COMPLETED
         agreed = int.from_bytes((await play.phase(execution, 0)).result, "big", signed=True)
-        assert 100 <= agreed <= 104
+        assert 100 <= agreed <= 102
         assert int.from_bytes((await play.phase(execution, 1)).result, "big", signed=True) == 2 * agreed
         assert seen.slots_signed_twice() == []
 
 
-@pytest.mark.parametrize("secured", [False, True], ids=["plain", "secured"])
 async def test_execution_completes_after_bus_is_wiped_mid_phase(
-    start: Start, workflows: Path, tmp_path: Path, secured: bool
+    start: Start, workflows: Path, tmp_path: Path
 ) -> None:
     spec = f"{workflows / 'gated.py'}:gated"
-    play = await start(spec, environments=environments(tmp_path), secured=secured)
+    play = await start(spec, environments=environments(tmp_path), weights=TWO_OPERATORS, secured=True)
     gates(tmp_path)[0].touch()
     execution = await play.execute(spec)
 

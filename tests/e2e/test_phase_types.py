@@ -6,7 +6,13 @@ from pathlib import Path
 
 import pytest
 from support.nodes import bn254
-from support.nodes.local_network_driver import LocalNetworkDriver, Start, Witnessing
+from support.nodes.local_network_driver import (
+    ONE_OPERATOR,
+    THREE_OPERATORS,
+    LocalNetworkDriver,
+    Start,
+    Witnessing,
+)
 
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
@@ -36,7 +42,7 @@ PACE = {"solicit_s": 0.5, "turn_s": 1.0, "gather_any_s": 0.4, "recall_s": 2.0, "
 async def prices() -> AsyncIterator[list[dict[str, str]]]:
     """Each operator's own feed. It stays at the highest price: a handler may run more than once for a phase."""
     async with serve_prices(FEED_SEED, PRICES_CENTS + PRICES_CENTS[-1:] * 50) as feed:
-        yield [{"PRICE_FEED_URL": f"{feed}/operator-{n}"} for n in range(1, 6)]
+        yield [{"PRICE_FEED_URL": f"{feed}/operator-{n}"} for n in range(1, 4)]
 
 
 class Ticks:
@@ -68,20 +74,6 @@ async def ticks(play: LocalNetworkDriver) -> AsyncIterator[Ticks]:
         yield Ticks(play, bus)
 
 
-async def test_an_hour_of_twelve_ticks_passes_in_seconds_and_every_tick_is_provable_on_chain(
-    start: Start, prices: list[dict[str, str]]
-) -> None:
-    play = await start(HOURLY, environments=prices, operator_sets=(1, 2, 3), pace=PACE)
-    async with ticks(play) as heard:
-        execution = await play.execute(HOURLY, b"ETH/USD")
-        await heard.until(12, step_s=300)
-    assert await play.until_ended(execution) is ExecutionStatus.COMPLETED
-    series = decode_series(await play.result(execution, 0))
-    assert series.count == series.ticks == 12
-    assert not series.stopped
-    await _verify_on_chain(play, execution, heard)
-
-
 async def _verify_on_chain(play: LocalNetworkDriver, execution: ExecutionId, heard: Ticks) -> None:
     """The contract's verifier takes each tick's certificate, and the series holds the values that they are for."""
     view = await play.phase(execution, 0)
@@ -109,7 +101,9 @@ async def _verify_on_chain(play: LocalNetworkDriver, execution: ExecutionId, hea
 async def test_killed_nodes_go_on_with_a_series_at_the_right_tick(
     start: Start, prices: list[dict[str, str]], witness: Witnessing
 ) -> None:
-    play = await start(HOURLY, environments=prices, operator_sets=(1, 2, 3), pace=PACE)
+    play = await start(
+        HOURLY, environments=prices, operator_sets=(1, 2, 3), pace=PACE, weights=THREE_OPERATORS
+    )
     aggregator = play.network.aggregators[0].process
     async with witness(play.network) as seen, ticks(play) as heard:
         execution = await play.execute(HOURLY, b"ETH/USD")
@@ -124,11 +118,14 @@ async def test_killed_nodes_go_on_with_a_series_at_the_right_tick(
         assert seen.slots_signed_twice() == []
     series = decode_series(await play.result(execution, 0))
     assert series.missed == ()
+    assert series.count == series.ticks == 12
+    assert not series.stopped
+    await _verify_on_chain(play, execution, heard)
 
 
 async def test_operators_watch_a_condition_and_a_source_opens_another(start: Start, workflows: Path) -> None:
     spec = f"{workflows / 'policies.py'}:gates"
-    play = await start(spec)
+    play = await start(spec, weights=ONE_OPERATOR)
     execution = await play.execute(spec, b"payload")
 
     async def both() -> bool:

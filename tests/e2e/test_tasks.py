@@ -2,12 +2,19 @@
 
 import asyncio
 import json
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from typing import Any
 
 import pytest
-from support.nodes.local_network_driver import WEIGHTS, WORKFLOWS, LocalNetworkDriver, Witnessing
+from support.nodes.local_network_driver import (
+    ONE_OPERATOR,
+    THREE_OPERATORS,
+    TWO_OPERATORS,
+    WORKFLOWS,
+    LocalNetworkDriver,
+    Witnessing,
+)
 
 from hourglass.avs.direct.mailbox import TaskTerms
 from hourglass.certificate.operator_table import CurveType
@@ -32,13 +39,17 @@ TWO_THIRDS = TaskTerms(sla_s=900)
 
 @asynccontextmanager
 async def playing(
-    terms: TaskTerms = TWO_THIRDS, aggregators: int = 1, broken: int | None = None, ecdsa: bool = False
+    weights: Sequence[int],
+    terms: TaskTerms = TWO_THIRDS,
+    aggregators: int = 1,
+    broken: int | None = None,
+    ecdsa: bool = False,
 ) -> AsyncIterator[tuple[LocalNetworkDriver, EvmTaskMailbox]]:
-    """Five operators of unequal stake, whose set 1 takes tasks."""
+    """Start operators with these weights, whose set 1 takes tasks."""
     plan = NetworkPlan(
         tuple(
             OperatorPlan(f"operator-{number}", weight, (SPEC,), {"BROKEN": "1"} if number == broken else {})
-            for number, weight in enumerate(WEIGHTS, start=1)
+            for number, weight in enumerate(weights, start=1)
         ),
         aggregators=aggregators,
         pace=PACE,
@@ -91,7 +102,10 @@ async def test_a_hundred_tasks_and_five_workflows_at_once_are_all_done_and_none_
     witness: Witnessing,
 ) -> None:
     terms = TaskTerms(sla_s=900)
-    async with playing(terms, aggregators=2) as (play, mailbox), witness(play.network) as heard:
+    async with (
+        playing(TWO_OPERATORS, terms, aggregators=2) as (play, mailbox),
+        witness(play.network) as heard,
+    ):
         sender = TransactionSender(play.chain, play.network.deployment.admin)
         which = OperatorSetId(play.network.deployment.avs, 1)
         tasks = await asyncio.gather(
@@ -111,7 +125,7 @@ async def test_a_hundred_tasks_and_five_workflows_at_once_are_all_done_and_none_
 
 async def test_tasks_of_an_operator_set_on_ecdsa(witness: Witnessing) -> None:
     terms = TaskTerms(sla_s=900, curve=CurveType.ECDSA)
-    async with playing(terms, ecdsa=True, broken=5) as (play, mailbox):
+    async with playing(THREE_OPERATORS, terms, ecdsa=True, broken=3) as (play, mailbox):
         task = await create(play, mailbox, b"on the other curve")
         execution = await play.execute(SPEC, b"a phase, too")
         (done,) = await until_over(play, mailbox, task)
@@ -120,11 +134,11 @@ async def test_tasks_of_an_operator_set_on_ecdsa(witness: Witnessing) -> None:
 
 
 async def test_a_task_that_too_few_answer_expires_and_the_silent_are_named() -> None:
-    async with playing(TaskTerms(sla_s=600)) as (play, mailbox):
+    async with playing(THREE_OPERATORS, TaskTerms(sla_s=600)) as (play, mailbox):
         for number in (1, 2):
             await play.agent(number).kill()
         task = await create(play, mailbox, b"nobody cares")
-        await play.until_signed(ExecutionId(task), 0, 3)
+        await play.until_signed(ExecutionId(task), 0, 1)
         await play.network.anvil.increase_time(601)
         (over,) = await until_over(play, mailbox, task)
         assert over.status is TaskStatus.EXPIRED
@@ -143,12 +157,12 @@ async def test_a_task_that_too_few_answer_expires_and_the_silent_are_named() -> 
 
 
 async def test_a_killed_aggregator_and_killed_agents_finish_what_was_begun(witness: Witnessing) -> None:
-    async with playing() as (play, mailbox), witness(play.network) as heard:
+    async with playing(TWO_OPERATORS) as (play, mailbox), witness(play.network) as heard:
         task = await create(play, mailbox, b"slow but sure")
         await play.network.aggregators[0].process.kill()
-        for number in (1, 4):
-            await play.agent(number).kill()
-            await play.agent(number).start()
+        for agent in play.network.agents:
+            await agent.process.kill()
+            await agent.process.start()
         await play.network.aggregators[0].process.start()
         (done,) = await until_over(play, mailbox, task)
         assert (done.status, done.result) == (TaskStatus.VERIFIED, b"SLOW BUT SURE")
@@ -156,7 +170,7 @@ async def test_a_killed_aggregator_and_killed_agents_finish_what_was_begun(witne
 
 
 async def test_tasks_that_need_no_consensus_are_answered_by_whoever_has_stake() -> None:
-    async with playing(TaskTerms(sla_s=900, threshold=None)) as (play, mailbox):
+    async with playing(ONE_OPERATOR, TaskTerms(sla_s=900, threshold=None)) as (play, mailbox):
         task = await create(play, mailbox, b"anybody")
         (done,) = await until_over(play, mailbox, task)
         assert (done.status, done.result) == (TaskStatus.VERIFIED, b"ANYBODY")
