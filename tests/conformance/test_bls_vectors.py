@@ -28,7 +28,7 @@ SOUND = ("valid", "G1 key of another operator (rogue apk)")
 """Outcomes whose signature does verify against its key in G2; of the second, the key in G1 is somebody else's."""
 each_backend = pytest.mark.parametrize(
     "backend",
-    [*MCL_BUILDS, pytest.param(REFERENCE, marks=pytest.mark.slow)],
+    [*MCL_BUILDS, REFERENCE],
     ids=lambda backend: backend.name,
 )
 

@@ -40,7 +40,7 @@ SETS: dict[int, dict[str, Any]] = {
 FLOW = VECTORS["mailbox_flow"]
 each_backend = pytest.mark.parametrize(
     "backend",
-    [*MCL_BUILDS, pytest.param(REFERENCE, marks=pytest.mark.slow)],
+    [*MCL_BUILDS, REFERENCE],
     ids=lambda backend: backend.name,
 )
 

@@ -19,7 +19,6 @@ def raw(case: dict[str, Any]) -> bytes:
     return json.dumps(case["keystore"]).encode()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "case", KEYSTORES, ids=lambda case: case["file"].rsplit("/", 2)[-2] + case["file"][-15:]
 )
@@ -41,7 +40,6 @@ def test_a_key_of_cerberus_own_tests_opens_too() -> None:
     assert secret.scalar == int(keystore["scalar"], 16)
 
 
-@pytest.mark.slow
 def test_a_wrong_password_and_another_public_key_are_rejected() -> None:
     case = KEYSTORES[2]
     with pytest.raises(ConfigError, match="password is wrong") as caught:

@@ -15,7 +15,6 @@ CPU_S = 4 * EFFORT
 FINDINGS = Path(__file__).parents[2] / "fuzz-findings"
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(0)
 @pytest.mark.parametrize("name", TARGETS)
 def test_fuzzed_input_violates_no_decoder_invariant(name: str) -> None:

@@ -1,6 +1,5 @@
 """However much an aggregator has to tell, its work goes on meanwhile."""
 
-import pytest
 from aiohttp import ClientSession
 from support.waiting import eventually
 
@@ -13,7 +12,6 @@ PIECES = 10
 """No stop takes more than one part in so many of the time that the largest execution's page takes."""
 
 
-@pytest.mark.slow
 async def test_no_request_stops_the_node_for_long_though_64_phases_depend_on_all_earlier_ones() -> None:
     async with memory_network(steps) as network, ClientSession() as visitor:
         await eventually(lambda: any(node.head for node in network.aggregator_nodes))

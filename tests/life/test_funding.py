@@ -17,8 +17,6 @@ from life.chain import now
 from life.launch import BLOCK_S, DAY, GWEI, HOUR, MINUTE, UNTIL_KEEPER, WEEK
 from life.test_ordinary_events import alerts_of, count_on_time, demand, run, undone
 
-pytestmark = pytest.mark.slow
-
 
 def test_a_top_up_resumes_a_keeper_with_until_at_once():
     topped_up = []

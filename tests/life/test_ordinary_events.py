@@ -19,8 +19,6 @@ from life.old_faults import deposit_without_a_reserve
 from life.services import HALT
 from life.world import LAUNCHED_S, run_world
 
-pytestmark = pytest.mark.slow
-
 
 def run(template, script, seconds, lag=0, operators=1, **options):
     """Run `script` once the service works. Return the world, unless the oracle finds a fault.

@@ -6,7 +6,6 @@ from life.events import run_life
 from life.launch import HOUR
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("template", "days"),
     [("fraud-desk", 9), ("security-monitor", 1), ("yield", 5), ("price-oracle", 1), ("keeper", 1)],

@@ -14,8 +14,6 @@ from life.events import reboot
 from life.launch import DAY, ETHER, GWEI, HOUR, MINUTE
 from life.world import LAUNCHED_S, run_world
 
-pytestmark = pytest.mark.slow
-
 
 def health_after(template, script, seconds, operators=1):
     """Run `script` once the service works, and return the verdict at its end, which must come within `seconds`."""
@@ -68,7 +66,10 @@ def test_a_vote_is_unhealthy_if_too_many_endpoints_have_stopped_syncing(monkeypa
                 operator.endpoint.lag = ledger.head.number - frozen_at
             await world.sleep(1)
 
-    assert health_after("governance", script, 8 * MINUTE, operators=5).problems[0].reason is Reason.CHAIN_UNREACHABLE
+    assert (
+        health_after("governance", script, 8 * MINUTE, operators=5).problems[0].reason
+        is Reason.CHAIN_UNREACHABLE
+    )
 
 
 def test_a_restarted_aggregator_does_not_hide_a_missed_hourly_tick():
@@ -95,7 +96,10 @@ def test_a_vote_that_fails_after_a_new_version_was_published_is_unhealthy():
         world.operators[0].start()
         await world.sleep(MINUTE)
 
-    assert health_after("governance", script, 2 * HOUR, operators=2).problems[0].reason is Reason.QUORUM_NOT_REACHED
+    assert (
+        health_after("governance", script, 2 * HOUR, operators=2).problems[0].reason
+        is Reason.QUORUM_NOT_REACHED
+    )
 
 
 def test_a_feed_is_unhealthy_once_the_rest_of_its_daily_limit_cannot_pay_for_a_due_update():

@@ -34,8 +34,6 @@ from messages.fields import UINT32_FIELD, WORD, FieldCodec, list_codec, optional
 from messages.types import TickCertificate
 from messages.wire import MESSAGE_CODECS, Message
 
-pytestmark = pytest.mark.slow
-
 MAX_DECKS = 30
 
 

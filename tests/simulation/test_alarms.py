@@ -35,8 +35,6 @@ from messages.subjects import subject_of
 from messages.types import Attestation, Refusal, SeriesProposal, TickCertificate, proposal_signing_digest
 from messages.wire import encode
 
-pytestmark = pytest.mark.slow
-
 STALLED, NOT_CLEARED = "HourglassStreamStalled", "HourglassAlarmNotCleared"
 
 

@@ -13,8 +13,6 @@ from aggregator.metrics import MIN_PHASE_SAMPLES
 from hourglass import Context, Workflow
 from hourglass.workflow.execution.state import ExecutionStatus
 
-pytestmark = pytest.mark.slow
-
 STALLED, ABSENT, SILENT = "HourglassStreamStalled", "HourglassStreamOperatorAbsent", "HourglassOperatorSilent"
 FAULTY = account_of("operator-2").address
 

@@ -25,8 +25,6 @@ from hourglass.devtools.simulator.workflows import BN254_SET, ECDSA_SET
 from hourglass.testing.fakes.chain.at_cost.balances import Balances
 from hourglass.testing.fakes.chain.at_cost.state import Account
 
-pytestmark = pytest.mark.slow
-
 SEED = 6
 """A seed with paid streams, in which an operator and an aggregator can be Byzantine."""
 SCRIPT = Script(

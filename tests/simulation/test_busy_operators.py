@@ -30,8 +30,6 @@ from hourglass.workflow.phases import PhaseType
 from messages.types import PhaseRequest
 from messages.wire import decode
 
-pytestmark = pytest.mark.slow
-
 LENGTH_S = 3_600
 REQUEST_S = 0.1
 """How long a request keeps the operators busy, a repeated one included."""

@@ -37,8 +37,6 @@ from messages.subjects import RESPONSES, subject_of
 from messages.types import Attestation, Proposal, SeriesProposal, TickCertificate, proposal_signing_digest
 from messages.wire import decode, encode
 
-pytestmark = pytest.mark.slow
-
 STREAM = {"operator_set": 1, "threshold": "66.67%", "timeout": "1d", "interval": "1s", "keep": "latest"}
 SERIES = {"operator_set": 1, "threshold": "66.67%", "timeout": 330, "interval": 6, "updates": 50}
 TICKS = range(3, 9)

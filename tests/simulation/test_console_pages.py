@@ -39,8 +39,6 @@ from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.encoding import abi
 from hourglass.workflow.starting_event import UpstreamTrust
 
-pytestmark = pytest.mark.slow
-
 ETHER = 10**18
 LIMITS = SpendingLimits(ETHER, 10**12)
 EVENT = "Moved(uint256 indexed,uint256 indexed,uint256 indexed,uint256)"

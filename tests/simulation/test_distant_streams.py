@@ -23,8 +23,6 @@ from messages.subjects import PHASES, RESPONSES
 from messages.types import Observation
 from messages.wire import decode
 
-pytestmark = pytest.mark.slow
-
 FAR = Distances()
 
 

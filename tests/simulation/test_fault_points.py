@@ -12,8 +12,6 @@ from simulation.fault_points import FaultPoint, FaultPointSweep
 
 from hourglass.devtools.simulator.crashes import AGENT_CRASH_POINTS, AGGREGATOR_CRASH_POINTS, CrashPoint
 
-pytestmark = pytest.mark.slow
-
 AGENT, AGGREGATORS = "agent 0", ("aggregator 0", "aggregator 1")
 WORKFLOWS = {0: "five types", 1: "agree then act", 2: "two curves", 3: "update then validate"}
 """By the seed that chooses it."""

@@ -24,8 +24,6 @@ from hourglass.monitoring import probe as probe_file
 from hourglass.testing.network import MemoryNetwork, memory_network
 from hourglass.workflow.identifiers import ExecutionId
 
-pytestmark = pytest.mark.slow
-
 WORKFLOW = Workflow("slow")
 PROBE = probe_file.__file__
 PARTICIPATION = "hourglass_aggregator_operator_participation_ratio"

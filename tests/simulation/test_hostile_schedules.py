@@ -26,8 +26,6 @@ from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.encoding import abi
 from hourglass.workflow.schedules.terms import build_schedule
 
-pytestmark = pytest.mark.slow
-
 RATE = StreamRate(1, 1, per_tick=5)
 REDUCERS = (
     b"\xff",

@@ -30,8 +30,6 @@ from hourglass.replay.new_code import rerun
 from hourglass.testing.fakes.bus import MemoryBus
 from hourglass.testing.network import memory_network
 
-pytestmark = pytest.mark.slow
-
 
 def perps(values: dict[str, object], **options: int) -> Workflow:
     workflow = Workflow("perps")

@@ -94,9 +94,6 @@ def serve(
     return run_simulated(main, 0)
 
 
-pytestmark = pytest.mark.slow
-
-
 @pytest.mark.parametrize("share", [34, 60])
 @pytest.mark.parametrize("collude", [None, {3: {}}.get], ids=["honest aggregator", "colluding aggregator"])
 def test_stake_below_the_threshold_certifies_no_keyed_value_outside_the_tolerance(

@@ -17,8 +17,6 @@ from hourglass.testing.handlers import logged
 from hourglass.workflow.encoding import abi
 from hourglass.workflow.starting_event import decode_event_payload
 
-pytestmark = pytest.mark.slow
-
 PLACED, BURST = "Placed(uint256 indexed)", 12
 LOG = "(uint256,uint256,bytes32,uint256,bytes32,address,bytes32[],bytes)"
 CHECK_LOG = f"checkLog({LOG},bytes)(bool,bytes)"

@@ -32,8 +32,6 @@ from hourglass.testing.fakes.chain.table_facts import read_memory_table
 from hourglass.testing.memory_settings import operator_table_rows
 from hourglass.workflow.identifiers import OperatorSetId
 
-pytestmark = pytest.mark.slow
-
 
 async def change_operators(run: Run, *, removed: int, stopped: int) -> None:
     """Publish a table without the first operators, and stop the first agents."""

@@ -25,8 +25,6 @@ from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.handler.context import Context
 from hourglass.workflow.identifiers import ExecutionId
 
-pytestmark = pytest.mark.slow
-
 MONITORS, OPERATORS = 6, 2
 Calls = Counter[ExecutionId]
 

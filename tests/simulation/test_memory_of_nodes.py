@@ -8,9 +8,6 @@ from hourglass.bls.signatures import default_backend
 from hourglass.devtools.bench import stream_memory
 from hourglass.devtools.bench.memory import measure
 
-pytestmark = pytest.mark.slow
-
-
 MEMORY_FILE_SYSTEM = Path("/dev/shm")
 
 

@@ -13,8 +13,6 @@ from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain import delivery_rules
 from hourglass.testing.fakes.chain.cover_rules import CoverCall
 
-pytestmark = pytest.mark.slow
-
 OPPONENTS = ECONOMIC_ATTACKS | {FaultKind.SCHEDULES}
 
 

@@ -142,7 +142,6 @@ def test_the_last_tick_of_a_completed_stream_is_accepted_only_until_the_next_rea
     assert run_scenario(plan, next(filter(has_watch, range(1_000))), script).ok
 
 
-@pytest.mark.slow
 def test_agents_that_skip_their_cause_and_clock_checks_are_caught(monkeypatch: pytest.MonkeyPatch) -> None:
     async def accept(*_: object) -> None:
         return None

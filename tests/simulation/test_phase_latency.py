@@ -48,7 +48,6 @@ async def test_a_new_networks_first_phase_meets_a_deadline_of_4_s() -> None:
     assert network.status(execution) is ExecutionStatus.COMPLETED
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("loses_responses", [False, True], ids=["responses kept", "responses lost"])
 @on_virtual_time
 async def test_the_backlog_of_a_bus_outage_meets_deadlines_of_120_s(loses_responses: bool) -> None:

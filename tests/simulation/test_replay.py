@@ -30,8 +30,6 @@ from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.streams.latest import StreamValue
 from messages.types import TickCertificate
 
-pytestmark = pytest.mark.slow
-
 
 def entropy(size: int) -> bytes:
     return b"\x5e" * size

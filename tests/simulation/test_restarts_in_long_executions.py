@@ -11,8 +11,6 @@ from aggregator.status.phases_at_risk import open_phase_metrics
 from hourglass import Context, Workflow, at_block, at_time, found, result_above, stake_weighted_median
 from hourglass.testing.fakes.journal import MemoryJournal
 
-pytestmark = pytest.mark.slow
-
 LAUNCH = {"confirmations": 2, "is_committed": True}
 
 

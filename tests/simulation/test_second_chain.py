@@ -18,7 +18,6 @@ LIED_TO = tuple(seed for seed in range(40) if choose_byzantine_aggregators(PLAN,
 """Seeds in which an aggregator lies."""
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", LIED_TO[:4])
 def test_every_result_takes_effect_there_once(seed: int) -> None:
     found = simulate(PLAN, seed)
@@ -26,7 +25,6 @@ def test_every_result_takes_effect_there_once(seed: int) -> None:
     assert found.counts.delivered_cross_chain > 0
 
 
-@pytest.mark.slow
 def test_operators_who_believed_the_aggregator_would_be_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     def believing(state: ContractState, consumers: Mapping[Any, Any], data: bytes) -> bytes:
         """`Reports`, if it did not look at the phase."""

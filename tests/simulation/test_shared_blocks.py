@@ -19,8 +19,6 @@ from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.network import memory_network
 from messages.types import Refusal
 
-pytestmark = pytest.mark.slow
-
 
 def watch(
     is_short: Callable[[int], bool],

@@ -12,8 +12,6 @@ from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 from hourglass.workflow.phases import PLANS
 
-pytestmark = pytest.mark.slow
-
 PLAN = Plan(operators=3, aggregators=2, phases=1, faults=frozenset())
 EXECUTIONS = 8
 

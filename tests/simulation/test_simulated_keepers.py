@@ -19,7 +19,6 @@ def violations() -> Iterator[str]:
     return (text for seed in SEEDS for text in simulate(FAULTLESS, seed).violations)
 
 
-@pytest.mark.slow
 def test_a_keeper_keeps_its_invariants_through_faults_a_handover_and_the_adversary() -> None:
     plan = Plan(
         operators=4, aggregators=2, phases=1, faults=ALL - {FaultKind.TICK_RACES, FaultKind.SCHEDULES}

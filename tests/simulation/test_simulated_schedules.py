@@ -12,8 +12,6 @@ from hourglass.extensions.schedules.contracts.events import LogBasedSchedules
 from hourglass.extensions.schedules.contracts.port import EventScan
 from hourglass.workflow.execution.events import PhaseCompleted
 
-pytestmark = pytest.mark.slow
-
 CALM = frozenset({FaultKind.SCHEDULES})
 BURST = 8
 

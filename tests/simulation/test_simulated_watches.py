@@ -57,7 +57,6 @@ def run_watch(
     return run_scenario(plan, SEEDS[0], script), served[0]
 
 
-@pytest.mark.slow
 def test_a_watch_keeps_its_invariants_through_faults_and_the_adversary() -> None:
     unseen = {ACTIONS_LABEL, BACKLOG_LABEL, LONG_LABEL, REJECTED_LABEL, TIMELY_LABEL}
     for seed in SEEDS[1:]:

@@ -52,8 +52,6 @@ from hourglass.devtools.simulator.simulate import (
 from hourglass.workflow.execution.events import PhaseCompleted
 from hourglass.workflow.identifiers import Digest, Round
 
-pytestmark = pytest.mark.slow
-
 SMALL = Plan(operators=4, aggregators=2, phases=4)
 BRIEF = replace(SMALL, faults=ALL - {FaultKind.TICK_RACES})
 LIGHT = replace(BRIEF, faults=BRIEF.faults - {FaultKind.SCHEDULES, FaultKind.WORKLOADS})

@@ -25,8 +25,6 @@ from hourglass.workflow.execution.events import PhaseCompleted, PhaseStarted
 from hourglass.workflow.identifiers import ExecutionId
 from messages.types import PhaseRequest
 
-pytestmark = pytest.mark.slow
-
 BLOCK_S = 12
 SEED = 1
 SLOW_S = 8

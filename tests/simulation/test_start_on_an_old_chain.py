@@ -23,8 +23,6 @@ from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution.history import History
 from hourglass.workflow.identifiers import ExecutionId, WorkflowId
 
-pytestmark = pytest.mark.slow
-
 BLOCKS, BLOCK_S = 16_000_000, 2
 DAY = 86_400 // BLOCK_S
 WEEK_S = 7 * 86_400

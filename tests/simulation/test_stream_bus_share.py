@@ -14,7 +14,6 @@ SCALE = 20
 """The divisor of both the share and the 2,000 keys of the largest stream, which saves CPU time."""
 
 
-@pytest.mark.slow
 @on_virtual_time
 async def test_all_messages_of_a_large_keyed_stream_stay_below_three_shares(
     monkeypatch: pytest.MonkeyPatch,

@@ -30,8 +30,6 @@ from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import BlockNumber, PhaseIndex
 from hourglass.workflow.streams.alarms import decode_found
 
-pytestmark = pytest.mark.slow
-
 STAKES = (40, 30, 30)
 """The first operator and either of the others are a quorum."""
 ETHER = 10**18

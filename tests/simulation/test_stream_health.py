@@ -33,8 +33,6 @@ from hourglass.reasons import Reason
 from hourglass.records.stream_health import StreamHealth, describe_problems
 from hourglass.testing.virtual_time import run_simulated
 
-pytestmark = pytest.mark.slow
-
 HOSTILE = "<img src=x>\u202e[red]"
 STALLED, ABSENT = "HourglassStreamStalled", "HourglassStreamOperatorAbsent"
 MISSES = "HourglassAgentMissesTicks"

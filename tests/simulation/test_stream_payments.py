@@ -27,8 +27,6 @@ from hourglass.testing.fakes.chain.fee_state import FeeState
 from hourglass.testing.fakes.chain.meter_rules import MeterCall
 from hourglass.testing.fakes.chain.renewal_rules import RenewalCall
 
-pytestmark = pytest.mark.slow
-
 PLAN = Plan(4, 2, 1, frozenset({FaultKind.WORKLOADS}))
 SEED = 178
 """A seed in which the creator's stream is renewed once, and no other workload runs."""

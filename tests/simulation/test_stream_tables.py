@@ -3,8 +3,6 @@
 import asyncio
 from collections import defaultdict
 
-import pytest
-
 from aggregator.streams.tables import CHECK_INTERVAL_S
 from hourglass.certificate.table_rule import TableFacts
 from hourglass.chain.calls import CancelExecution, ExecuteWorkflow
@@ -13,8 +11,6 @@ from hourglass.devtools.bench.distant_network import BLOCK_S, Distances, run_dis
 from hourglass.testing.fakes.chain.table_facts import describe_table
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.identifiers import ChainId
-
-pytestmark = pytest.mark.slow
 
 SOURCE, DESTINATION = ChainId(31_337), ChainId(8_453)
 

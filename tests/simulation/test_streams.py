@@ -15,9 +15,6 @@ from hourglass.workflow.handler.context import Context
 from hourglass.workflow.identifiers import Tick
 from hourglass.workflow.streams.latest import Latest, decode_stream_result
 
-pytestmark = pytest.mark.slow
-
-
 LENGTH_S = 160
 TICKS = LENGTH_S * 3 // 4
 EVERY_S = 17

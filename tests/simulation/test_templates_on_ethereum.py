@@ -62,8 +62,6 @@ from hourglass.workflow.identifiers import WORD_BYTES, Address, ChainId, Operato
 from hourglass.workflow.review.timing_warnings import MIN_CONFIRMATIONS, find_timing_warnings
 from hourglass.workflow.starting_event import StartingEvent, encode_event_payload
 
-pytestmark = pytest.mark.slow
-
 EXAMPLES = Path(__file__).parents[2] / "examples"
 AVS, THIEF = Address(b"\xbb" * 20), "0x" + "7e" * 20
 API_RESPONSE = {"price": 5_001, "outcome": "yes", "confidence": 0.9, "sources": ["a"]}

@@ -33,7 +33,6 @@ def test_the_oracle_catches_a_stop_without_an_honest_vote(monkeypatch: pytest.Mo
     assert any("without an honest vote" in text for text in violations)
 
 
-@pytest.mark.slow
 def test_the_oracle_catches_proof_against_an_honest_aggregator(monkeypatch: pytest.MonkeyPatch) -> None:
     """These agents mistake every proposal for a second one."""
     monkeypatch.setattr(SignedProposal, "repeats", lambda *_: False)

@@ -32,8 +32,6 @@ from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 from hourglass.workflow.starting_event import StartingEvent, encode_event_payload
 from messages.types import Attestation, Refusal
 
-pytestmark = pytest.mark.slow
-
 TRUE, FALSE = 5_000, 1
 TERMS: dict[str, Any] = {
     "operator_set": 1,

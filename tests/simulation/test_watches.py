@@ -26,8 +26,6 @@ from hourglass.testing.fakes.chain import forwarder_rules
 from hourglass.workflow.streams.actions import Action, encode_action
 from messages.types import Attestation, Refusal
 
-pytestmark = pytest.mark.slow
-
 HEALTHY, ALWAYS = ("healthy",), range(2**32)
 
 

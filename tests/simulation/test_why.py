@@ -17,8 +17,6 @@ from hourglass.testing.network import memory_network
 from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.identifiers import Address
 
-pytestmark = pytest.mark.slow
-
 NOT_YET = {
     None,
     Reason.NO_ANSWER,

@@ -2,8 +2,6 @@
 
 import asyncio
 
-import pytest
-
 from aggregator.extensions.delivery.audit.tick_record import Verdict
 from aggregator.extensions.delivery.audit.witness import Witness
 from hourglass.devtools.bench.distant_network import Distances, run_distant_network
@@ -13,7 +11,6 @@ from hourglass.testing.virtual_time import run_simulated
 HONEST, FORGED = 500_100, 540_000
 
 
-@pytest.mark.slow
 def test_stall_exposes_a_forgery_but_restart_or_bus_silence_causes_no_accusation() -> None:
     async def main() -> None:
         async with run_distant_network(Distances(), 4) as network:

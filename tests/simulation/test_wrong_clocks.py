@@ -14,8 +14,6 @@ from hourglass.workflow.execution.events import PhaseCompleted
 from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.streams.series import Series, decode_series
 
-pytestmark = pytest.mark.slow
-
 TICKS = 8
 STANDS_STILL = -1e30
 """By such a clock no time passes between two blocks."""

@@ -59,7 +59,6 @@ def checked(tmp_path: Path, source: str) -> tuple[str, int]:
     return said, code
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(180)
 def test_the_right_use_passes_and_each_wrong_one_is_rejected_where_it_is(tmp_path: Path) -> None:
     said, code = checked(tmp_path, RIGHT)

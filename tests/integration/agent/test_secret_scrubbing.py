@@ -127,7 +127,6 @@ async def test_every_wire_form_is_scrubbed_in_every_listed_encoding(host: Echoin
         await host.assert_scrubs(value, ECHOES)
 
 
-@pytest.mark.slow
 async def test_rotation_through_all_sizes_is_scrubbed(host: EchoingHost) -> None:
     for index, length in enumerate((9, 297, MAX_LENGTH, 298, 8, 65)):
         await host.assert_scrubs(random_secret(length, ALPHABETS[index % 4]), (ECHOES[0], ECHOES[5]))

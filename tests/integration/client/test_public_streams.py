@@ -213,7 +213,7 @@ async def test_stalled_subscriber_loses_its_place(monkeypatch: pytest.MonkeyPatc
         assert await seconds_of(await eventually(subscribe), 1) == [39]
 
 
-@pytest.mark.parametrize("count", [300, pytest.param(2_000, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("count", [300, 2_000])
 async def test_all_readers_get_every_value_from_one_encoding(
     count: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -358,7 +358,6 @@ async def test_closed_connections_leave_no_work_behind() -> None:
         await until(0, 0)
 
 
-@pytest.mark.slow
 async def test_clients_that_disconnect_early_do_not_delay_a_later_reader() -> None:
     async with serving(max_readers=10) as served:
         served.publish(*range(60), keys=2_000)

@@ -23,8 +23,6 @@ from hourglass.bls.reference import bn128
 from hourglass.bls.signatures import SecretKey, sign, verify
 from hourglass.errors import ConfigError, PointError
 
-pytestmark = pytest.mark.slow
-
 scalars = st.integers(1, SUBGROUP_ORDER - 1)
 digests = st.binary(min_size=32, max_size=32)
 DIGEST = bytes(range(32))

@@ -60,7 +60,6 @@ def test_exactly_the_bad_signers_are_named(size: int, data: st.DataObject) -> No
     assert find_invalid(MCL, DIGEST, entries, secrets.token_bytes) == tuple(sorted(bad))
 
 
-@pytest.mark.slow
 @settings(max_examples=60)
 @given(st.lists(st.tuples(st.sampled_from((5, -5, 9, -9, 11)), st.integers(-2, 2)), min_size=1, max_size=12))
 def test_neither_cancelling_errors_nor_cancelling_keys_change_who_is_named(

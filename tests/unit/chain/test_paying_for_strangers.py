@@ -160,7 +160,6 @@ def test_a_reorg_counts_nothing_twice(sent: list[TransactionCause], depth: int) 
     played(scenario, 100 * OFFERED)
 
 
-@pytest.mark.slow
 @given(
     st.lists(
         st.tuples(

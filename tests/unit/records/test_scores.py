@@ -112,7 +112,6 @@ def test_answering_more_or_faster_never_lowers_a_tier(in_time: int, missed: int,
 # ── Laws ──────────────────────────────────────────────────────────────────────────────────────────────
 
 
-@pytest.mark.slow
 @given(st.data())
 def test_shares_add_up_and_the_order_of_attempts_does_not_matter(data: st.DataObject) -> None:
     some = data.draw(st.lists(attempts(), min_size=1, max_size=4))

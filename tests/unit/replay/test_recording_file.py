@@ -78,7 +78,6 @@ def test_a_damaged_file_is_rejected_and_says_what_does_not_match(data: bytes, wh
     assert caught.value.reason is Reason.RECORDING_UNUSABLE
 
 
-@pytest.mark.slow
 def test_a_small_file_cannot_take_gigabytes() -> None:
     data = wrap_content(msgpack.packb([[[]] * MAX_MESSAGES] * 64))
     assert len(data) < 100_000

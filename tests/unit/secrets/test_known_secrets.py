@@ -68,7 +68,6 @@ def is_blocked(result: bytes, *inputs: bytes) -> bool:
     return False
 
 
-@pytest.mark.slow
 @given(password=passwords, prefix=st.sampled_from(["", ":", "u:", "me:"]))
 def test_a_secret_is_found_in_each_encoding_at_any_offset(password: str, prefix: str) -> None:
     KNOWN.register("password", [Secret(password)])

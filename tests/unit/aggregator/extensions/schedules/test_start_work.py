@@ -370,7 +370,6 @@ def test_paying_third_party_and_creator_schedules_are_served_in_full() -> None:
 # ── Executions that fail ──────────────────────────────────────────────────────────────────────────────
 
 
-@pytest.mark.slow
 def test_an_event_whose_execution_may_fail_is_looked_at_until_another_is_started() -> None:
     one = for_events(numbered(1))
     (event,) = events(one.schedule, 1)
