@@ -69,12 +69,16 @@ class Author:
             return health["state"] == state and (reason is None or reason in reasons)
 
         await eventually(matches, title or state, details=lambda: json.dumps(seen, indent=1))
-        if title:
-            finished = self.shell.run("status", *network)
+
+        async def matching_paragraph():
+            finished = await asyncio.to_thread(self.shell.run, "status", *network)
             assert finished.returncode == 0, finished.stderr
             paragraph = finished.stdout.split("\n\n")[0]
-            assert paragraph.splitlines()[0].endswith(": " + state.replace("_", " "))
-            print(f"\n# {title}\n{paragraph}")  # noqa: T201
+            return paragraph.splitlines()[0].endswith(": " + state.replace("_", " ")) and paragraph
+
+        if title:
+            # The nodes keep running, so a second command can meet a passing state.
+            print(f"\n# {title}\n{await eventually(matching_paragraph, title)}")  # noqa: T201
         return seen[0]
 
     @contextmanager
@@ -127,7 +131,12 @@ async def test_status_reports_each_keeper_failure_and_its_recovery(tmp_path: Pat
 
         await eventually(has_acted, "the first upkeep")
         health = await author.expect("It works", "healthy")
-        assert health["as_of"] - health["last_check"] < 30
+
+        async def has_checked_recently():
+            latest = await author.expect("", "healthy")
+            return latest["as_of"] - latest["last_check"] < 30
+
+        await eventually(has_checked_recently, "a recent check")
         assert 0.9 < sum(int(funds["wei"]) for funds in health["funds"]) / 10**18 < 1
         async with Client.from_network(author.file) as client:
             own = await client.health("service")
