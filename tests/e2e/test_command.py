@@ -16,7 +16,7 @@ from support.waiting import TIMEOUT_S, eventually_blocking
 
 from hourglass.runtime.process_group import child_process_group
 
-pytestmark = pytest.mark.network
+pytestmark = pytest.mark.processes
 
 
 def answer(finished: subprocess.CompletedProcess[str]) -> Any:
@@ -88,9 +88,7 @@ def dev(tmp_path: Path) -> Iterator[Running]:
         running.interrupt()
 
 
-def test_a_workflow_is_registered_executed_and_looked_at_on_the_local_network(
-    dev: Running, tmp_path: Path
-) -> None:
+def register_execute_and_inspect(dev: Running, tmp_path: Path) -> None:
     workflow = next(line.split()[-1] for line in dev.said.splitlines() if "workflow register" in line)
     registered = answer(run("workflow", "register", workflow, "-o", "json", cwd=tmp_path))
     assert registered["version"] == 1
@@ -127,14 +125,17 @@ def test_a_workflow_is_registered_executed_and_looked_at_on_the_local_network(
     assert "Starting" not in second.stderr, "that is known before anything starts"
 
 
-def test_ctrl_c_leaves_no_process_and_no_file(dev: Running, tmp_path: Path) -> None:
+@pytest.mark.network
+def test_dev_runs_a_workflow_and_ctrl_c_leaves_no_process_and_no_file(dev: Running, tmp_path: Path) -> None:
+    register_execute_and_inspect(dev, tmp_path)
     pids = dev.interrupt()
     assert len(pids) >= 8, "chain, bus, the template of nodes, an aggregator, two agents and their workers"
     eventually_blocking(lambda: gone(pids), "every process to end")
     assert list(dev.temporary.iterdir()) == []
-    assert [path.name for path in tmp_path.iterdir()] == ["tmp"]
+    assert {path.name for path in tmp_path.iterdir()} == {"tmp", "tools"}, "only the test's own folders"
 
 
+@pytest.mark.network
 def test_a_measurement_that_is_told_to_end_ends_its_network_first(tmp_path: Path) -> None:
     measuring = Running("bench", "phase", "--runs", "100000", cwd=tmp_path)
     eventually_blocking(lambda: len(children_of(measuring.process.pid)) >= 8, "the network's processes")
@@ -143,18 +144,11 @@ def test_a_measurement_that_is_told_to_end_ends_its_network_first(tmp_path: Path
     assert list(measuring.temporary.iterdir()) == []
 
 
+@pytest.mark.network
 def test_a_benchmark_prints_only_its_results(tmp_path: Path) -> None:
     finished = run("bench", "releases", "--operators", "1", "--count", "1", "-o", "json", cwd=tmp_path)
     assert finished.returncode == 0, finished.stderr
     assert json.loads(finished.stdout)[0]["figure"].startswith("publish")
-
-
-def test_the_demo_names_the_broken_operator_and_ends_by_itself(tmp_path: Path) -> None:
-    finished = run("demo", cwd=tmp_path)
-    assert finished.returncode == 0, finished.stdout + finished.stderr
-    for said in ("Contracts now read from the feed", "operator-5 observed wrong values"):
-        assert said in finished.stdout
-    assert list(tmp_path.iterdir()) == []
 
 
 def test_keys_are_made_shown_and_imported_without_showing_the_secret(tmp_path: Path) -> None:

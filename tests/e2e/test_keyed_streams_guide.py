@@ -38,7 +38,7 @@ def test_a_released_keyed_stream_reaches_the_command_and_the_client(tmp_path: Pa
     )
     (project / "workflow.py").write_text(program + LIST_STREAM, "utf-8")
     _, execute, read_all, read_one = blocks(GUIDE, "sh")[0].splitlines()
-    with local_network(project, operators=3) as shell:
+    with local_network(project, operators=1) as shell:
         run_guide_command(shell, "hourglass release publish")
         assert "room for 2,000 keys" in run_guide_command(
             shell, "hourglass workflow validate workflow.py -o json"

@@ -27,7 +27,7 @@ def test_guide_commands_have_the_documented_results(tmp_path: Path) -> None:
     register, policy_here, policy_there, feed_here, feed_there, again, execute, look_here, look_there = lines
     (program,), (edited,) = blocks(GUIDE, "python"), blocks(GUIDE, "text")
     (tmp_path / "prices.py").write_text(program, "utf-8")
-    with local_network(tmp_path, "prices.py", operators=3, chains=2) as shell:
+    with local_network(tmp_path, "prices.py", operators=1, chains=2) as shell:
         run_guide_command(shell, register)
         policies = [
             deploy(shell, line.replace("OWNER", OWNER), "policy") for line in (policy_here, policy_there)

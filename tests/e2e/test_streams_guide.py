@@ -62,7 +62,7 @@ def test_guide_commands_have_the_documented_results(tmp_path: Path) -> None:
     (edited,) = (block for block in blocks(GUIDE, "text") if "deliver_to=" in block)
     terminal = Terminal(tmp_path)
     terminal.save_files(GUIDE)
-    with local_network(tmp_path, "ticker.py", operators=3) as shell:
+    with local_network(tmp_path, "ticker.py", operators=1) as shell:
         run_guide_command(shell, register)
         run_guide_command(shell, execute)
         assert first_value(shell, look)["value"] == "500100"

@@ -35,11 +35,15 @@ HOURGLASS = ("env", "PATH=/usr/local/bin:/usr/bin", "hourglass")
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
-async def services(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Operator]:
+async def services() -> AsyncIterator[Operator]:
     with booted_with_checkout() as machine:
         async with operator_on(machine) as operator:
-            await asyncio.to_thread(operator.publish_numpy_release, tmp_path_factory.mktemp("numpy"))
             yield operator
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def numpy_release(services: Operator, tmp_path_factory: pytest.TempPathFactory) -> None:
+    await asyncio.to_thread(services.publish_numpy_release, tmp_path_factory.mktemp("numpy"))
 
 
 @pytest_asyncio.fixture(loop_scope="module")
@@ -69,12 +73,14 @@ def changed_agent(machine: Machine, override: str = "", code: int = 0, **changes
         restart(settings, "")
 
 
+@pytest.mark.usefixtures("numpy_release")
 async def test_release_with_numpy_signs_under_the_shipped_unit(operator: Operator) -> None:
     execution = await asyncio.to_thread(operator.run_as_author, "workflow", "execute", "matrix")
     assert execution["status"] == "COMPLETED"
     assert int(execution["result"], 16) == 2 * 3 * 7
 
 
+@pytest.mark.usefixtures("numpy_release")
 async def test_release_that_crashes_its_workers_leaves_the_agent_ready(operator: Operator) -> None:
     for _ in range(MAX_CONSECUTIVE_MISSES):
         started = await asyncio.to_thread(operator.run_as_author, "workflow", "execute", "crash", "--no-wait")
