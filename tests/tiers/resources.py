@@ -19,6 +19,7 @@ ALLOWED_BY = {
 """The marks that allow each resource."""
 PROCESS_EVENTS = frozenset(("subprocess.Popen", "os.posix_spawn", "os.fork", "os.forkpty", "os.system"))
 NETWORK_COMMAND = re.compile(r"\bhourglass(\.cli)? (dev|demo|aggregator run)( (?!--help)|$)")
+CHAIN_FIXTURES = frozenset(("shared_chain", "fixed_hour_chain", "two_chains"))
 SYSTEM_PROBES = ("ctypes.util", "platform")
 """Modules that run a program once per process, in whichever test first imports a library that calls them."""
 
@@ -69,7 +70,7 @@ def pytest_configure() -> None:
 def pytest_itemcollected(item: pytest.Item) -> None:
     # Some fixtures run a test both on the shared chain and in memory.
     is_in_memory = hasattr(item, "callspec") and "memory" in item.callspec.id.split("-")
-    if "shared_chain" in item.fixturenames and not is_in_memory:
+    if CHAIN_FIXTURES.intersection(item.fixturenames) and not is_in_memory:
         item.add_marker(pytest.mark.processes)
 
 

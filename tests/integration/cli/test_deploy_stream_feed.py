@@ -84,9 +84,9 @@ class Ticker:
 
 
 @pytest.fixture
-async def ticker(shared_chain: SharedChain, tmp_path: Path) -> AsyncIterator[Ticker]:
+async def ticker(fixed_hour_chain: SharedChain, tmp_path: Path) -> AsyncIterator[Ticker]:
     async with (
-        shared_chain.as_deployed() as (anvil, deployed),
+        fixed_hour_chain.as_deployed() as (anvil, deployed),
         open_anvil_chain(anvil, deployed) as world,
     ):
         await world.register_workflow(WorkflowDefinition("ticker", (STREAM,)))

@@ -84,9 +84,12 @@ def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 async def test_each_written_schedule_is_created_and_trusted_once(
-    shared_chain: SharedChain, tmp_path: Path
+    fixed_hour_chain: SharedChain, tmp_path: Path
 ) -> None:
-    async with shared_chain.as_deployed() as (chain, deployed), faulty_endpoint(chain.rpc_url) as provider:
+    async with (
+        fixed_hour_chain.as_deployed() as (chain, deployed),
+        faulty_endpoint(chain.rpc_url) as provider,
+    ):
         user = User(tmp_path, chain, deployed)
         await user.run_json("workflow", "register", "prices.py")
         provider.max_requests_per_s, provider.lag, provider.alternates_lag = 30, 2, True
@@ -116,9 +119,12 @@ guard.every("1m", overlap="wait")
 
 
 async def test_a_monitors_default_daily_limit_admits_a_busy_day(
-    shared_chain: SharedChain, tmp_path: Path
+    fixed_hour_chain: SharedChain, tmp_path: Path
 ) -> None:
-    async with shared_chain.as_deployed() as (chain, deployed), open_anvil_chain(chain, deployed) as world:
+    async with (
+        fixed_hour_chain.as_deployed() as (chain, deployed),
+        open_anvil_chain(chain, deployed) as world,
+    ):
         user, fee_wei = User(tmp_path, chain, deployed), 10**17
         await open_vault(evm(world), world.admin, replace(PRICES, workflow_fee=0, phase_fee=fee_wei))
         (tmp_path / "guard.py").write_text(MONITOR)
@@ -143,9 +149,12 @@ async def test_a_monitors_default_daily_limit_admits_a_busy_day(
 
 
 async def test_each_schedule_of_a_workflow_gets_its_own_default_limit(
-    shared_chain: SharedChain, tmp_path: Path
+    fixed_hour_chain: SharedChain, tmp_path: Path
 ) -> None:
-    async with shared_chain.as_deployed() as (chain, deployed), open_anvil_chain(chain, deployed) as world:
+    async with (
+        fixed_hour_chain.as_deployed() as (chain, deployed),
+        open_anvil_chain(chain, deployed) as world,
+    ):
         user, fee_wei = User(tmp_path, chain, deployed), 10**17
         await open_vault(evm(world), world.admin, replace(PRICES, workflow_fee=0, phase_fee=fee_wei))
         (tmp_path / "often.py").write_text(WORKFLOW.format(deliver_to="").replace('"1h"', '"1m"'))
@@ -157,9 +166,9 @@ async def test_each_schedule_of_a_workflow_gets_its_own_default_limit(
 
 
 async def test_consumers_reject_another_accounts_schedule_until_the_creator_trusts_it(
-    shared_chain: SharedChain, tmp_path: Path
+    fixed_hour_chain: SharedChain, tmp_path: Path
 ) -> None:
-    async with shared_chain.as_deployed() as (chain, deployed):
+    async with fixed_hour_chain.as_deployed() as (chain, deployed):
         user, payer = User(tmp_path, chain, deployed), chain.accounts[3]
         feed = await user.run_json("deploy", "price-feed", "prices.py", "--decimals", "2")
         user.write_workflow(f', deliver_to="{feed["consumer"]}"')
@@ -184,9 +193,12 @@ async def trusted(chain: DevelopmentChain, deployed: Deployment, creator: Addres
 
 
 async def test_deposits_left_in_replaced_schedules_are_named_until_they_are_withdrawn(
-    shared_chain: SharedChain, tmp_path: Path
+    fixed_hour_chain: SharedChain, tmp_path: Path
 ) -> None:
-    async with shared_chain.as_deployed() as (chain, deployed), open_anvil_chain(chain, deployed) as world:
+    async with (
+        fixed_hour_chain.as_deployed() as (chain, deployed),
+        open_anvil_chain(chain, deployed) as world,
+    ):
         machine = str(deployed.state_machine)
         for build in builds_of("Schedules")[:-1]:
             code = build.contract.encode_creation_code(machine)

@@ -1,7 +1,6 @@
 """A source and a destination chain with a real Safe on each, which are reset after each test."""
 
 import asyncio
-import time
 from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -11,6 +10,7 @@ from typing import Any
 
 from support.chain.real_safe import RealSafe
 from support.chain.shared_chain import MAX_MINED_BLOCKS, _latest_block, _revert_to_snapshot
+from support.chain.time_of_day import chains_at_fixed_hour
 
 from hourglass.bls.signatures import SecretKey
 from hourglass.chain.endpoints.http import open_rpc
@@ -60,7 +60,8 @@ class SharedTwoChains:
             await asyncio.to_thread(self.stop)
         if self._running is None:
             starting = self._stack.enter_async_context(start_two_chains())
-            self._running = await asyncio.to_thread(self._runner.run, starting)
+            with chains_at_fixed_hour():
+                self._running = await asyncio.to_thread(self._runner.run, starting)
         async with AsyncExitStack() as stack:
             safes = [await stack.enter_async_context(self._reverting(safe)) for safe in self._running.safes]
             yield TwoChains(self._running.deployed, tuple(safes), deepcopy(self._running.settings))
@@ -71,7 +72,7 @@ class SharedTwoChains:
             chain = replace(safe.chain, rpc=rpc)
             snapshot, first = await chain.request("evm_snapshot"), await _latest_block(chain)
             # Reverting to a snapshot also sets the clock back.
-            await chain.mine_at(max(int(time.time()), first.timestamp + 1))
+            await chain.mine_at(first.timestamp + 1)
             try:
                 yield replace(safe, chain=chain)
             finally:
