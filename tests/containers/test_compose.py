@@ -64,6 +64,7 @@ def completes(compose: Compose) -> bool:
     return bool(json.loads(compose("run", "--rm", "hourglass", *EXECUTE))["status"] == "COMPLETED")
 
 
+@pytest.mark.gate
 def test_compose_up_starts_a_network_that_completes_an_execution(compose: Compose) -> None:
     assert completes(compose)
 

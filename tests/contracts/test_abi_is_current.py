@@ -113,6 +113,7 @@ def _signatures(abi: list[Any], kind: str) -> list[str]:
 
 
 @pytest.mark.processes
+@pytest.mark.gate
 def test_the_committed_data_is_what_the_sources_compile_to(compiled: ModuleType) -> None:
     for name in compiled.EXPORTED:
         committed = (PACKAGE_DATA / f"{name}.json").read_text("utf-8")

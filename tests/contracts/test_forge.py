@@ -35,6 +35,7 @@ def _run(forge: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
     )
 
 
+@pytest.mark.gate
 def test_forge_passes_every_contract_test(forge_alone: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """Gas included: to accept other figures than snapshots/gas.json holds, run `forge test` and commit it."""
     run = _run(forge_alone, "test")

@@ -26,6 +26,7 @@ async def restart(*processes: NodeProcess) -> None:
             group.create_task(process.start())
 
 
+@pytest.mark.gate
 async def test_aggregator_killed_after_half_the_signatures_and_two_agents_mid_phase(
     start: Start, witness: Witnessing, workflows: Path, tmp_path: Path
 ) -> None:

@@ -180,6 +180,7 @@ async def log_in_bursts(sender: TransactionSender, emitter: Address) -> None:
         await asyncio.sleep(draw.uniform(0, 12) * PAUSE)
 
 
+@pytest.mark.gate
 async def test_each_event_starts_one_execution_and_a_forged_event_is_rejected() -> None:
     plan = NetworkPlan((OperatorPlan("operator-1", 100, (MOVED,)),), aggregators=2, pace={"turn_s": 1.0})
     async with start_local(plan) as network:

@@ -199,6 +199,7 @@ async def test_released_contract_receives_finalized_result_after_outage_of_all_a
     await two_chains.until(1_234)
 
 
+@pytest.mark.gate
 async def test_a_phase_waits_until_a_result_has_arrived_on_the_second_chain(
     two_chains: TwoChains, tmp_path: Path
 ) -> None:

@@ -103,6 +103,7 @@ async def test_values_go_on_through_crashes_and_a_contract_takes_them(
     assert "signed two different values" not in await command("why", f"0x{execution.hex()}")
 
 
+@pytest.mark.gate
 async def test_feeds_on_both_chains_keep_updating_after_leader_is_killed() -> None:
     async with running(timeout_s=600, heartbeat_s=2, block_s=None, weights=(900, 100)) as made:
         await made.execute()

@@ -95,6 +95,7 @@ async def test_release_that_crashes_its_workers_leaves_the_agent_ready(operator:
     operator.machine.run(*HOURGLASS, "health", operator.api_url)
 
 
+@pytest.mark.gate
 async def test_systemd_runs_agent_signer_and_aggregator_and_restarts_them_when_killed(
     operator: Operator,
 ) -> None:

@@ -114,6 +114,7 @@ def follow_production_guide(terminal: Terminal) -> None:
     assert "my-keeper" in terminal.run(select + monitor)
 
 
+@pytest.mark.gate
 def test_the_tutorials_keeper_acts_and_is_published(tmp_path: Path) -> None:
     """test_installed.py follows the tutorial's installation."""
     _, create, serve, inspect, test = blocks(TUTORIAL, "sh")

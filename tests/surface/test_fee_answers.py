@@ -97,6 +97,7 @@ async def run_other_commands(answers: Answers) -> None:
     await answers.run("fees withdraw")
 
 
+@pytest.mark.gate
 async def test_the_answers_of_an_earlier_vault_match_the_snapshot(market: Market) -> None:
     answers = Answers(market)
     await market.settle_stream(await market.install())
@@ -106,6 +107,7 @@ async def test_the_answers_of_an_earlier_vault_match_the_snapshot(market: Market
     answers.compare("earlier-vault")
 
 
+@pytest.mark.gate
 async def test_the_answers_of_the_at_cost_vault_match_the_snapshot(market: Market) -> None:
     answers = Answers(market)
     await market.install_at_cost()
@@ -126,6 +128,7 @@ async def test_the_answers_of_the_at_cost_vault_match_the_snapshot(market: Marke
     assert refunded["refund from"] == settling["refund from"] != running["refund from"]
 
 
+@pytest.mark.gate
 async def test_a_completed_stream_credits_its_charged_ticks_and_is_refunded_at_once(market: Market) -> None:
     await market.install_at_cost()
     world, execution = market.world, await market.start(TICKER)
@@ -141,6 +144,7 @@ async def test_a_completed_stream_credits_its_charged_ticks_and_is_refunded_at_o
     assert (bill["state"], bill["refund from"]) == ("refunded", "0 s after the execution ends")
 
 
+@pytest.mark.gate
 async def test_the_gas_of_a_deposit_excludes_the_fees_that_a_pricer_set(market: Market) -> None:
     await market.install_at_cost()
     prices = "--floor", "0.005", "--ceiling", "0.01", "--busy", "1"
@@ -155,6 +159,7 @@ async def test_the_gas_of_a_deposit_excludes_the_fees_that_a_pricer_set(market: 
     assert wei(bill["of that, set aside for gas"]) == wei(bill["locked at the start"]) - fees_wei - spent_wei
 
 
+@pytest.mark.gate
 def test_each_key_that_the_analysis_finds_in_a_fees_command_is_in_a_real_answer() -> None:
     found = {
         key.removeprefix("hourglass ") for key in read_snapshot()["json"] if key.startswith("hourglass fees ")

@@ -8,6 +8,7 @@ from surface.entries import breaks, collect, read_snapshot, write_snapshot
 
 
 @pytest.mark.processes
+@pytest.mark.gate
 def test_public_surface_matches_the_snapshot() -> None:
     recorded, current = read_snapshot(), collect()
     assert recorded.keys() == current.keys()
