@@ -229,7 +229,9 @@ class World:
             structlog.configure(**before)
 
 
-def run_world(template, script, seconds, seed=0, table_age_s=2 * HOUR, trace=None, operators=OPERATORS) -> oracle.Verdict:
+def run_world(
+    template, script, seconds, seed=0, table_age_s=2 * HOUR, trace=None, operators=OPERATORS
+) -> oracle.Verdict:
     """Launch a template, run `script(world)` beside it, and judge the first `seconds`."""
 
     async def main():
