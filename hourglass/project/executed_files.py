@@ -32,6 +32,12 @@ class _ExecutedModule:
     change makes the cached module outdated.
     """
 
+    def use(self) -> ModuleType:
+        """Return the module, and record its lookups as if it had run again."""
+        requested_contracts.update(self.contracts)
+        requested_abi_files.update(self.abi_files)
+        return self.module
+
 
 class UncachedLoader(SourceFileLoader):
     """Compiles a file without its `.pyc`, which misses an edit that keeps the size and the second of modification.
@@ -64,15 +70,17 @@ class ExecutedFiles:
 
     def get_cached_module(self, path: Path) -> ModuleType | None:
         """Return the module of this resolved path, or None if the file has to be executed."""
+        executed = self._find_current(path)
+        return None if executed is None else executed.use()
+
+    def _find_current(self, path: Path) -> _ExecutedModule | None:
         executed = self._files.get(path)
         if executed is None or (
             self.expires
             and executed.inputs != _snapshot_module_inputs(path, executed.contracts, executed.abi_files)
         ):
             return None
-        requested_contracts.update(executed.contracts)
-        requested_abi_files.update(executed.abi_files)
-        return executed.module
+        return executed
 
     @contextmanager
     def emptied(self) -> Iterator[None]:
@@ -126,8 +134,9 @@ class ExecutedFiles:
             return None
         if (spec := PathFinder.find_spec(name, path)) is None or spec.origin is None:
             return None
-        if may_be_cached and (module := self.get_cached_module(Path(spec.origin).resolve())):
-            return ModuleSpec(name, _AliasLoader(module), origin=module.__file__)
+        # Only the loader uses the module, because a caller may merely ask whether the name is taken.
+        if may_be_cached and (executed := self._find_current(Path(spec.origin).resolve())):
+            return ModuleSpec(name, _AliasLoader(executed), origin=executed.module.__file__)
         return self.from_source(spec)
 
     def from_source(self, spec: ModuleSpec | None) -> ModuleSpec | None:
@@ -144,11 +153,11 @@ class ExecutedFiles:
 
 @dataclass(frozen=True)
 class _AliasLoader(Loader):
-    module: ModuleType
+    executed: _ExecutedModule
 
     def exec_module(self, module: ModuleType) -> None:
         # An import returns whatever `sys.modules` holds afterwards.
-        sys.modules[module.__name__] = self.module
+        sys.modules[module.__name__] = self.executed.use()
 
 
 def _snapshot_module_inputs(
