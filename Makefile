@@ -144,6 +144,7 @@ clean: ## Remove the installed tools and environments
 	@$(INSTALL) --no-build-isolation --require-hashes -r requirements/run.txt
 	@$(INSTALL) --no-build-isolation --require-hashes -r requirements/client.txt
 	@$(INSTALL) --no-deps --no-build-isolation -e .
+	@$(BIN)/python -m compileall -q -j 0 -x /templates/ hourglass agent aggregator messages
 	@touch $@
 
 .setup/dev: .setup/run requirements/dev.txt

@@ -20,7 +20,7 @@ NOISE = 1.1
 """A run may exceed a budget by this factor. The plan itself may not."""
 NEW_TESTS_S = 200
 """The part of the gate that the plan leaves free for new tests, while the shares have room."""
-QUICK_TESTS_S = 110
+QUICK_TESTS_S = 85
 """The part of `make test` that the plan fills with tests. Collection takes most of the rest."""
 
 
