@@ -49,7 +49,7 @@ except ValueError:
 
 
 @pytest.fixture(autouse=True)
-def _known(_clear_known_secrets: None) -> None:
+def _known(_isolate_test: None) -> None:
     KNOWN.register("password", [Secret(SECRET)])
 
 
