@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from tiers import Tier, plan, rotation
+from tiers.costs import Record
 from tiers.plan import GATE, Entry
 
 pytestmark = pytest.mark.processes
@@ -104,6 +105,8 @@ def test_a_run_has_the_quick_tests_the_new_test_and_the_chosen_share(tmp_path, s
     done = run(tmp_path, "tiers", share)
     assert done.returncode == 0, done.stdout + done.stderr
     assert ran(tmp_path) == sorted(["plain", "smoke", "process", *rotating])
+    cpu_s = Record.load(tmp_path / "build" / "tiers" / "integration.json").tests[f"{SAMPLE}::test_process"]
+    assert 0.25 < cpu_s < 0.55, "a child's CPU time counts, but not that of the session's set-up"
 
 
 def test_a_run_fails_if_a_test_was_left_out_or_another_share_is_over_budget(tmp_path):
@@ -119,12 +122,8 @@ def test_a_run_refuses_a_guarantee_without_a_test_in_the_gate_until_the_plan_mov
     write_suite(tmp_path, SUITE, {NETWORK: Entry(2, plan.GATE_S - 1, 1)}, "Safe (`test_network`).")
     done = run(tmp_path, "tiers", "2")
     assert (done.returncode, done.stdout.splitlines()[-1][-22:]) == (1, "Safe (`test_network`).")
-    assert run(tmp_path, "pytest", "-k", "process", "--record=build/tiers/integration.json").returncode == 0
-    run(tmp_path, "tiers", "plan")
-    placed = plan.read(tmp_path)
-    assert placed[NETWORK].share == GATE
-    cpu_s = placed[Tier.INTEGRATION, f"{SAMPLE}::test_process"].cpu_s
-    assert 0.25 < cpu_s < 0.55, "a child's CPU time counts, but not that of the session's set-up"
+    assert run(tmp_path, "tiers", "plan").returncode == 0
+    assert plan.read(tmp_path)[NETWORK].share == GATE
 
 
 @pytest.mark.parametrize(

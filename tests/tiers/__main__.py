@@ -115,11 +115,11 @@ def run(chosen: Collection[int]) -> list[str]:
 def judge_costs(cases: Sequence[Case], listed: plan.Plan) -> list[str]:
     """Print the costs of the latest runs and the tests that added most, and return the problems."""
     measured, shares = measure(cases), plan.shares_of(cases, listed)
-    costs, slowness = plan.current_costs(listed, measured), plan.slowness(listed, measured)
+    costs, slowness = plan.current_costs(listed, measured), plan.slowness(listed, measured) or 1
     say(
         f"\nThis machine needs {slowness:.2f} times the reference machine's CPU time. On the reference machine:"
     )
-    parts = {"make test": (sessions.record_of(Tier.QUICK).cpu_s / slowness, plan.QUICK_S)}
+    parts = {"make test": (sum(sessions.record_of(Tier.QUICK).tests.values()) / slowness, plan.QUICK_S)}
     problems = check_budgets(parts | parts_of(shares, costs), plan.NOISE, "Run `make plan`.")
     if problems:
         growth = Counter(

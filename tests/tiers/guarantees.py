@@ -15,7 +15,7 @@ SOLIDITY_TEST = re.compile(r"\bfunction\s+((?:test|testFuzz|invariant)_\w+)\s*\(
 def guarantees(page: str) -> Iterator[str]:
     """Yield the rows of each table that has a `Tests` column, and each paragraph that cites a test."""
     for block in page.split("\n\n"):
-        header, *rows = block.strip().splitlines()
+        header, *rows = block.strip().split("\n")
         if not header.startswith("|"):
             if CITED.search(block):
                 yield block

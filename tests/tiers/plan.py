@@ -14,14 +14,14 @@ FILE = Path("tests", "tiers", "plan.txt")
 HEADER = "# Written by `make plan`: share (0 is the gate), tier, CPU seconds, cases, name\n"
 GATE, SHARES = 0, (1, 2, 3, 4)
 
-QUICK_S, GATE_S, SHARE_S = 230, 1_500, 950
+QUICK_S, GATE_S, SHARE_S = 100, 1_500, 950
 """The budgets. They follow from the minutes that `docs/tested.md` promises, so never raise them to fit a test."""
 NOISE = 1.1
 """A run may exceed a budget by this factor. The plan itself may not."""
 NEW_TESTS_S = 200
 """The part of the gate that the plan leaves free for new tests, while the shares have room."""
 QUICK_TESTS_S = 85
-"""The part of `make test` that the plan fills with tests. Collection takes most of the rest."""
+"""The part of `make test` that the plan fills. Collecting the tests costs as much again, and has no budget."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,8 +66,8 @@ def shares_of(cases: Sequence[Case], plan: Plan) -> dict[Unit, int]:
     }
 
 
-def slowness(plan: Plan, measured: Costs) -> float:
-    """Return this machine's CPU seconds for one of the reference machine, from the tests that both have run."""
+def slowness(plan: Plan, measured: Costs) -> float | None:
+    """Return this machine's CPU seconds for one of the reference machine, or None if no listed test has run."""
     ratios = sorted(
         (measured[unit] / entry.cpu_s, entry.cpu_s)
         for unit, entry in plan.items()
@@ -78,16 +78,18 @@ def slowness(plan: Plan, measured: Costs) -> float:
     for ratio, weight in ratios:
         if (remaining := remaining - weight) <= 0:
             return ratio
-    return 1.0
+    return None
 
 
 def current_costs(plan: Plan, measured: Costs) -> dict[Unit, float]:
     """Return the listed costs, and the measured cost of each unit that is new or has clearly changed."""
     costs, factor = {unit: entry.cpu_s for unit, entry in plan.items()}, slowness(plan, measured)
+    if factor is None and any(costs.values()):
+        return costs
     for unit, cpu_s in measured.items():
-        # Containers are charged for their duration, which hardly depends on the machine.
-        scaled = cpu_s if unit[0] == Tier.CONTAINERS else cpu_s / factor
-        if unit not in costs or not costs[unit] / 1.3 <= scaled <= costs[unit] * 1.3:
+        # Containers are charged for their duration, which varies more than CPU time, and with the machine's load.
+        scaled, band = (cpu_s, 2) if unit[0] == Tier.CONTAINERS else (cpu_s / (factor or 1), 1.3)
+        if unit not in costs or not costs[unit] / band <= scaled <= costs[unit] * band:
             costs[unit] = scaled
     return costs
 

@@ -11,6 +11,16 @@ MAX_COMMITS = 150
 
 
 def due_share(root: Path) -> int:
+    return SHARES[(_read_turn(root) - 1) % len(SHARES)]
+
+
+def advance(root: Path) -> int:
+    """Make the next share due, and return it."""
+    (root / FILE).write_text(f"{_read_turn(root) + 1}\n", "utf-8")
+    return due_share(root)
+
+
+def _read_turn(root: Path) -> int:
     def git(*arguments: str) -> str:
         return subprocess.run(
             ["git", *arguments], cwd=root, capture_output=True, text=True, check=True
@@ -19,15 +29,4 @@ def due_share(root: Path) -> int:
     is_committed = not git("status", "--porcelain", "--", str(FILE))
     chosen_in = git("log", "-1", "--format=%H", "--", str(FILE)) if is_committed else "HEAD"
     later_commits = int(git("rev-list", "--count", f"{chosen_in}..HEAD"))
-    return _after(int((root / FILE).read_text("utf-8")), later_commits // MAX_COMMITS)
-
-
-def advance(root: Path) -> int:
-    """Make the next share due, and return it."""
-    share = _after(due_share(root), 1)
-    (root / FILE).write_text(f"{share}\n", "utf-8")
-    return share
-
-
-def _after(share: int, steps: int) -> int:
-    return SHARES[(SHARES.index(share) + steps) % len(SHARES)]
+    return int((root / FILE).read_text("utf-8")) + later_commits // MAX_COMMITS

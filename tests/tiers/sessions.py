@@ -14,7 +14,7 @@ from tiers.costs import Record
 RECORDS = Path("build", "tiers")
 PYTEST = (sys.executable, "-m", "pytest")
 CONTAINERS = (sys.executable, "-m", "containers")
-CORES = os.cpu_count() or 1
+CORES = len(os.sched_getaffinity(0))
 
 
 def record_of(name: str) -> Record:

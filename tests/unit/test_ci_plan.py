@@ -95,6 +95,11 @@ def test_only_real_growth_counts_whatever_the_machine(slowness):
     assert plan.current_costs(listed, on_this_machine) == pytest.approx(costs | changed)
 
 
+def test_measurements_without_a_listed_test_change_no_cost():
+    listed = {case("a.py::old").unit: Entry(GATE, 5, 1)}
+    assert plan.current_costs(listed, {case("a.py::new").unit: 9}) == dict.fromkeys(listed, 5)
+
+
 def test_a_guarantee_needs_a_python_test_unless_foundry_tests_it(tmp_path):
     rows = ["| Safe. | `test_a`, `test_soaked` |", "| Live. | `test_soaked` |", "| Cheap. | |"]
     page = [
