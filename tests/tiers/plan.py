@@ -14,8 +14,8 @@ FILE = Path("tests", "tiers", "plan.txt")
 HEADER = "# Written by `make plan`: share (0 is the gate), tier, CPU seconds, cases, name\n"
 GATE, SHARES = 0, (1, 2, 3, 4)
 
-QUICK_S, GATE_S, SHARE_S = 100, 1_500, 950
-"""The budgets. They follow from the minutes that `docs/tested.md` promises, so never raise them to fit a test."""
+QUICK_S, GATE_S, SHARE_S = 100, 1_350, 1_480
+"""The budgets. The gate and one share fill the 35 minutes of `.ci/run`, so never raise them to fit a test."""
 NOISE = 1.1
 """A run may exceed a budget by this factor. The plan itself may not."""
 NEW_TESTS_S = 200
