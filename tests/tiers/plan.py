@@ -20,7 +20,7 @@ NOISE = 1.1
 """A run may exceed a budget by this factor. The plan itself may not."""
 NEW_TESTS_S = 200
 """The part of the gate that the plan leaves free for new tests, while the shares have room."""
-QUICK_TESTS_S = 85
+QUICK_TESTS_S = 66
 """The part of `make test` that the plan fills. Collecting the tests costs as much again, and has no budget."""
 
 
