@@ -1,4 +1,4 @@
-"""What an extension can add to the console."""
+"""The pages and sections that an extension can add to the console."""
 
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
