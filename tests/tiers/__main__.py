@@ -14,17 +14,13 @@ from pathlib import Path
 from tiers import Case, Tier, Unit, plan, rotation, sessions
 from tiers.guarantees import cheapest_cover, cited_units
 from tiers.plan import GATE, SHARES
+from tiers.sessions import say
 
 ROOT = Path.cwd()
 MAX_RETRIES = 3
 """More failed tests than this point to the change, and not to chance."""
 LISTED = 10
 TESTS_FAILED = 1
-
-
-def say(*lines: str) -> None:
-    sys.stdout.writelines(f"{line}\n" for line in lines)
-    sys.stdout.flush()
 
 
 def measure(cases: Iterable[Case]) -> dict[Unit, float]:

@@ -4,8 +4,8 @@ import json
 import os
 import subprocess
 import sys
-from collections.abc import Mapping, Sequence
-from contextlib import ExitStack
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from tiers import Case, Tier
@@ -15,6 +15,11 @@ RECORDS = Path("build", "tiers")
 PYTEST = (sys.executable, "-m", "pytest")
 CONTAINERS = (sys.executable, "-m", "containers")
 CORES = len(os.sched_getaffinity(0))
+
+
+def say(*lines: str) -> None:
+    sys.stdout.writelines(f"{line}\n" for line in lines)
+    sys.stdout.flush()
 
 
 def record_of(name: str) -> Record:
@@ -52,36 +57,37 @@ def run_alone(tests: Sequence[str]) -> bool:
 def run_tiers(due: Mapping[Tier, Sequence[str]]) -> dict[Tier, int]:
     """Run each tier's tests, and return pytest's exit codes. A failure in one tier does not stop the others.
 
-    A live network uses a fifth of a core even while it is idle, so work that delays it adds to the total. Only work
-    without real-time deadlines runs beside live networks, at a low priority.
+    Live networks mostly wait, so other work runs beside them. A network uses a fifth of a core even while it is idle,
+    so work that delays it adds to the total. The slow tier has a low priority for that reason. Containers need no such
+    help, because the kernel gives their control group a share of its own.
     """
-    codes, log = dict[Tier, int](), RECORDS / "slow.log"
+    codes = dict[Tier, int]()
 
-    def run(tier: Tier, program: Sequence[str], workers: int) -> None:
+    def run(tier: Tier, workers: int) -> None:
         if due[tier]:
-            sys.stdout.write(f"── {tier}: {len(due[tier]):,} tests\n")
-            sys.stdout.flush()
-            codes[tier] = subprocess.run(
-                [*program, *_arguments(tier, due[tier], workers)], check=False
-            ).returncode
+            say(f"── {tier}: {len(due[tier]):,} tests")
+            command = [*PYTEST, *_arguments(tier, due[tier], workers)]
+            codes[tier] = subprocess.run(command, check=False).returncode
 
-    with ExitStack() as stack:
-        if due[Tier.SLOW]:
-            sys.stdout.write(
-                f"── slow: {len(due[Tier.SLOW]):,} tests in the background, with progress in {log}\n"
-            )
-            slow = subprocess.Popen(
-                ["nice", *PYTEST, *_arguments(Tier.SLOW, due[Tier.SLOW], CORES)],
-                env=os.environ | {"PATIENCE": "10"},
-                stdout=stack.enter_context(log.open("w")),
-                stderr=subprocess.STDOUT,
-            )
-            stack.enter_context(slow)
-        run(Tier.NETWORK, PYTEST, CORES)
-        run(Tier.CONTAINERS, CONTAINERS, CORES)
-    if due[Tier.SLOW]:
-        codes[Tier.SLOW] = slow.returncode
-        sys.stdout.write(log.read_text("utf-8"))
-    # One more worker keeps the cores busy while a test waits for a server or the disk.
-    run(Tier.INTEGRATION, PYTEST, CORES + 1)
+    @contextmanager
+    def in_background(tier: Tier, program: Sequence[str], workers: int, **variables: str) -> Iterator[None]:
+        if not due[tier]:
+            yield
+            return
+        log, command = RECORDS / f"{tier}.log", [*program, *_arguments(tier, due[tier], workers)]
+        say(f"── {tier}: {len(due[tier]):,} tests in the background, with progress in {log}")
+        with (
+            log.open("w") as output,
+            subprocess.Popen(command, env=os.environ | variables, stdout=output, stderr=output) as session,
+        ):
+            yield
+        codes[tier] = session.returncode
+        say(f"── {tier}:", log.read_text("utf-8"))
+
+    with ExitStack() as until_the_end:
+        with in_background(Tier.SLOW, ("nice", *PYTEST), CORES, PATIENCE="10"):
+            run(Tier.NETWORK, CORES)
+            until_the_end.enter_context(in_background(Tier.CONTAINERS, CONTAINERS, max(1, CORES // 2)))
+        # One more worker keeps the cores busy while a test waits for a server or the disk.
+        run(Tier.INTEGRATION, CORES + 1)
     return codes
