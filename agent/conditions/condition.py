@@ -24,7 +24,7 @@ from agent.rules.signing_times import dated_parts, earliest_condition_time
 from hourglass.certificate.digests import approval_digest
 from hourglass.chain.executions.approvals import explain_prefixed_approval, verified_approvals
 from hourglass.chain.port import Chain, ChainLog
-from hourglass.chain.reading.handler_reads import to_seen_event
+from hourglass.chain.reading.handler_values import to_seen_event
 from hourglass.errors import ChainError, DefinitionError
 from hourglass.reasons import Reason
 from hourglass.workflow.conditions.trigger_conditions import Condition, DynamicCondition, alarm_phases_in

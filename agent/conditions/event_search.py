@@ -10,7 +10,7 @@ from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.block_time import SETTLED_SPAN
 from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.chain.port import Chain, ChainLog
-from hourglass.chain.reading.handler_reads import to_seen_event
+from hourglass.chain.reading.handler_values import to_seen_event
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason

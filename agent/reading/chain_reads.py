@@ -25,7 +25,7 @@ from hourglass.chain.encoding.call_batches import CallOutcome
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.chain.endpoints.provider_errors import RESPONSE_TOO_LONG
 from hourglass.chain.port import Block, ChainLog
-from hourglass.chain.reading.handler_reads import to_seen_event
+from hourglass.chain.reading.handler_values import to_seen_event
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.encoding.abi_signatures import describe_revert

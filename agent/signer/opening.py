@@ -9,7 +9,6 @@ from pathlib import Path
 from agent.config import AgentConfig, SignerConfig
 from agent.journal.local_time import read_uptime
 from agent.journal.sqlite import Journal
-from agent.signer.client import RemoteSigner
 from agent.signer.key_lock import lock_keys
 from agent.signer.keys import open_keys
 from agent.signer.port import OperatorSigner
@@ -26,6 +25,8 @@ async def open_signer(config: AgentConfig, backend: Backend) -> AsyncIterator[Op
     Raises ConfigError and SignerError as `open_local_signer` and `RemoteSigner.open` do.
     """
     if config.signer is not None:
+        from agent.signer.client import RemoteSigner
+
         opening = RemoteSigner.open(config.signer, config.committed_to_judge)
         remote = await asyncio.to_thread(opening.__enter__)
         try:

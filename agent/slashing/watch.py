@@ -25,7 +25,6 @@ from agent.slashing.notices import (
 from hourglass.chain.block_time import BlockSpan, measure_block_time_s
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.contracts.operator_keys import open_operator_keys
 from hourglass.chain.contracts.slashing import (
     OPERATOR_SLASHED,
     SEARCH_SPAN,
@@ -64,6 +63,8 @@ async def watch_slashing(
             if watch is None and not await source.uses_eigenlayer():
                 notices.publish(UNKNOWN, key, {})
                 return
+            from hourglass.chain.contracts.operator_keys import open_operator_keys
+
             async with open_operator_keys(config, operator, key) as stake:
                 stake.chain.max_lag = config.max_lag
                 watch = watch or SetWatch(stake.manager, key, operator, notices)

@@ -15,7 +15,6 @@ from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.encoding.log_filters import Emitters, TopicFilter
 from hourglass.workflow.execution.events import LoggedEvent
 from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
-from hourglass.workflow.handler.chain_reads import Transaction
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
     Address,
@@ -41,6 +40,7 @@ if TYPE_CHECKING:
     from hourglass.chain.encoding.call_batches import CallOutcome
     from hourglass.chain.endpoints.new_blocks import HeadNotifier
     from hourglass.chain.transactions.plan import TransactionPlan
+    from hourglass.workflow.handler.chain_reads import Transaction
 
 
 @dataclass(frozen=True, slots=True)
@@ -171,7 +171,7 @@ class ChainState(Protocol):
         """Return the value of a storage slot at exactly this block."""
         ...
 
-    async def mined_transaction(self, tx_hash: TxHash) -> Transaction | None:
+    async def mined_transaction(self, tx_hash: TxHash) -> "Transaction | None":
         """Return a transaction with its outcome, or None if the endpoint does not know it as mined."""
         ...
 

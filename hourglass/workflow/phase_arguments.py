@@ -14,7 +14,6 @@ from hourglass.common.amounts import parse_with_unit
 from hourglass.errors import DefinitionError
 from hourglass.workflow.definition import MAX_CONFIRMATIONS, MAX_CONSUMER_GAS, Consumer
 from hourglass.workflow.durations import parse_duration
-from hourglass.workflow.encoding.calls import chain_of
 from hourglass.workflow.identifiers import Address, BasisPoints, to_address
 
 PERCENT = re.compile(r"\s*(\d+(?:\.\d+)?)\s*%\s*")
@@ -102,6 +101,9 @@ def parse_address(value: object, where: str, label: str) -> Address:
 
 
 def _parse_account(value: object, chain_id: int | None, where: str, label: str) -> tuple[Address, int | None]:
+    # Reading a settings file needs this module's thresholds, but no contract calls.
+    from hourglass.workflow.encoding.calls import chain_of
+
     try:
         return to_address(value), chain_of(value, chain_id)
     except ValueError as error:

@@ -10,7 +10,6 @@ from importlib import resources
 from typing import Any
 
 from hourglass.chain.encoding.codec import SELECTOR_BYTES, Contract
-from hourglass.workflow.encoding.abi_signatures import parse_function_signature
 
 Parameter = dict[str, Any]
 """A parameter as in an ABI: its name and type, and the components of a struct."""
@@ -42,6 +41,8 @@ def decode_bundled_error(data: bytes) -> tuple[str, tuple[Any, ...]] | None:
     """Decode revert data into an error name and fields. Returns None unless Solidity or a bundled contract has it."""
     abi = []
     if signature := _look_up("errors", data[:SELECTOR_BYTES]):
+        from hourglass.workflow.encoding.abi_signatures import parse_function_signature
+
         known = parse_function_signature(signature).declaration
         abi.append(
             {"type": "error", "name": known.name, "inputs": [{"type": each.type} for each in known.inputs]}

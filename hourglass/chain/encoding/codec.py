@@ -12,7 +12,6 @@ from typing import Any
 
 from hourglass.common.keccak import keccak
 from hourglass.workflow.encoding.abi import WORD, decode_leniently, encode
-from hourglass.workflow.encoding.abi_signatures import parse_function_signature
 
 SELECTOR_BYTES = 4
 PANIC_SELECTOR = bytes.fromhex("4e487b71")
@@ -201,6 +200,8 @@ def canonical_type(entry: dict[str, Any]) -> str:
 
 def declare_functions(*signatures: str) -> Contract:
     """Return the ABI of a contract that is not bundled, from signatures such as "balanceOf(address)(uint256)"."""
+    from hourglass.workflow.encoding.abi_signatures import parse_function_signature
+
     abi = [
         {
             "type": "function",

@@ -3,9 +3,9 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from math import inf
-from typing import Any
+from typing import TYPE_CHECKING
 
-from hourglass.chain.encoding import call_batches, decoding
+from hourglass.chain.encoding import call_batches
 from hourglass.chain.encoding.call_batches import CallOutcome
 from hourglass.chain.encoding.view_batches import ViewCall
 from hourglass.chain.endpoints.provider_errors import is_missing_block_error
@@ -13,7 +13,7 @@ from hourglass.chain.endpoints.rpc import RpcRefusedError, isolated
 from hourglass.chain.endpoints.shared_reads import gather_or_cancel
 from hourglass.chain.gas_limits import GAS_CAP, MAX_SIMULATION_GAS
 from hourglass.chain.loop_time import loop_time
-from hourglass.chain.port import Block, ChainLog
+from hourglass.chain.port import Block
 from hourglass.chain.reading.view_calls import (
     ContractCalls,
     block_hash_param,
@@ -22,8 +22,10 @@ from hourglass.chain.reading.view_calls import (
 )
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.workflow.handler.chain_reads import SeenEvent, Transaction
-from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, TxHash
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, TxHash
+
+if TYPE_CHECKING:
+    from hourglass.workflow.handler.chain_reads import Transaction
 
 LOW_GAS_MEMORY_S = 600
 """How long batches ask for only `GAS_CAP` after the endpoint has failed on more."""
@@ -114,33 +116,13 @@ class HandlerReads:
             parse_hex_quantity, "eth_getTransactionCount", str(account), at
         )
 
-    async def mined_transaction(self, tx_hash: TxHash) -> Transaction | None:
+    async def mined_transaction(self, tx_hash: TxHash) -> "Transaction | None":
         """Return a transaction with the outcome from its receipt, or None if the endpoint lacks either."""
+        from hourglass.chain.reading.handler_values import decode_transaction  # few commands need it
+
         calls = replace(self.calls, rpc=isolated(self.calls.rpc))
         found = await gather_or_cancel(
             calls.request(method, "0x" + tx_hash.hex())
             for method in ("eth_getTransactionByHash", "eth_getTransactionReceipt")
         )
-        return None if None in found else self.calls.decode(_decode_transaction, found)
-
-
-def to_seen_event(log: ChainLog) -> SeenEvent:
-    """Convert a chain log to the event type that handlers receive."""
-    return SeenEvent(log.emitter, log.topics, log.data, log.block, log.log_index, log.tx_hash)
-
-
-def _decode_transaction(found: list[Any]) -> Transaction:
-    sent, receipt = found
-    return Transaction(
-        hash=parse_hex_bytes(receipt["transactionHash"]),
-        sender=Address.parse(receipt["from"]),
-        to=Address.parse(sent["to"]) if sent.get("to") else None,
-        value=parse_hex_quantity(sent["value"]),
-        data=parse_hex_bytes(sent["input"]),
-        block=BlockNumber(parse_hex_quantity(receipt["blockNumber"])),
-        block_hash=parse_hex_bytes(receipt["blockHash"]),
-        succeeded=parse_hex_quantity(receipt["status"]) == 1,
-        gas_used=parse_hex_quantity(receipt["gasUsed"]),
-        gas_price=parse_hex_quantity(receipt.get("effectiveGasPrice", "0x0")),
-        events=tuple(map(to_seen_event, decoding.decode_chain_logs(receipt["logs"]))),
-    )
+        return None if None in found else self.calls.decode(decode_transaction, found)

@@ -10,7 +10,6 @@ from hourglass.chain.reverts.eigenlayer_errors import SIGNATURES
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
 from hourglass.project.contract_addresses import PROJECT, project_folder
-from hourglass.workflow.encoding.abi_signatures import parse_function_signature
 
 
 def decode_external_error(data: bytes) -> tuple[str, tuple[Any, ...]]:
@@ -22,6 +21,8 @@ def decode_external_error(data: bytes) -> tuple[str, tuple[Any, ...]]:
     signature = _eigenlayer_errors().get(data[:SELECTOR_BYTES])
     if signature is None:
         return "", ()
+    from hourglass.workflow.encoding.abi_signatures import parse_function_signature
+
     known = parse_function_signature(signature)
     try:
         return known.signature.partition("(")[0], known.decode_arguments(data)

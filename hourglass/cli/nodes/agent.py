@@ -6,7 +6,7 @@ from pathlib import Path
 import typer
 
 from agent.bus_identity import resolve_bus_config
-from agent.conditions.remote_deliveries import WatchedChains
+from agent.conditions.remote_deliveries import DestinationChain, WatchedChains
 from agent.config import AgentConfig
 from agent.handlers import Handlers
 from agent.journal.block_log import BlockLog, block_log_of
@@ -35,7 +35,6 @@ from hourglass.cli.nodes import agent_releases
 from hourglass.cli.nodes.node_start import prepare_node
 from hourglass.cli.nodes.release_settings import SettingsFile
 from hourglass.extensions.delivery.contracts.client import open_deliveries
-from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.extensions.schedules.contracts.client import open_schedules
 from hourglass.workflow.identifiers import ChainId
 
@@ -82,13 +81,7 @@ async def _run(path: Path | None, stop: ShutdownRequest) -> None:
         deliveries = await open_deliveries(chain, config.chain)
         schedules = await open_schedules(chain, config.chain)
         initiators = EvmInitiators(chain, deliveries, schedules) if deliveries or schedules else None
-        remotes = {
-            ChainId(destination.chain_id): await stack.enter_async_context(
-                open_remote_deliveries(destination.to_chain_config())
-            )
-            for destination in destinations_of(config.chains)
-        }
-
+        remotes = await _open_destinations(config, stack)
         others = connect_other_chains(config.chains, stack)
 
         def ready(node: AgentNode) -> None:
@@ -117,6 +110,19 @@ async def _run(path: Path | None, stop: ShutdownRequest) -> None:
             _open_block_log(config),
         )
         await run_agent(config, connections, ready, stop.requested)
+
+
+async def _open_destinations(config: AgentConfig, stack: AsyncExitStack) -> dict[ChainId, DestinationChain]:
+    if not (destinations := destinations_of(config.chains)):
+        return {}
+    from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
+
+    return {
+        ChainId(destination.chain_id): await stack.enter_async_context(
+            open_remote_deliveries(destination.to_chain_config())
+        )
+        for destination in destinations
+    }
 
 
 def _open_block_log(config: AgentConfig) -> BlockLog:

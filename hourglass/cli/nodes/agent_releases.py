@@ -31,7 +31,6 @@ from hourglass.cli.nodes.remote_releases import RemoteAgent
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ConfigError, HourglassError
 from hourglass.releases.bundle import Bundle, parse_digest
-from hourglass.releases.diff import diff_bundles
 from hourglass.releases.text import escaped
 from hourglass.settings.loading import load_node_settings
 from hourglass.settings.usage_errors import invalid_config_error
@@ -93,6 +92,8 @@ async def review(
 
     Nothing is installed or executed.
     """
+    from hourglass.releases.diff import diff_bundles
+
     release: ReleaseReport
     if url is None:
         release, old, new = await _compare(_load(config), digest, creator)
@@ -119,6 +120,8 @@ async def approve(
 
     A running agent installs the release within `releases.poll_interval_s`.
     """
+    from hourglass.releases.diff import diff_bundles
+
     parse_digest(digest)  # An author can make two bundles share a short prefix.
     release, old, new = await _compare(_load(config), digest, creator)
     if (listing := release.creator.listings.get(new.digest)) is not None and listing.is_rejection:

@@ -35,6 +35,8 @@ OF_ATTEMPTS = frozenset(
         "hourglass.records.timeline",
         "hourglass.workflow.authoring.workflow",
         "hourglass.workflow.authoring.triggers",
+        "hourglass.workflow.encoding.abi_signatures",
+        "hourglass.workflow.handler.chain_reads",
         "messages",
     }
 )
@@ -61,11 +63,19 @@ OF_OPTIONAL_FEATURES = frozenset(
     }
 )
 """The modules that a node imports only if its settings or a console request need them."""
+OF_SOME_AGENTS = frozenset(
+    {
+        "agent.signer.client",
+        "hourglass.extensions.delivery.contracts.remote_deliveries",
+        "hourglass.releases.diff",
+    }
+)
 ON_CRITICAL_PATH = frozenset(
     {
         "hourglass.workflow.conditions.approval_encoding",
         "hourglass.workflow.conditions.trigger_conditions",
         "hourglass.workflow.conditions.trigger_encoding",
+        "hourglass.workflow.encoding.abi_signatures",
     }
 )
 """The modules that the chain client imports lazily. A node must load them before it handles a phase."""
@@ -119,7 +129,8 @@ async def test_a_command_that_reads_loads_no_more_than_it_needs(
 
 
 @pytest.mark.parametrize(
-    ("node", "not_needed"), [("agent", {"aggregator", "aiohttp.web"}), ("aggregator", {"agent"})]
+    ("node", "not_needed"),
+    [("agent", {"aggregator", "aiohttp.web", *OF_SOME_AGENTS}), ("aggregator", {"agent"})],
 )
 async def test_a_starting_node_imports_no_optional_feature(
     tmp_path: Path, node: str, not_needed: set[str]
