@@ -1,8 +1,8 @@
 """A `hourglass` program that runs each command in a fork of a process that has already imported the libraries.
 
 Imports take most of a command's CPU time, and the tests run more than a thousand commands. Each command still has its
-own process, streams, folder and environment. Start a new interpreter instead if a test is about imports, start-up or
-the command's own process ID, as tests/e2e/test_command.py does.
+own process, streams, folder and environment. Start a new interpreter instead if a test is about imports, start-up, the
+command's own process ID or the cost of a new keystore, as tests/e2e/test_command.py does.
 """
 
 import atexit
@@ -43,7 +43,7 @@ def _start_server() -> Path:
     folder = Path(stack.enter_context(TemporaryDirectory(prefix="forked-", dir="/tmp")))
     # A `#!` line cannot name an interpreter in a clone whose path has a space.
     launcher = f"#!{os.path.realpath(sys.executable)} -IS\n{(HERE / 'launcher.py').read_text('utf-8')}"
-    for name in ("hourglass", "fork-server"):
+    for name in ("hourglass", "fork-server", "trial-load"):
         (folder / name).write_text(launcher, "utf-8")
         (folder / name).chmod(0o700)
     server = subprocess.Popen(

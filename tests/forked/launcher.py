@@ -8,7 +8,11 @@ import os
 import struct
 import sys
 
-MODULES = {"hourglass": "hourglass.cli", "fork-server": "hourglass.localnet.fork_server"}
+MODULES = {
+    "hourglass": "hourglass.cli",
+    "fork-server": "hourglass.localnet.fork_server",
+    "trial-load": "agent.releases.trial_load",
+}
 
 folder, name = os.path.split(os.path.realpath(sys.argv[0]))
 umask = os.umask(0)

@@ -12,6 +12,7 @@ import socket
 import sys
 from collections.abc import Mapping
 from contextlib import suppress
+from functools import partial
 from importlib import import_module
 from pathlib import Path
 from typing import Any
@@ -23,8 +24,10 @@ PRELOADED_PACKAGES = tuple(
 PRELOADED_MODULES = (
     "aggregator.extensions.registry",
     "hourglass.localnet.local_network",
+    "hourglass.exports",
     "hourglass.testing.story",
     "eth_account",
+    "httpx",
     "rich.console",
     "rich.live",
     "rich.table",
@@ -41,12 +44,35 @@ def preload(folder: Path) -> None:
     import_module(FORK_SERVER).preload_libraries()
     import_module("hourglass.localnet.forked_nodes").FORK_SERVER_COMMAND = (str(folder / "fork-server"),)
     import_module("hourglass.runtime.cli_command").CLI_COMMAND = (str(folder / "hourglass"),)
+    import_module("hourglass.operations.releases.rehearsal").CONFINED_LOAD_COMMAND = (
+        str(folder / "trial-load"),
+    )
     for module in PRELOADED_MODULES:
         import_module(module)
     for package in PRELOADED_PACKAGES:
         for found in pkgutil.walk_packages(import_module(package).__path__, f"{package}."):
             import_module(found.name)
+    fill_caches()
+    make_keystores_cheap()
     assert "hourglass.cli" not in sys.modules, "the CLI reads the terminal's settings when it is imported"
+
+
+def fill_caches() -> None:
+    """Do once the work that each command would repeat, and whose result depends only on the installation."""
+    import_module("hourglass.project.provided_modules").provided_modules()
+    models = import_module("pydantic").BaseModel.__subclasses__()
+    for model in models:
+        models += model.__subclasses__()
+        if model.__module__.startswith(("hourglass.", "agent.", "aggregator.")):
+            model.model_rebuild()
+
+
+def make_keystores_cheap() -> None:
+    """Lower scrypt's cost in new keystores, which would take more than a second to write and to open."""
+    cost = import_module("hourglass.localnet.node_files").LIGHT_SCRYPT_N
+    for format, name in (("bn254", "write_keystore"), ("ethereum", "write_ethereum_keystore")):
+        module = import_module(f"hourglass.keystores.{format}")
+        setattr(module, name, partial(getattr(module, name), scrypt_n=cost))
 
 
 def startup_variables(variables: Mapping[str, str]) -> dict[str, str]:

@@ -27,7 +27,8 @@ from hourglass.runtime.user_cache import cache_folder
 
 KEPT_INSTALLATIONS = 3
 """The number of installed lock files that stay in the user's cache."""
-CONFINED_LOAD = "agent.releases.trial_load"
+CONFINED_LOAD_COMMAND: tuple[str, ...] = (sys.executable, "-P", "-m", "agent.releases.trial_load")
+"""`-P` keeps the project's folder off the import path, because it may have its own module named `agent`."""
 UNCONFINED_LOAD = Path(__file__).with_name("unconfined_load.py")
 UNCONFINED_TIMEOUT_S = 60.0
 INCOMPLETE = re.compile(r"\b(ModuleNotFound|Import|FileNotFound|Permission)Error\b")
@@ -110,9 +111,9 @@ async def _load_confined(
         "packages": str(packages),
         "environment": environment,
     }
-    # -P keeps the project's folder off the import path, because it may have its own module named `agent`.
     process = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-P", "-m", CONFINED_LOAD, json.dumps(options)),
+        *CONFINED_LOAD_COMMAND,
+        json.dumps(options),
         stdin=asyncio.subprocess.PIPE,
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.PIPE,
