@@ -101,7 +101,7 @@ def test_guide_publishes_upgrades_rolls_back_and_verifies(tmp_path: Path) -> Non
     terminal.save_files(TEST)
     assert "0 errors" in terminal.run(validate)
     assert "4 passed" in terminal.run(test)
-    with terminal.running(f"{serve.strip()} --index {wheels}") as network:
+    with terminal.running(f"{serve.strip()} --operators 1 --index {wheels}") as network:
         rpc_url = wait_for_output(network, r"^ +chain +(http\S+)")[1]
         wait_for_output(network, "creator +0x")
         wait_for_output(network, "handlers +confined")
