@@ -7,10 +7,11 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from importlib import import_module
+from itertools import count, takewhile
 from pathlib import Path
 
-HASHED_NAME = re.compile(r"[0-9a-f]{8}\.\d+")
-"""Matches the file names under which OpenSSL looks up certificates in a folder."""
+HASHED_NAME = re.compile(r"([0-9a-f]{8})\.0")
+"""Matches the first name under which OpenSSL looks up a subject in a folder. It counts up until a name is missing."""
 
 
 def import_aiohttp() -> None:
@@ -41,8 +42,9 @@ def is_bundle_redundant(bundle: Path, folder: Path) -> bool:
     """Return True if OpenSSL finds every entry of a CA bundle in this folder. Return False if a file is unreadable."""
     try:
         missing = _read_pem_blocks(bundle)
-        for entry in os.listdir(folder):
-            if HASHED_NAME.fullmatch(entry):
+        entries = set(os.listdir(folder))
+        for first in filter(None, map(HASHED_NAME.fullmatch, entries)):
+            for entry in takewhile(entries.__contains__, (f"{first[1]}.{number}" for number in count())):
                 missing -= _read_pem_blocks(os.path.join(folder, entry))
     except OSError:
         return False
@@ -56,14 +58,24 @@ def _read_pem_blocks(path: Path | str) -> set[bytes]:
 
 def import_structlog() -> None:
     """Import structlog without rich and pygments, which it loads for a traceback format that our logs never use."""
-    if "rich" in sys.modules:
-        import_module("structlog")
+    _import_without("structlog", "rich")
+
+
+def import_pycryptodome() -> None:
+    """Make pycryptodome call its C code through ctypes. With cffi, it would load a C parser to open one keystore."""
+    _import_without("Crypto.Util.strxor", "cffi")
+
+
+def _import_without(module: str, optional: str) -> None:
+    """Import a module as if a library that it can do without were not installed."""
+    if optional in sys.modules:
+        import_module(module)
         return
-    sys.modules["rich"] = None  # type: ignore[assignment]  # makes the optional import fail
+    sys.modules[optional] = None  # type: ignore[assignment]  # makes the import fail
     try:
-        import_module("structlog")
+        import_module(module)
     finally:
-        del sys.modules["rich"]
+        del sys.modules[optional]
 
 
 @contextmanager
@@ -77,6 +89,7 @@ def importing_node() -> Iterator[None]:
     try:
         import_structlog()
         import_aiohttp()
+        import_pycryptodome()
         yield
         gc.freeze()
     finally:

@@ -12,7 +12,13 @@ from typing import Any, TypeVar
 
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import DefinitionError
-from hourglass.workflow.conditions.trigger_conditions import Condition, FilteredEvent, leaves_of
+from hourglass.workflow.conditions.trigger_conditions import (
+    MAX_CHECK_INTERVAL_S,
+    MIN_CHECK_INTERVAL_S,
+    Condition,
+    FilteredEvent,
+    leaves_of,
+)
 from hourglass.workflow.definition import Consumer, TriggerMode
 from hourglass.workflow.encoding.value_codecs import ValueType
 from hourglass.workflow.handler.context import Context, PhaseReference
@@ -114,13 +120,6 @@ class Phase(PhaseReference[T]):
     """The hosts and secrets that the phase's workflow declares."""
     _filter_doubts: tuple[str, ...] = ()
     """The reasons why event filters of the condition can never match. The encoded condition lacks the events' types."""
-
-
-MIN_CHECK_INTERVAL_S = 1
-MAX_CHECK_INTERVAL_S = 3_600
-"""The longest allowed value of the `look_every` option, in seconds. Operators that checked less often would rarely see
-a condition hold at the same time.
-"""
 
 
 def parse_check_interval(given: Duration | None, mode: TriggerMode, timeout_s: int, where: str) -> int | None:

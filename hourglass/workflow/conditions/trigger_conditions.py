@@ -13,6 +13,11 @@ from hourglass.workflow.encoding.abi_signatures import EventSignature
 from hourglass.workflow.handler.chain_reads import SeenEvent
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, ChainId, PhaseIndex
 
+MIN_CHECK_INTERVAL_S = 1
+MAX_CHECK_INTERVAL_S = 3_600
+"""The longest allowed value of the `look_every` option, in seconds. Operators that checked less often would rarely see
+a condition hold at the same time.
+"""
 MAX_CHILDREN = 8
 MAX_SIGNERS = 32
 MAX_TOPICS = 4

@@ -63,11 +63,13 @@ OF_OPTIONAL_FEATURES = frozenset(
     }
 )
 """The modules that a node imports only if its settings or a console request need them."""
-OF_SOME_AGENTS = frozenset(
+NOT_FOR_A_PLAIN_AGENT = frozenset(
     {
         "agent.signer.client",
         "hourglass.extensions.delivery.contracts.remote_deliveries",
+        "hourglass.extensions.fees.earlier.meter",
         "hourglass.releases.diff",
+        "hourglass.workflow.authoring.authored_phase",
     }
 )
 ON_CRITICAL_PATH = frozenset(
@@ -130,7 +132,7 @@ async def test_a_command_that_reads_loads_no_more_than_it_needs(
 
 @pytest.mark.parametrize(
     ("node", "not_needed"),
-    [("agent", {"aggregator", "aiohttp.web", *OF_SOME_AGENTS}), ("aggregator", {"agent"})],
+    [("agent", {"aggregator", "aiohttp.web", *NOT_FOR_A_PLAIN_AGENT}), ("aggregator", {"agent"})],
 )
 async def test_a_starting_node_imports_no_optional_feature(
     tmp_path: Path, node: str, not_needed: set[str]

@@ -8,11 +8,11 @@ A sponsored schedule pays from its owner's balance instead, which the owner's ot
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from math import ceil
+from typing import TYPE_CHECKING
 
 from hourglass.chain.fees.at_cost import PayerAccount
 from hourglass.chain.fees.terms import LOCKED_RESULT_GAS, LOCKED_START_GAS, MARGIN_GAS, Terms
 from hourglass.chain.transactions.storage_costs import AMSTERDAM, STANDARD_PRICES, StoragePrices
-from hourglass.extensions.fees.earlier.meter import StreamRate
 from hourglass.extensions.schedules.contracts.measured_gas import EVENT_START
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution.watching import is_watcher
@@ -31,6 +31,9 @@ from hourglass.workflow.schedules.terms import (
 )
 from hourglass.workflow.streams.alarms import most_actions
 from hourglass.workflow.streams.series import alarm_plan_of
+
+if TYPE_CHECKING:
+    from hourglass.extensions.fees.earlier.meter import StreamRate
 
 START_GAS = 400_000
 """The estimated gas cost of starting an execution."""
@@ -64,7 +67,7 @@ class Funding:
     definition: WorkflowDefinition
     fee_wei: int = 0
     """The payment for one execution, including its stream deposit."""
-    rate: StreamRate | None = None
+    rate: "StreamRate | None" = None
     credit_wei: int = 0
     """The refunds that the schedule has not collected yet."""
     terms: Terms | None = None

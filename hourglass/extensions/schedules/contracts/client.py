@@ -23,7 +23,6 @@ from hourglass.chain.transactions.pricing import cap_tip_to_refund, reimbursable
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError, ConfigError, RevertedError
-from hourglass.extensions.fees.earlier.meter import StreamMeter
 from hourglass.extensions.schedules.contracts.budget import Funding
 from hourglass.extensions.schedules.contracts.calls import (
     build_create_call,
@@ -401,6 +400,8 @@ class EvmSchedules(LogBasedSchedules):
                 return funding
             obstacle = await self._check_start(at_cost, owner, address, workflow, payload)
             return replace(funding, sponsor=sponsor, obstacle=obstacle)
+        from hourglass.extensions.fees.earlier.meter import StreamMeter
+
         meter = await StreamMeter.of_vault(vault) if longest_stream_s(definition) else None
         return replace(funding, fee_wei=price.amount, rate=None if meter is None else await meter.rate(None))
 
