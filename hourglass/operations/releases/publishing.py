@@ -22,7 +22,7 @@ from hourglass.chain.contracts.releases import (
     EvmReleases,
 )
 from hourglass.chain.fees.tokens import ETHER
-from hourglass.errors import BusError, ConfigError
+from hourglass.errors import BusError, ChainError, ConfigError
 from hourglass.extensions.delivery.contracts.consumers import deliveries_client_or_none
 from hourglass.extensions.delivery.contracts.remote_consumers import reports_client_or_none
 from hourglass.operations.aggregator_features import check_aggregators
@@ -198,12 +198,22 @@ async def publish_project(
             payer, bus, switch, definitions, options, declarations.require_funds, apply_declarations
         )
     if switch.schedules:
-        # Later steps have sponsored, limited or started the schedules since they were read.
-        switch.schedules = await reread_schedules(await open_schedule_account(payer), switch.schedules)
+        await _refresh_schedules(payer, switch)
     if switch.registrations:
         await batch_cancelling_steps(payer, switch.declared)
     await batch_cancellations(payer, switch.handovers)
     return switch
+
+
+async def _refresh_schedules(payer: Payer, switch: Switch) -> None:
+    """Read the schedules that later steps have sponsored, limited or started. A failed read changes no outcome."""
+    try:
+        switch.schedules = await reread_schedules(await open_schedule_account(payer), switch.schedules)
+    except ChainError as error:
+        payer.progress.note(
+            f"! The schedules below may show an earlier state ({error.reason.summary.rstrip('.')}). "
+            "Run `hourglass schedule list` for the current one."
+        )
 
 
 async def _find_removed(
