@@ -1,6 +1,6 @@
 """`python -m containers [PYTEST ARGUMENTS]`: start an engine and build the images once, then run the tests.
 
-`python -m containers --images` only builds the images. A later run finds their layers in the engine's cache.
+`python -m containers --images` only builds the images. A later run skips the build if IMAGES_ARE_BUILT is set.
 """
 
 import os
@@ -20,7 +20,8 @@ def main() -> int:
         if not is_running():
             install(CONTAINER_TOOLS)
         with engine():
-            subprocess.run([BUILD_IMAGES], check=True)
+            if IMAGES_BUILT_VARIABLE not in os.environ:
+                subprocess.run([BUILD_IMAGES], check=True)
             if sys.argv[1:] == ["--images"]:
                 return 0
             command = [sys.executable, "-m", "pytest", str(HERE), *sys.argv[1:]]
