@@ -4,7 +4,6 @@ import asyncio
 import os
 import re
 import shlex
-import signal
 import sys
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import AsyncExitStack
@@ -16,13 +15,12 @@ from tempfile import TemporaryFile
 from typing import Any
 
 import yaml
+from forked import hourglass_program
 from support.chain.real_safe import RealSafe
 from support.folders import ROOT
 from support.waiting import TIMEOUT_S, eventually
 
 from hourglass.localnet.development_chain import DevelopmentChain
-from hourglass.localnet.fork_server import NodeLaunch
-from hourglass.localnet.forked_nodes import ForkedNode
 from hourglass.localnet.nats_server import find_nats_server
 from hourglass.runtime.process_group import child_process_group, stop_process
 
@@ -49,6 +47,7 @@ PRINTED = {
     "EXECUTION": r"^ *started +(0x\w+)",
 }
 """The place in a command's output of each value that the guide names. With $CHAIN, each chain has its own."""
+PROGRAMS = {"hourglass": hourglass_program, "nats-server": find_nats_server}
 READY = {
     "hourglass avs rehearse": "The chains are running",
     "hourglass": "ready",
@@ -283,19 +282,14 @@ class Reader:
         if words[1:3] == ["agent", "run"]:
             # Tests that run at the same time have the same operator accounts, on chains of their own.
             environment["HOURGLASS_KEY_LOCKS"] = str(self.folder)
-        if words[0] == "hourglass":
-            # Forking saves the second that each of the guide's commands would spend on imports.
-            node = await ForkedNode.start(NodeLaunch(tuple(words[1:]), environment, str(terminal.cwd)), log)
-            self.stack.push_async_callback(node.wait)
-            self.stack.callback(node.send_signal, signal.SIGTERM)
-            return node, node.output
         process = await asyncio.create_subprocess_exec(
-            find_nats_server() if words[0] == "nats-server" else words[0],
+            PROGRAMS[words[0]]() if words[0] in PROGRAMS else words[0],
             *words[1:],
             cwd=terminal.cwd,
             env=environment,
+            stdin=asyncio.subprocess.DEVNULL,
             stdout=asyncio.subprocess.PIPE,
-            stderr=asyncio.subprocess.STDOUT,
+            stderr=log if words[0] == "hourglass" else asyncio.subprocess.STDOUT,
             process_group=child_process_group(),
         )
         self.stack.push_async_callback(stop_process, process)

@@ -158,10 +158,6 @@ class SepoliaReader(Reader):
             await self._cast(terminal, words)
         elif line.startswith("hourglass keys new"):
             await self._create_account(terminal, line, await self.run(terminal, words))
-            # Each later command would spend a second on opening the keystore.
-            if (keystore := terminal.cwd / words[3]).name != "aggregator.json":
-                account = await asyncio.to_thread(load_account, KeyConfig(file=keystore))
-                keystore.write_text(account.secret.hex())
         else:
             output = await (self._join if "--allocate" in words else self.run)(terminal, words)
             for name in re.findall(r"\$(\w+)", line.partition("# prints")[2]):
