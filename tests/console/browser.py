@@ -17,6 +17,31 @@ QUIET = (
     "--disable-sync",
 )
 """It asks nobody for anything but the pages that it is shown."""
+DISABLED_FEATURES = (
+    # Each context has a window, whose address bar would start renderers that cost more than the page.
+    "WebUIOmniboxPopup",
+    "WebUIOmniboxAimPopup",
+    "WebUIOmniboxFullPopup",
+    "InitialWebUI",
+    "WebUIReloadButton",
+    "PreloadTopChromeWebUI",
+    "SpareRendererForSitePerProcess",
+    # Chromium reads only the last `--disable-features`, so this list repeats Playwright's.
+    "AimEnabled",
+    "AvoidCorsURLLoaderRestartOnRedirect",
+    "AvoidUnnecessaryBeforeUnloadCheckSync",
+    "DestroyProfileOnBrowserClose",
+    "HttpsFirstBalancedModeAutoEnable",
+    "HttpsUpgrades",
+    "LensOverlay",
+    "MediaRouter",
+    "NetworkTimeServiceQuerying",
+    "OptimizationHints",
+    "PaintHolding",
+    "PreconnectToSearch",
+    "SuppressFullscreenFromUnfocusedView",
+    "ThirdPartyStoragePartitioning",
+)
 TIMEOUT_MS = 1_000 * TIMEOUT_S
 DESK = {"width": 1280, "height": 800}
 PHONE = {"width": 390, "height": 844}
@@ -47,7 +72,8 @@ async def new_page(browser: Browser, **settings: Any) -> Page:
 async def launched(path: str) -> AsyncIterator[Browser]:
     """The browser, with a profile of its own that is gone afterwards."""
     async with async_playwright() as playwright:
-        browser = await playwright.chromium.launch(executable_path=path, args=QUIET)
+        arguments = [*QUIET, f"--disable-features={','.join(DISABLED_FEATURES)}"]
+        browser = await playwright.chromium.launch(executable_path=path, args=arguments)
         try:
             yield browser
         finally:

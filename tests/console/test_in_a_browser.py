@@ -21,6 +21,8 @@ from hourglass.workflow.execution.state import PhaseStatus
 pytestmark = [pytest.mark.processes, pytest.mark.asyncio(loop_scope="module")]
 
 AXE = Path(__file__).parents[2] / "node_modules" / "axe-core" / "axe.min.js"
+RUN_AXE = "axe.run({resultTypes: ['violations']}).then(found => [found.passes.length, found.violations])"
+"""Runs every rule, but describes only the elements that violate one. Describing the others takes seconds."""
 SERIOUS = {"serious", "critical"}
 HOSTILE = "<script>alert(1)</script>"
 
@@ -297,9 +299,9 @@ async def test_every_page_is_accessible_and_fits_its_screen(
     for place in (shown.url, shown.url + "operators", shown.page_of(failed), shown.page_of(completed)):
         await page.goto(place)
         await page.add_script_tag(path=AXE)
-        found = await page.evaluate("axe.run()")
-        assert found["passes"]
-        assert [violation["id"] for violation in found["violations"] if violation["impact"] in SERIOUS] == []
+        passes, violations = await page.evaluate(RUN_AXE)
+        assert passes
+        assert [violation["id"] for violation in violations if violation["impact"] in SERIOUS] == []
         width = await page.evaluate("document.documentElement.scrollWidth")
         assert width <= viewport["width"], f"{place} is wider than the screen"
 
