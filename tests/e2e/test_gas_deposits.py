@@ -2,8 +2,9 @@
 
 import asyncio
 import json
+from collections.abc import Collection
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import pytest
 import yaml
@@ -43,6 +44,31 @@ async def answer(ctx: Context) -> int:
     return 42
 """
 DEPOSIT_WEI = 10**17
+REIMBURSED_TOPIC = "0x" + keccak(b"Reimbursed(address,address,address,uint256)").hex()
+
+
+class Relayed(NamedTuple):
+    """An aggregator's mined transaction."""
+
+    sender: Address
+    succeeded: bool
+    cost_wei: int
+    reimbursed_wei: int
+
+
+async def read_relayed(chain: EvmChain, senders: Collection[Address]) -> list[Relayed]:
+    """Return the transactions of these senders in the chain's order."""
+    return [
+        Relayed(
+            Address.parse(receipt["from"]),
+            receipt["status"] == "0x1",
+            int(receipt["gasUsed"], 16) * int(receipt["effectiveGasPrice"], 16),
+            sum(int(log["data"], 16) for log in receipt["logs"] if log["topics"][0] == REIMBURSED_TOPIC),
+        )
+        for number in range((await chain.head()).number + 1)
+        for receipt in await chain.rpc.request("eth_getBlockReceipts", hex(number))
+        if Address.parse(receipt["from"]) in senders
+    ]
 
 
 async def test_deposits_pay_two_aggregators_for_feeds_and_reports_on_two_chains(tmp_path: Path) -> None:
@@ -134,7 +160,7 @@ async def test_deposits_pay_two_aggregators_for_feeds_and_reports_on_two_chains(
             await until_both_feeds_advance()
             await until_both_feeds_advance()
 
-            paid = await paid_wei(remote.chain)
+            relayed = await read_relayed(remote.chain, nodes.keys())
             for chain in chains:
                 assert (await command("gas", "withdraw", "--chain", chain.chain_id))["balance"].startswith(
                     "0 "
@@ -145,7 +171,15 @@ async def test_deposits_pay_two_aggregators_for_feeds_and_reports_on_two_chains(
                 for node in nodes.values()
             ]
             assert all(wei > 0 for wei in lost), "both relayed, and neither made a profit"
-            assert sum(lost) < paid / 5
+            # On a slow machine, both aggregators may send an update, and the later one reverts. The tests in
+            # test_stream_feed_work.py show on virtual time that a backup waits for its turn.
+            succeeded = [each for each in relayed if each.succeeded]
+            assert all(0 < each.reimbursed_wei < each.cost_wei for each in succeeded)
+            paid = sum(each.reimbursed_wei for each in succeeded)
+            assert sum(each.cost_wei for each in succeeded) - paid < paid / 5
+            last = max(index for index, each in enumerate(relayed) if each.sender == leader.account.address)
+            outcomes = [each.succeeded for each in relayed[last + 1 :]]
+            assert all(outcomes[outcomes.index(True) :]), "the backup wastes no transaction without a rival"
 
             async def has_declined() -> bool:
                 url = f"http://127.0.0.1:{backup.process.ready_text}/executions/{execution}"
