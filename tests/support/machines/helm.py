@@ -7,7 +7,7 @@ import sys
 import zipfile
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -34,6 +34,7 @@ class Helm:
     """The `helm` command for this project's chart."""
 
     binary: Path
+    _examples: dict[tuple[str, ...], subprocess.CompletedProcess[str]] = field(default_factory=dict)
 
     def run(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         return subprocess.run([self.binary, *arguments], capture_output=True, text=True, check=False)
@@ -41,8 +42,13 @@ class Helm:
     def template(
         self, values: Path, *arguments: str, release: str = RELEASE
     ) -> subprocess.CompletedProcess[str]:
-        """Render the chart with a file of values."""
-        return self.run("template", release, str(CHART), "--values", str(values), *arguments)
+        """Render the chart with a file of values. An example without further arguments is rendered only once."""
+        command = "template", release, str(CHART), "--values", str(values), *arguments
+        if arguments or not values.is_relative_to(CHART):
+            return self.run(*command)
+        if command not in self._examples:
+            self._examples[command] = self.run(*command)
+        return self._examples[command]
 
     def render_file(self, name: str, *arguments: str, chart: Path = CHART) -> Manifest:
         """Return the manifest that one template produces for the example `agent`."""
