@@ -268,7 +268,8 @@ def _comparable(answer: Answer, call: Call) -> object:
 @asynccontextmanager
 async def open_pair() -> AsyncIterator[Pair]:
     """Deployed, with a table for each set."""
-    async with Anvil.start() as anvil, aiohttp.ClientSession() as session:
+    # Only the latest state is read. By default, anvil would write thousands of old states to disk.
+    async with Anvil.start(extra_arguments=("--prune-history",)) as anvil, aiohttp.ClientSession() as session:
         deployment = await deploy_local(anvil, operator_registrations(), [THIRD_PARTY.address])
         await anvil.request("evm_setAutomine", False)
         await anvil.request("anvil_autoImpersonateAccount", True)

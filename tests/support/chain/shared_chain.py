@@ -8,6 +8,8 @@ from dataclasses import dataclass
 from threading import Thread
 from typing import Any
 
+from support.chain.state_history import LONG_HISTORY, MAX_MINED_BLOCKS
+
 from hourglass.chain.client import EvmChain
 from hourglass.chain.endpoints.http import open_rpc
 from hourglass.localnet.anvil import Anvil
@@ -19,12 +21,6 @@ from hourglass.testing.chain_under_test import (
     open_anvil_chain,
     operator_registrations,
 )
-
-MAX_MINED_BLOCKS = 200
-"""The number of mined blocks after which anvil is restarted.
-
-Anvil keeps the state of its latest 500 blocks, including reverted ones. A test may mine 130 and replace 64.
-"""
 
 
 class SharedChain:
@@ -85,7 +81,7 @@ class SharedChain:
     async def _start(self) -> tuple[Anvil, Deployment]:
         if self._running is None:
             anvil = await self._stack.enter_async_context(
-                Anvil.start(genesis_timestamp=self._genesis_timestamp)
+                Anvil.start(genesis_timestamp=self._genesis_timestamp, extra_arguments=LONG_HISTORY)
             )
             self._running = anvil, await deploy_local(anvil, operator_registrations(), [THIRD_PARTY.address])
         return self._running

@@ -9,7 +9,8 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from support.chain.real_safe import RealSafe
-from support.chain.shared_chain import MAX_MINED_BLOCKS, _latest_block, _revert_to_snapshot
+from support.chain.shared_chain import _latest_block, _revert_to_snapshot
+from support.chain.state_history import MAX_MINED_BLOCKS, chains_with_long_history
 from support.chain.time_of_day import chains_at_fixed_hour
 
 from hourglass.bls.signatures import SecretKey
@@ -60,7 +61,7 @@ class SharedTwoChains:
             await asyncio.to_thread(self.stop)
         if self._running is None:
             starting = self._stack.enter_async_context(start_two_chains())
-            with chains_at_fixed_hour():
+            with chains_at_fixed_hour(), chains_with_long_history():
                 self._running = await asyncio.to_thread(self._runner.run, starting)
         async with AsyncExitStack() as stack:
             safes = [await stack.enter_async_context(self._reverting(safe)) for safe in self._running.safes]
