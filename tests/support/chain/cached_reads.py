@@ -16,6 +16,9 @@ import pytest
 
 from hourglass.chain.endpoints.http import Rpc
 from hourglass.client.web3_chain import open_web3_chain
+from hourglass.operations.project.settings import ProjectConfig
+from hourglass.settings.loading import check_settings
+from hourglass.settings.raw_settings import RawSettings
 from hourglass.settings.yaml_text import YamlText
 
 STATE_READS = frozenset({"eth_call", "eth_getBalance", "eth_getCode"})
@@ -95,8 +98,19 @@ def cache_reads(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def cache_yaml(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Parse each YAML text once until the test ends. One `release publish` loads hourglass.yaml many times."""
-    parse = memoize(YamlText.read)
+    """Parse and validate each YAML text once until the test ends.
+
+    One `release publish` loads hourglass.yaml many times.
+    """
+    parse, projects = memoize(YamlText.read), dict[str, ProjectConfig]()
+
+    def check_once(given: RawSettings, model: type[ProjectConfig]) -> ProjectConfig:
+        key = repr((model, given.file, given.values))
+        if key not in projects:
+            projects[key] = check_settings(given, model)
+        return projects[key]
+
+    monkeypatch.setattr("hourglass.operations.project.settings.check_settings", check_once)
     monkeypatch.setattr(
         YamlText, "read", lambda text: replace(parse(text), values=deepcopy(parse(text).values))
     )
