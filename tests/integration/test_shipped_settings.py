@@ -268,14 +268,17 @@ def without_projects(folders: list[str]) -> list[str]:
 
 @pytest.fixture
 async def service(
-    shared_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    fixed_hour_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> AsyncIterator[Service]:
     (folder := tmp_path / NAME).mkdir()
     monkeypatch.chdir(folder)
     # Keep one project's `workflow` module from being imported by another project.
     monkeypatch.setattr(sys, "path", without_projects(sys.path))
     monkeypatch.delitem(sys.modules, "workflow", raising=False)
-    async with shared_chain.as_deployed() as (anvil, deployed), open_anvil_chain(anvil, deployed) as world:
+    async with (
+        fixed_hour_chain.as_deployed() as (anvil, deployed),
+        open_anvil_chain(anvil, deployed) as world,
+    ):
         (key := tmp_path / "key").touch(0o600)
         key.write_text(world.admin.secret.hex())
         chain = deployed.settings(anvil.rpc_url, anvil.chain_id) | {"poll_interval_s": 0.05}

@@ -58,8 +58,8 @@ class Answers:
 
 
 @pytest.fixture
-async def market(shared_chain: SharedChain, tmp_path: Path) -> AsyncIterator[Market]:
-    async with open_market(shared_chain, tmp_path) as opened:
+async def market(fixed_hour_chain: SharedChain, tmp_path: Path) -> AsyncIterator[Market]:
+    async with open_market(fixed_hour_chain, tmp_path) as opened:
         await opened.world.register_workflow(LATE_TICKER)
         yield opened
 

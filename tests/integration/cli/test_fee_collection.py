@@ -26,8 +26,8 @@ pytestmark = pytest.mark.usefixtures("cached_reads")
 
 
 @pytest.fixture
-async def market(shared_chain: SharedChain, tmp_path: Path) -> AsyncIterator[Market]:
-    async with open_market(shared_chain, tmp_path) as opened:
+async def market(fixed_hour_chain: SharedChain, tmp_path: Path) -> AsyncIterator[Market]:
+    async with open_market(fixed_hour_chain, tmp_path) as opened:
         yield opened
 
 

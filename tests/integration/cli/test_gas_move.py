@@ -52,8 +52,11 @@ class Sponsor:
 
 
 @pytest.fixture
-async def sponsor(shared_chain: SharedChain, tmp_path: Path) -> AsyncIterator[Sponsor]:
-    async with shared_chain.as_deployed() as (anvil, deployed), open_anvil_chain(anvil, deployed) as world:
+async def sponsor(fixed_hour_chain: SharedChain, tmp_path: Path) -> AsyncIterator[Sponsor]:
+    async with (
+        fixed_hour_chain.as_deployed() as (anvil, deployed),
+        open_anvil_chain(anvil, deployed) as world,
+    ):
         released = Build("GasDeposits", "dbc3f360").contract.bytecode
         await deploy_if_missing(evm(world), TransactionSender(evm(world), world.admin), released)
         await world.send(build_call(GAS_DEPOSITS_0_6, "deposit", world.admin.address, value_wei=ETHER))

@@ -52,9 +52,9 @@ LOGGER_CODE = "0x6040600060003760005160206020a100"
 
 @pytest.fixture
 async def editor(
-    shared_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    fixed_hour_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> AsyncIterator[Editor]:
-    async with open_editor(shared_chain, tmp_path, monkeypatch) as opened:
+    async with open_editor(fixed_hour_chain, tmp_path, monkeypatch) as opened:
         yield opened
 
 

@@ -141,8 +141,8 @@ class Author:
 
 
 @asynccontextmanager
-async def author_on(shared_chain: SharedChain, folder: Path) -> AsyncIterator[Author]:
-    async with shared_chain.as_deployed() as (chain, deployed):
+async def author_on(fixed_hour_chain: SharedChain, folder: Path) -> AsyncIterator[Author]:
+    async with fixed_hour_chain.as_deployed() as (chain, deployed):
         (folder / "owner.key").write_text(deployed.admin.secret.hex())
         (folder / "owner.key").chmod(0o600)
         file, source = folder / "network.yaml", deployed.settings(chain.rpc_url, chain.chain_id)
@@ -169,7 +169,7 @@ def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 async def test_publish_and_rollback_resume_after_every_transaction(
-    shared_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    fixed_hour_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Each command is stopped after each transaction, and must send and set what an uninterrupted one does."""
     send, sent, is_interrupting = TransactionSender.send, list[str](), False
@@ -199,7 +199,7 @@ async def test_publish_and_rollback_resume_after_every_transaction(
     outcomes = []
     for interrupt in (False, True):
         (folder := tmp_path / str(interrupt)).mkdir()
-        async with author_on(shared_chain, folder) as author:
+        async with author_on(fixed_hour_chain, folder) as author:
             payer = author.payer
             sent.clear()
             first = await finish(author.publishing(1, "shop", "ticker", deposit="1"), interrupt)
@@ -225,18 +225,18 @@ async def test_publish_and_rollback_resume_after_every_transaction(
 
 
 async def test_a_new_first_workflow_keeps_the_project_label(
-    shared_chain: SharedChain, tmp_path: Path
+    fixed_hour_chain: SharedChain, tmp_path: Path
 ) -> None:
-    async with author_on(shared_chain, tmp_path) as author:
+    async with author_on(fixed_hour_chain, tmp_path) as author:
         first = await author.publishing(1, "shop")()
         assert (await author.publishing(2, "audit", "shop")()).project == "shop"
         assert (await roll_back(author.payer, None, None, FORCED)).digest == first.digest
 
 
 async def test_commands_keep_insurance_away_from_a_withdrawn_release(
-    shared_chain: SharedChain, tmp_path: Path
+    fixed_hour_chain: SharedChain, tmp_path: Path
 ) -> None:
-    async with author_on(shared_chain, tmp_path) as author:
+    async with author_on(fixed_hour_chain, tmp_path) as author:
         first = await author.publishing(1, "audit")()
         offer = "cover", "offer", f"0x{first.registrations['audit'].workflow_id.hex()}", "5", "--premium", "2"
         await author.run("deploy", "execution-cover")
@@ -260,9 +260,9 @@ def live_streams(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 async def test_rollback_names_the_release_that_a_republished_source_replaced(
-    shared_chain: SharedChain, tmp_path: Path
+    fixed_hour_chain: SharedChain, tmp_path: Path
 ) -> None:
-    async with author_on(shared_chain, tmp_path) as author:
+    async with author_on(fixed_hour_chain, tmp_path) as author:
         one, two = author.publishing(1, "audit"), author.publishing(2, "audit")
         await one()
         second = await two()
@@ -274,9 +274,9 @@ async def test_rollback_names_the_release_that_a_republished_source_replaced(
 
 @pytest.mark.usefixtures("live_streams")
 async def test_an_empty_schedule_does_not_block_the_handover_of_other_streams(
-    shared_chain: SharedChain, tmp_path: Path
+    fixed_hour_chain: SharedChain, tmp_path: Path
 ) -> None:
-    async with author_on(shared_chain, tmp_path) as author:
+    async with author_on(fixed_hour_chain, tmp_path) as author:
         payer = author.payer
         await open_vault(payer.chain, payer.sender.account)
         first = await author.publishing(1, "ticker", deposit="1")()
@@ -297,13 +297,13 @@ async def test_an_empty_schedule_does_not_block_the_handover_of_other_streams(
 @pytest.mark.usefixtures("live_streams")
 @pytest.mark.parametrize("overlap", ["skip", "wait"])
 async def test_a_handover_does_not_make_a_schedule_skip_its_next_occurrence(
-    shared_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, overlap: str
+    fixed_hour_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, overlap: str
 ) -> None:
     hourly = SOURCE.replace('"@daily", overlap="start"', f'"1h", overlap="{overlap}"').replace(
         'timeout="1h"', 'timeout="59m"'
     )
     monkeypatch.setitem(globals(), "SOURCE", hourly)
-    async with author_on(shared_chain, tmp_path) as author:
+    async with author_on(fixed_hour_chain, tmp_path) as author:
         payer, chain, timed = author.payer, author.payer.chain, load_contract("TimedSchedule")
         schedule = (await author.publishing(1, "ticker", deposit="1")()).schedules[0].address
 
@@ -324,13 +324,13 @@ async def test_a_handover_does_not_make_a_schedule_skip_its_next_occurrence(
 
 @pytest.mark.usefixtures("live_streams")
 async def test_a_switch_that_opens_a_gap_is_rejected_before_anything_is_sent(
-    shared_chain: SharedChain,
+    fixed_hour_chain: SharedChain,
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     long, short = (SOURCE.replace('"1h"', f'"{hours}h2m"').replace("@daily", f"{hours}h") for hours in (6, 1))
-    async with author_on(shared_chain, tmp_path) as author:
+    async with author_on(fixed_hour_chain, tmp_path) as author:
         payer = author.payer
         monkeypatch.setitem(globals(), "SOURCE", long)
         await author.publishing(1, "ticker")()
@@ -357,12 +357,12 @@ async def test_a_switch_that_opens_a_gap_is_rejected_before_anything_is_sent(
 
 
 async def test_publish_ends_an_edited_schedule_and_rollback_names_those_that_may_not_match(
-    shared_chain: SharedChain,
+    fixed_hour_chain: SharedChain,
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    async with author_on(shared_chain, tmp_path) as author:
+    async with author_on(fixed_hour_chain, tmp_path) as author:
         source = SOURCE + 'audit.every("2h")\n'
         monkeypatch.setitem(globals(), "SOURCE", source + 'audit.every("1h")')
         kept, dropped = (await author.publishing(1, "audit", deposit="1")()).schedules
@@ -377,9 +377,9 @@ async def test_publish_ends_an_edited_schedule_and_rollback_names_those_that_may
 
 @pytest.mark.usefixtures("live_streams")
 async def test_max_fee_limits_a_stream_that_its_schedule_restarts(
-    shared_chain: SharedChain, tmp_path: Path
+    fixed_hour_chain: SharedChain, tmp_path: Path
 ) -> None:
-    async with author_on(shared_chain, tmp_path) as author:
+    async with author_on(fixed_hour_chain, tmp_path) as author:
         payer = author.payer
         await open_vault(payer.chain, payer.sender.account)  # 0.003 ether to register, 0.01 to execute
         schedule = (await author.publishing(1, "ticker", deposit="1")()).schedules[0].address
@@ -392,9 +392,9 @@ async def test_max_fee_limits_a_stream_that_its_schedule_restarts(
 
 
 async def test_withdraw_sees_offers_in_an_earlier_insurance_contract(
-    shared_chain: SharedChain, tmp_path: Path
+    fixed_hour_chain: SharedChain, tmp_path: Path
 ) -> None:
-    async with author_on(shared_chain, tmp_path) as author:
+    async with author_on(fixed_hour_chain, tmp_path) as author:
         payer, abi = author.payer, SECOND_VERSION.contract
         first = await author.publishing(1, "audit")()
         address, *_ = await payer.deploy(
@@ -408,9 +408,9 @@ async def test_withdraw_sees_offers_in_an_earlier_insurance_contract(
 
 
 async def test_rollback_names_the_trigger_sources_that_it_does_not_restore(
-    shared_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    fixed_hour_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async with author_on(shared_chain, tmp_path) as author:
+    async with author_on(fixed_hour_chain, tmp_path) as author:
         await author.publishing(1, "shop")()
         monkeypatch.setitem(globals(), "FORCED", replace(FORCED, trigger_sources=()))
         await author.publishing(2, "shop")()
@@ -418,10 +418,10 @@ async def test_rollback_names_the_trigger_sources_that_it_does_not_restore(
 
 
 async def test_commands_keep_insurance_away_from_streams_and_events(
-    shared_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    fixed_hour_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setitem(globals(), "SOURCE", SOURCE.replace('("ticker")', '("ticker", timeout=4000)'))
-    async with author_on(shared_chain, tmp_path) as author:
+    async with author_on(fixed_hour_chain, tmp_path) as author:
         workflow_id = (await author.publishing(1, "ticker")()).registrations["ticker"].workflow_id
         await author.run("deploy", "execution-cover")
         # Only earlier versions of the contract accept such an offer.
@@ -440,9 +440,9 @@ async def test_commands_keep_insurance_away_from_streams_and_events(
 
 
 async def test_rollback_from_local_files_returns_to_the_last_release(
-    shared_chain: SharedChain, tmp_path: Path
+    fixed_hour_chain: SharedChain, tmp_path: Path
 ) -> None:
-    async with author_on(shared_chain, tmp_path) as author:
+    async with author_on(fixed_hour_chain, tmp_path) as author:
         payer = author.payer
         await author.publishing(1, "audit")()
         last = await author.publishing(2, "audit")()
@@ -532,10 +532,10 @@ async def end_the_wait(payer: Payer, execution: ExecutionId) -> None:
 
 @pytest.mark.usefixtures("watching")
 async def test_waiting_executions_restart_once_however_often_the_switch_is_interrupted(
-    shared_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    fixed_hour_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     send = TransactionSender.send
-    async with author_on(shared_chain, tmp_path) as author:
+    async with author_on(fixed_hour_chain, tmp_path) as author:
         payer = author.payer
         await open_vault(payer.chain, payer.sender.account)
         schedule = (await author.publishing(1, "guard", deposit="1")()).schedules[0].address
@@ -563,9 +563,9 @@ async def test_waiting_executions_restart_once_however_often_the_switch_is_inter
 
 @pytest.mark.usefixtures("watching")
 async def test_a_switch_announces_its_restarts_and_keeps_acting_executions_and_third_parties(
-    shared_chain: SharedChain, tmp_path: Path
+    fixed_hour_chain: SharedChain, tmp_path: Path
 ) -> None:
-    async with author_on(shared_chain, tmp_path) as author:
+    async with author_on(fixed_hour_chain, tmp_path) as author:
         payer = author.payer
         await author.publishing(1, "guard")()
         await author.publishing(2, "guard")()
@@ -587,7 +587,7 @@ async def test_a_switch_announces_its_restarts_and_keeps_acting_executions_and_t
 
 @pytest.mark.parametrize(("interval", "state", "running"), [("1m", "cancelled", 0), ("1d", "restarted", 1)])
 async def test_a_restart_does_not_race_an_imminent_occurrence(
-    shared_chain: SharedChain,
+    fixed_hour_chain: SharedChain,
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
     interval: str,
@@ -595,7 +595,7 @@ async def test_a_restart_does_not_race_an_imminent_occurrence(
     running: int,
 ) -> None:
     monkeypatch.setitem(globals(), "SOURCE", WATCHING.replace('"1m"', f'"{interval}"'))
-    async with author_on(shared_chain, tmp_path) as author:
+    async with author_on(fixed_hour_chain, tmp_path) as author:
         payer, timed = author.payer, load_contract("TimedSchedule")
         schedule = (await author.publishing(1, "guard", deposit="1")()).schedules[0].address
         ((first,),) = await payer.chain.view(timed, schedule, "upcoming", 1)
@@ -613,10 +613,10 @@ async def test_a_restart_does_not_race_an_imminent_occurrence(
 
 @pytest.mark.parametrize("source", [WATCHING, UNTIL], ids=["watch", "until"])
 async def test_a_waiting_execution_restarts_unless_its_replacement_cannot_start(
-    shared_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, source: str
+    fixed_hour_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, source: str
 ) -> None:
     monkeypatch.setitem(globals(), "SOURCE", source)
-    async with author_on(shared_chain, tmp_path) as author:
+    async with author_on(fixed_hour_chain, tmp_path) as author:
         payer = author.payer
         await open_vault(payer.chain, payer.sender.account)
         schedule = (await author.publishing(1, "guard", deposit="1")()).schedules[0].address
@@ -632,9 +632,9 @@ async def test_a_waiting_execution_restarts_unless_its_replacement_cannot_start(
 
 @pytest.mark.usefixtures("watching")
 async def test_an_execution_keeps_watching_if_its_creator_lacks_the_tokens_for_a_replacement(
-    shared_chain: SharedChain, tmp_path: Path
+    fixed_hour_chain: SharedChain, tmp_path: Path
 ) -> None:
-    async with author_on(shared_chain, tmp_path) as author:
+    async with author_on(fixed_hour_chain, tmp_path) as author:
         payer, token = author.payer, Address(b"\x70" * 20)
         vault = await open_vault(payer.chain, payer.sender.account)
         await author.publishing(1, "guard")()
@@ -648,9 +648,9 @@ async def test_an_execution_keeps_watching_if_its_creator_lacks_the_tokens_for_a
 
 @pytest.mark.usefixtures("watching")
 async def test_an_execution_for_a_guarded_result_is_kept_because_operators_would_reject_a_late_start(
-    shared_chain: SharedChain, tmp_path: Path
+    fixed_hour_chain: SharedChain, tmp_path: Path
 ) -> None:
-    async with author_on(shared_chain, tmp_path) as author:
+    async with author_on(fixed_hour_chain, tmp_path) as author:
         payer = author.payer
         topics = PHASE_COMPLETED_TOPIC, *[bytes(32)] * 5, *UpstreamTrust(SOURCE_ACCOUNT, None).topics
         payload = encode_event_payload(StartingEvent(payer.chain.state_machine, bytes(32), 0, topics, b""))
@@ -662,9 +662,9 @@ async def test_an_execution_for_a_guarded_result_is_kept_because_operators_would
 
 @pytest.mark.usefixtures("watching")
 async def test_an_execution_that_ends_by_itself_does_not_stop_the_cancellation_of_the_others(
-    shared_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    fixed_hour_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async with author_on(shared_chain, tmp_path) as author:
+    async with author_on(fixed_hour_chain, tmp_path) as author:
         payer = author.payer
         schedule = (await author.publishing(1, "guard", deposit="1")()).schedules[0].address
         first, second = await run_now(payer, schedule), await run_now(payer, schedule)
@@ -681,9 +681,9 @@ async def test_an_execution_that_ends_by_itself_does_not_stop_the_cancellation_o
 
 @pytest.mark.usefixtures("watching")
 async def test_execution_that_advances_just_before_its_cancellation_is_not_restarted(
-    shared_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    fixed_hour_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async with author_on(shared_chain, tmp_path) as author:
+    async with author_on(fixed_hour_chain, tmp_path) as author:
         payer = author.payer
         await author.publishing(1, "guard")()
         execution = await start_guard(payer, b"")
@@ -701,7 +701,7 @@ async def test_execution_that_advances_just_before_its_cancellation_is_not_resta
 @pytest.mark.usefixtures("live_streams")
 @pytest.mark.parametrize("parts", [2, 1], ids=["both parts executed", "last part rejected"])
 async def test_one_signing_round_replaces_and_cancels_the_old_streams_of_all_workflows(
-    shared_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, parts: int
+    fixed_hour_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, parts: int
 ) -> None:
     second_stream = """
 index = Workflow("index")
@@ -711,7 +711,7 @@ async def level(ctx: Context) -> int:
     return {code}
 """
     monkeypatch.setitem(globals(), "SOURCE", SOURCE.replace("ticker.every", "# ") + second_stream)
-    async with author_on(shared_chain, tmp_path) as author:
+    async with author_on(fixed_hour_chain, tmp_path) as author:
         payer, safe = author.payer, await RealSafe.deploy(author.anvil)
         machine, names = payer.chain.machine, ("ticker", "index")
         allow = machine.encode_call("authorizeWorkflowCreator", str(safe.address), True)
@@ -742,9 +742,9 @@ async def level(ctx: Context) -> int:
 
 @pytest.mark.usefixtures("watching")
 async def test_a_safes_batch_restarts_an_execution_only_while_it_still_waits(
-    shared_chain: SharedChain, tmp_path: Path
+    fixed_hour_chain: SharedChain, tmp_path: Path
 ) -> None:
-    async with author_on(shared_chain, tmp_path) as author:
+    async with author_on(fixed_hour_chain, tmp_path) as author:
         payer, safe = author.payer, await RealSafe.deploy(author.anvil)
         allow = payer.chain.machine.encode_call("authorizeWorkflowCreator", str(safe.address), True)
         await payer.send(CallContract(payer.chain.state_machine, allow))
@@ -788,9 +788,9 @@ async def test_a_safes_batch_restarts_an_execution_only_while_it_still_waits(
 
 @pytest.mark.usefixtures("watching")
 async def test_only_its_owner_cancels_what_a_schedule_started(
-    shared_chain: SharedChain, tmp_path: Path
+    fixed_hour_chain: SharedChain, tmp_path: Path
 ) -> None:
-    async with author_on(shared_chain, tmp_path) as author:
+    async with author_on(fixed_hour_chain, tmp_path) as author:
         payer, config = author.payer, author.payer.network.chain
         schedule = (await author.publishing(1, "guard", deposit="1")()).schedules[0].address
         (workflow,) = load_workflows(tmp_path / "release-1")
@@ -812,9 +812,9 @@ async def test_only_its_owner_cancels_what_a_schedule_started(
 
 @pytest.mark.usefixtures("watching")
 async def test_a_forced_switch_without_a_ready_quorum_leaves_the_old_version_watching(
-    shared_chain: SharedChain, tmp_path: Path
+    fixed_hour_chain: SharedChain, tmp_path: Path
 ) -> None:
-    async with author_on(shared_chain, tmp_path) as author:
+    async with author_on(fixed_hour_chain, tmp_path) as author:
         payer = author.payer
         await author.publishing(1, "guard")()
         await start_guard(payer, b"")

@@ -36,10 +36,10 @@ async def quote(ctx: Context) -> int:
 
 @pytest.fixture
 async def user(
-    shared_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    fixed_hour_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> AsyncIterator[SafeUser]:
     """A Safe that may register workflows, in a folder with the workflow `w.py:shop`."""
-    async with shared_chain.as_deployed() as (anvil, deployed):
+    async with fixed_hour_chain.as_deployed() as (anvil, deployed):
         safe = await RealSafe.deploy(anvil)
         script = await DeploymentScript.for_account(anvil, deployed.admin)
         machine = "WorkflowStateMachine", deployed.state_machine, 200_000

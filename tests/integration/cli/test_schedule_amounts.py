@@ -50,8 +50,8 @@ async def created(
     )
 
 
-async def test_the_schedule_knows_the_least_amount(shared_chain: SharedChain, tmp_path: Path) -> None:
-    async with shared_chain.as_deployed() as (chain, deployed):
+async def test_the_schedule_knows_the_least_amount(fixed_hour_chain: SharedChain, tmp_path: Path) -> None:
+    async with fixed_hour_chain.as_deployed() as (chain, deployed):
         registered, made = await created(chain, deployed, deployed.schedules, tmp_path)
         assert registered.exit_code == 0, registered.output
         (row,) = json.loads(made.stdout)
@@ -61,9 +61,9 @@ async def test_the_schedule_knows_the_least_amount(shared_chain: SharedChain, tm
 
 
 async def test_a_contract_of_the_first_release_is_rejected_with_the_remedy(
-    shared_chain: SharedChain, tmp_path: Path
+    fixed_hour_chain: SharedChain, tmp_path: Path
 ) -> None:
-    async with shared_chain.as_deployed() as (chain, deployed):
+    async with fixed_hour_chain.as_deployed() as (chain, deployed):
         old = await deploy_schedules_build(chain, deployed.state_machine)
         _, refused = await created(chain, deployed, old, tmp_path)
         assert isinstance(refused.exception, ConfigError)
@@ -71,10 +71,10 @@ async def test_a_contract_of_the_first_release_is_rejected_with_the_remedy(
 
 
 async def test_a_filter_for_zero_is_rejected_on_a_released_contract_and_created_on_the_current_one(
-    shared_chain: SharedChain, tmp_path: Path
+    fixed_hour_chain: SharedChain, tmp_path: Path
 ) -> None:
     burns = DESK.replace("at_least=10**6", "None, bytes(20)")
-    async with shared_chain.as_deployed() as (chain, deployed):
+    async with fixed_hour_chain.as_deployed() as (chain, deployed):
         old = await deploy_schedules_build(chain, deployed.state_machine, Build("Schedules", "2766dd98"))
         _, refused = await created(chain, deployed, old, tmp_path, burns)
         assert "does not support a filter for zero" in str(refused.exception)

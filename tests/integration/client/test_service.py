@@ -72,9 +72,9 @@ class Network:
 
 
 @pytest.fixture
-async def network(shared_chain: SharedChain, tmp_path: Path) -> AsyncIterator[Network]:
+async def network(fixed_hour_chain: SharedChain, tmp_path: Path) -> AsyncIterator[Network]:
     """A network whose file has no key."""
-    async with shared_chain.as_deployed() as (anvil, deployed):
+    async with fixed_hour_chain.as_deployed() as (anvil, deployed):
         settings, file = deployed.settings(anvil.rpc_url, anvil.chain_id), tmp_path / "network.yaml"
         file.write_text(yaml.safe_dump({"chain": settings}))
         async with EvmChain.connect(ChainConfig(**settings)) as chain:

@@ -103,8 +103,8 @@ class Creator:
 
 
 @pytest.fixture
-async def creator(shared_chain: SharedChain, tmp_path: Path) -> AsyncIterator[Creator]:
-    async with shared_chain.as_deployed() as (anvil, deployed):
+async def creator(fixed_hour_chain: SharedChain, tmp_path: Path) -> AsyncIterator[Creator]:
+    async with fixed_hour_chain.as_deployed() as (anvil, deployed):
         settings, file = (
             {"chain": deployed.settings(anvil.rpc_url, anvil.chain_id)},
             tmp_path / "network.yaml",
