@@ -149,13 +149,15 @@ async def trade_with_wallet(page: Page, rpc_url: str) -> None:
 
 @pytest.mark.parametrize("is_remote_ecdsa", [False, True])
 async def test_page_trades_on_verified_prices(browser: Browser, project: Path, is_remote_ecdsa: bool) -> None:
+    # The test of outages has the page verify several operators' BN254 signatures.
+    operators = 3 if is_remote_ecdsa else 1
     port = await free_port()
     options = ["--streams-port", str(port)]
     if is_remote_ecdsa:
         options += ["--ecdsa-set", "1", "--chains", "2"]
         edit(project / "hourglass.yaml", {"\ncontracts:\n": "\ndestination_contracts:\n"})
     with ExitStack() as stack:
-        starting = local_network(project, "markets.py", operators=3, options=tuple(options))
+        starting = local_network(project, "markets.py", operators=operators, options=tuple(options))
         network = load_network((await asyncio.to_thread(stack.enter_context, starting)).network_file)
         chain = network.chains[0] if is_remote_ecdsa else network.chain
         await asyncio.to_thread(build, project, chain.rpc_url, chain.chain_id, (port,))
