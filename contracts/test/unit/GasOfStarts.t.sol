@@ -45,6 +45,11 @@ contract GasOfStartsTest is Machines {
     /// @dev Publishes the largest tables. Each holds less stake than the set's first one.
     function _strangersJoin(uint32 sets) private {
         vm.warp(START + 1);
+        this.publishLargest(sets);
+    }
+
+    /// @dev External, so that all tables take one isolated transaction. Forge copies the whole state for each.
+    function publishLargest(uint32 sets) external {
         _publish(sets, MOST_MEMBERS, 1);
     }
 
