@@ -5,6 +5,7 @@ import os
 import re
 import shutil
 import subprocess
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -108,7 +109,9 @@ def test_keepers_act_once_per_need_through_reverts_edits_upgrades_and_a_close(tm
         project.edit(("RELEASE, REMOTE = 1", "RELEASE, REMOTE = 2"), ('every="5s"', 'every="6s"'))
         project.until_printed("keeper has restarted with the new version")
         project.until_release_acts(2)
-        check_upgrade_rollback_and_close(project)
+        # In the project's own folder, `hourglass dev` would validate and register each edit again.
+        checkout = shutil.copytree(folder, tmp_path / "checkout", symlinks=True)
+        check_upgrade_rollback_and_close(Project(replace(shell, folder=checkout)))
         assert [project.read(name, "repeats") for name in ("Counter", "RemoteCounter")] == [0, 0]
         print(shell.printed())  # noqa: T201
 
