@@ -6,6 +6,9 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import count
+from math import inf
+from random import Random
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -25,6 +28,7 @@ from hourglass.chain.calls import CancelExecution
 from hourglass.checks.node.running_node import check_own_ticks, check_streams
 from hourglass.checks.results import Grade, compute_grade
 from hourglass.devtools.bench.distant_network import Distances, DistantNetwork, run_distant_network
+from hourglass.localnet import node_files
 from hourglass.monitoring.alerts.alert_group import AlertGroup
 from hourglass.monitoring.alerts.expressions import MetricHistory
 from hourglass.monitoring.alerts.rules import RULES
@@ -138,6 +142,9 @@ def run(monkeypatch: pytest.MonkeyPatch) -> Run:
                 scene.agents.sort(key=lambda agent: operators.index(agent.identity.operator))
                 await script(scene)
 
+        # A page's throttle would sleep for the real CPU time of its rendering, and random keys reorder the nodes.
+        monkeypatch.setattr("hourglass.monitoring.event_loop.MIN_SLICE_S", inf)
+        monkeypatch.setattr(node_files, "secrets", SimpleNamespace(token_bytes=Random(0).randbytes))
         monkeypatch.setattr(DistantNetwork, "start_agent", start_own)
         monkeypatch.setattr(agent_node, "run", partial(agent_node.run, ready=scene.agents.append))
         monkeypatch.setattr(DistantNetwork, "_follow", keep)
