@@ -5,7 +5,7 @@ from random import Random
 
 from hourglass.testing.fakes.chain.chain import PRIORITY_FEE_WEI
 from life.chain import now
-from life.launch import BLOCK_S, DAY, GWEI, HOUR, MINUTE, WEEK
+from life.launch import BLOCK_S, DAY, GWEI, HOUR, MINUTE, OPERATORS, WEEK
 from life.oracle import GAS_UNPAID, NOTICE_S
 from life.services import CRASH_TIMES_S, RECOVERY, PriceOracle, PriceService
 from life.world import LAUNCHED_S, run_world
@@ -227,7 +227,7 @@ async def run_events(world, random, mean_gap_s):
             await event(world, Random(random.random()))
 
 
-def run_life(template, seed, days, mean_gap_s=MEAN_GAP_S, trace=None):
+def run_life(template, seed, days, mean_gap_s=MEAN_GAP_S, trace=None, operators=OPERATORS):
     random = Random(f"{template} {seed}")
     table_age_s = random.randrange(2 * HOUR, WEEK - HOUR, BLOCK_S)
 
@@ -235,4 +235,4 @@ def run_life(template, seed, days, mean_gap_s=MEAN_GAP_S, trace=None):
         world.spawn(transport_tables(world, Random(random.random()), table_age_s))
         await run_events(world, random, mean_gap_s)
 
-    return run_world(template, script, int(days * DAY), seed, table_age_s, trace)
+    return run_world(template, script, int(days * DAY), seed, table_age_s, trace, operators)

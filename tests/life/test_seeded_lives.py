@@ -7,11 +7,17 @@ from life.launch import HOUR
 
 
 @pytest.mark.parametrize(
-    ("template", "days"),
-    [("fraud-desk", 9), ("security-monitor", 1), ("yield", 5), ("price-oracle", 1), ("keeper", 1)],
+    ("template", "days", "operators"),
+    [
+        ("fraud-desk", 9, 4),
+        ("security-monitor", 1, 5),
+        ("yield", 5, 5),
+        ("price-oracle", 0.4, 2),  # Its only event is the crash, in which no operator fails.
+        ("keeper", 1, 5),
+    ],
 )
-def test_short_lifecycle_simulation_finds_no_fault(template, days):
-    verdict = run_life(template, seed=0, days=days, mean_gap_s=8 * HOUR)
+def test_short_lifecycle_simulation_finds_no_fault(template, days, operators):
+    verdict = run_life(template, seed=0, days=days, mean_gap_s=8 * HOUR, operators=operators)
     assert not verdict.faults, "\n".join(verdict.faults)
     assert verdict.counts["on time"] > 0
     assert (verdict.counts["crashes"] > 0) == (template == "price-oracle")

@@ -91,7 +91,8 @@ def test_a_vote_that_fails_after_a_new_version_was_published_is_unhealthy():
         while 1 not in world.chain.state.executions[execution].open_phases:
             await world.sleep(1)
         await world.operators[0].stop()
-        while world.chain.state.executions[execution].open_phases:
+        while (running := world.chain.state.executions[execution]).open_phases:
+            await world.until(running.phase(1).started.deadline - world.chain.epoch)
             await world.sleep(MINUTE)
         world.operators[0].start()
         await world.sleep(MINUTE)

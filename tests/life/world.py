@@ -5,6 +5,7 @@ import logging
 from collections import defaultdict
 from contextlib import contextmanager
 from functools import lru_cache
+from math import inf
 from unittest.mock import patch
 
 import structlog
@@ -242,6 +243,8 @@ def run_world(
             world.hearing_logs(logging.ERROR if trace is None else logging.INFO),
             # The in-memory bus polls during an outage, which costs most of the CPU time at its usual rate.
             patch("hourglass.testing.fakes.bus.RECONNECT_S", 1.0),
+            # A throttle sleeps for as long as it has computed, so a life would depend on the machine's speed.
+            patch("hourglass.monitoring.event_loop.MIN_SLICE_S", inf),
             patch("hourglass.testing.direct_performer.traceback"),
             patch("hourglass.certificate.ecdsa.recovered_key", lru_cache(ecdsa.recovered_key)),
             # Nobody forges, so only the chain checks pairings, with its own copy of the backend.
