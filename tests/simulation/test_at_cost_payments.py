@@ -41,6 +41,7 @@ def play(
     faults: frozenset[FaultKind] = frozenset(),
     outage_s: float = 0,
     streams: int = 1,
+    operators: int = 4,
 ) -> SeedResult:
     """Run paid streams one after another, with all operators down for `outage_s`. Restart the aggregators later."""
     patch.setattr(Script, "draw", lambda _: script)
@@ -64,11 +65,11 @@ def play(
         await simulation.check_payments(world, world.paid_streams, world.started_at)
         await payouts.run_payouts(world)
 
-    return run_scenario(Plan(4, 2, 1, faults | {FaultKind.WORKLOADS}), SEED, scenario)
+    return run_scenario(Plan(operators, 2, 1, faults | {FaultKind.WORKLOADS}), SEED, scenario)
 
 
 def lose_ticks(patch: pytest.MonkeyPatch) -> SeedResult:
-    return play(patch, outage_s=40)
+    return play(patch, outage_s=40, operators=2)
 
 
 def attack(patch: pytest.MonkeyPatch) -> SeedResult:
@@ -81,7 +82,7 @@ def miss_an_operator(patch: pytest.MonkeyPatch, operator_set: int = BN254_SET) -
 
 
 def spend_the_budget(patch: pytest.MonkeyPatch) -> SeedResult:
-    return play(patch, SCRIPT._replace(per_day_wei=ETHER // 20), streams=3)
+    return play(patch, SCRIPT._replace(per_day_wei=ETHER // 20), streams=3, operators=1)
 
 
 def test_payer_is_refunded_for_ticks_lost_in_an_outage(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -15,6 +15,8 @@ from hourglass.devtools.simulator.crashes import AGENT_CRASH_POINTS, AGGREGATOR_
 AGENT, AGGREGATORS = "agent 0", ("aggregator 0", "aggregator 1")
 WORKFLOWS = {0: "five types", 1: "agree then act", 2: "two curves", 3: "update then validate"}
 """By the seed that chooses it."""
+SCHEDULED = FaultPointSweep(operators=1, schedules=True)
+"""Only aggregators die in these runs, so one operator is enough."""
 STOPS = [(AGENT, step) for step in AGENT_CRASH_POINTS] + [
     (name, step) for name in AGGREGATORS for step in AGGREGATOR_CRASH_POINTS
 ]
@@ -35,11 +37,11 @@ def passages(seed: int) -> Counter[tuple[str, CrashPoint]]:
 def sendings(name: str) -> tuple[FaultPoint, ...]:
     """Where an aggregator sends a transaction while schedules have something due."""
     sent = CrashPoint.BEFORE_SEND, CrashPoint.AFTER_SEND
-    return tuple(point for point in FaultPointSweep(schedules=True).points((name,)) if point.step in sent)
+    return tuple(point for point in SCHEDULED.points((name,)) if point.step in sent)
 
 
 def survives_a_death(seed: int, point: FaultPoint, schedules: bool = False) -> None:
-    outcome, deaths = FaultPointSweep(seed=seed, schedules=schedules).killed_at(point)
+    outcome, deaths = (SCHEDULED if schedules else FaultPointSweep(seed=seed)).killed_at(point)
     assert outcome.ok, f"{point}: {outcome.violations}"
     assert deaths == 1, f"{point}: it was never reached"
 

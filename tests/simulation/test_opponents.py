@@ -17,8 +17,8 @@ OPPONENTS = ECONOMIC_ATTACKS | {FaultKind.SCHEDULES}
 
 
 def plan(*kinds: FaultKind) -> Plan:
-    """So many faults that each kind has its turn."""
-    return Plan(4, 2, 4, frozenset({FaultKind.SCHEDULES, *kinds}), fault_every_s=4.0)
+    """So many faults that each kind has its turn. These opponents are no nodes, so one node of each kind is enough."""
+    return Plan(1, 1, 4, frozenset({FaultKind.SCHEDULES, *kinds}), fault_every_s=4.0)
 
 
 @pytest.mark.parametrize("seed", range(3))

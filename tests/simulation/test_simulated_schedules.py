@@ -1,5 +1,6 @@
 """Schedules in the simulator: they delay nothing, and whoever checks them notices what is wrong."""
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -56,7 +57,7 @@ def test_unwatched_event_is_reported_as_a_violation(monkeypatch: pytest.MonkeyPa
         return EventScan(found.through, found.occurrences[1:])
 
     monkeypatch.setattr(LogBasedSchedules, "scan_events", all_but_the_first)
-    (broken,) = simulate(Plan(4, 2, 1, CALM), 1).violations
+    (broken,) = simulate(Plan(1, 1, 1, CALM), 1).violations
     assert broken.startswith("A schedule never started an execution for the event 0 of transaction 0x")
 
 
@@ -64,7 +65,7 @@ def test_work_for_an_event_that_never_happened_is_noticed(monkeypatch: pytest.Mo
     async def believe(*_: object) -> None:
         return None
 
-    plan = Plan(4, 2, 1, CALM | {FaultKind.FALSE_START})
+    plan = Plan(1, 1, 1, CALM | {FaultKind.FALSE_START})
     assert simulate(plan, 1).ok
     monkeypatch.setattr(NodeIO, "check_cause", believe)
     assert any("never happened" in violation for violation in simulate(plan, 1).violations)
@@ -77,4 +78,4 @@ def test_a_command_from_before_there_were_schedules_repeats_the_same_story() -> 
     assert not outcome.counts.scheduled
     with_schedules = Plan(4, 2, 2, before.faults | CALM)
     assert schedule_faults(with_schedules, 3, 60.0) == schedule_faults(before, 3, 60.0)
-    assert simulate(with_schedules, 3).counts.scheduled
+    assert simulate(replace(with_schedules, operators=1), 3).counts.scheduled

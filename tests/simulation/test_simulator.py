@@ -56,7 +56,7 @@ SMALL = Plan(operators=4, aggregators=2, phases=4)
 BRIEF = replace(SMALL, faults=ALL - {FaultKind.TICK_RACES})
 LIGHT = replace(BRIEF, faults=BRIEF.faults - {FaultKind.SCHEDULES, FaultKind.WORKLOADS})
 """Without the background work, which takes most of a seed's CPU time."""
-SEEDS, CHUNK = share(300), 5
+SEEDS, CHUNK = 300, 6
 TRACED = """
 from hourglass.devtools.simulator.plan import Plan
 from hourglass.devtools.simulator.simulate import simulate
@@ -85,8 +85,11 @@ def plan_of(seed: int) -> Plan:
     return Plan(operators, 1 + seed % 3, phases=4, faults=BRIEF.faults if operators == 7 else ALL)
 
 
-@pytest.mark.parametrize("first", range(0, SEEDS, CHUNK))
+@pytest.mark.parametrize(
+    "first", [0, *(pytest.param(first, marks=pytest.mark.soak) for first in range(CHUNK, SEEDS, CHUNK))]
+)
 def test_invariants_hold_under_every_fault(first: int) -> None:
+    """The first chunk has every number of operators and of aggregators, and catches the mutants that name this test."""
     for seed in range(first, first + CHUNK):
         outcome = simulate(plan_of(seed), seed)
         assert outcome.ok, f"{outcome.violations}\nAgain: {replay_command(outcome)}"

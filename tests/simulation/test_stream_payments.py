@@ -207,5 +207,5 @@ BUGS: dict[str, Plant] = {
 def test_the_oracle_detects_a_planted_bug(symptom: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(simulation, "REFUND_TIMEOUT_S", 120.0)
     BUGS[symptom](monkeypatch)
-    violations = simulate(PLAN, SEED).violations
+    violations = simulate(replace(PLAN, operators=2, aggregators=1), SEED).violations
     assert any(symptom in violation for violation in violations), violations

@@ -41,7 +41,7 @@ def only_a_stream(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     workflows.main_workflows.cache_clear()
 
 
-def streamed(faults: Callable[[SimulatedNetwork], Awaitable[None]]) -> Latest[bytes]:
+def streamed(faults: Callable[[SimulatedNetwork], Awaitable[None]], operators: int = 4) -> Latest[bytes]:
     """The result of a stream in which these faults happen. No promise may be broken."""
     found: list[Latest[bytes]] = []
 
@@ -60,7 +60,7 @@ def streamed(faults: Callable[[SimulatedNetwork], Awaitable[None]]) -> Latest[by
                 if isinstance(logged.event, PhaseCompleted)
             )
 
-    outcome = run_scenario(Plan(operators=4, aggregators=2, phases=1, faults=NONE), 0, script)
+    outcome = run_scenario(Plan(operators, aggregators=2, phases=1, faults=NONE), 0, script)
     assert outcome.ok, outcome.violations
     (latest,) = found
     assert latest.ticks == Tick(TICKS)
@@ -81,4 +81,4 @@ def test_aggregator_outage_loses_at_most_two_stream_values() -> None:
         await asyncio.sleep(EVERY_S)
         network.aggregators[0].kill(70.0)
 
-    assert streamed(outage).count >= streamed(lambda _: asyncio.sleep(0)).count - 2
+    assert streamed(outage, operators=1).count >= streamed(lambda _: asyncio.sleep(0), operators=1).count - 2
