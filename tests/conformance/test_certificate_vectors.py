@@ -38,6 +38,12 @@ SETS: dict[int, dict[str, Any]] = {
     operator_set["id"]: operator_set for operator_set in VECTORS["operator_sets"]
 }
 FLOW = VECTORS["mailbox_flow"]
+REFERENCE_CASES = (
+    "two non-signers (1,3)",
+    "message hash changed",
+    "nobody signs: all witnesses, zero signature, zero apk",
+)
+"""The cases that CI also runs on py_ecc, whose pairing takes a second: valid, invalid, and the identity."""
 each_backend = pytest.mark.parametrize(
     "backend",
     [*MCL_BUILDS, REFERENCE],
@@ -103,11 +109,19 @@ def test_the_one_case_of_a_set_without_data_is_there_for_its_staleness_alone() -
     assert "stale" in others[0]
 
 
-@each_backend
 @pytest.mark.parametrize(
-    "case",
-    [case for case in VECTORS["cases"] if case["operator_set"]["id"] in SETS],
-    ids=lambda case: case["name"][:40],
+    ("case", "backend"),
+    [
+        pytest.param(
+            case,
+            backend,
+            id=f"{case['name'][:40]}-{backend.name}",
+            marks=[pytest.mark.soak] if backend is REFERENCE and case["name"] not in REFERENCE_CASES else [],
+        )
+        for case in VECTORS["cases"]
+        if case["operator_set"]["id"] in SETS
+        for backend in (*MCL_BUILDS, REFERENCE)
+    ],
 )
 def test_certificates_are_judged_and_built_as_the_verifier_does(
     case: dict[str, Any], backend: Backend

@@ -1,6 +1,8 @@
 """Keystores of Hourglass and DevKit hold the scalars that EigenLayer knows them by."""
 
 import json
+from collections.abc import Iterator
+from functools import cache
 from typing import Any
 
 import pytest
@@ -8,6 +10,7 @@ from support.vectors import load
 
 from hourglass.bls.signatures import default_backend
 from hourglass.errors import ConfigError
+from hourglass.keystores import encryption
 from hourglass.keystores.bn254 import Bn254Keystore, detect_keystore_format, read_keystore
 from hourglass.reasons import Reason
 
@@ -19,8 +22,19 @@ def raw(case: dict[str, Any]) -> bytes:
     return json.dumps(case["keystore"]).encode()
 
 
+@pytest.fixture(scope="module", autouse=True)
+def _derive_each_key_once() -> Iterator[None]:
+    """Each derivation takes more than a second, and two tests open the same file."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(encryption, "_scrypt", cache(encryption._scrypt))
+        yield
+
+
 @pytest.mark.parametrize(
-    "case", KEYSTORES, ids=lambda case: case["file"].rsplit("/", 2)[-2] + case["file"][-15:]
+    "case",
+    # DevKit's five files differ only in their random values.
+    [*KEYSTORES[:3], *(pytest.param(case, marks=pytest.mark.soak) for case in KEYSTORES[3:])],
+    ids=lambda case: case["file"].rsplit("/", 2)[-2] + case["file"][-15:],
 )
 def test_a_keystore_opens_with_its_password(case: dict[str, Any]) -> None:
     secret = read_keystore(raw(case), case["password"], default_backend())

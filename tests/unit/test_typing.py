@@ -1,5 +1,6 @@
 """The author's API is typed: the checker takes the right use and refuses the wrong one."""
 
+import os
 from pathlib import Path
 
 import pytest
@@ -52,18 +53,14 @@ async def update(ctx: Context) -> bytes:
 }
 
 
-def checked(tmp_path: Path, source: str) -> tuple[str, int]:
-    file = tmp_path / "mine.py"
-    file.write_text(HEAD + source)
-    said, _, code = api.run(["--strict", "--cache-dir", str(tmp_path / "cache"), str(file)])
-    return said, code
-
-
 @pytest.mark.timeout(180)
 def test_the_right_use_passes_and_each_wrong_one_is_rejected_where_it_is(tmp_path: Path) -> None:
-    said, code = checked(tmp_path, RIGHT)
-    assert code == 0, said
-    for why, source in WRONG.items():
-        said, code = checked(tmp_path, source)
-        assert code == 1, f"{why}: {said}"
-        assert "mine.py" in said
+    files = {why: tmp_path / f"use_{number}.py" for number, why in enumerate(("right", *WRONG))}
+    for why, file in files.items():
+        file.write_text(HEAD + WRONG.get(why, RIGHT))
+    # The linter's cache saves checking the package again. mypy validates each entry against its source.
+    cache = os.environ.get("MYPY_CACHE_DIR", str(Path(__file__).parents[2] / ".mypy_cache"))
+    output, _, code = api.run(["--strict", "--cache-dir", cache, *map(str, files.values())])
+    assert code == 1, output
+    rejected = {Path(line.split(":")[0]).name for line in output.splitlines() if ": error:" in line}
+    assert rejected == {files[why].name for why in WRONG}, output

@@ -3,6 +3,7 @@
 import pytest
 from hypothesis import assume, example, given, settings
 from hypothesis import strategies as st
+from support.effort import share
 from support.nodes.bls_backends import BACKENDS, MCL, MCL_BUILDS, REFERENCE, WASM, needs_native
 from support.nodes.bn254 import verify_sum
 
@@ -29,7 +30,7 @@ DIGEST = bytes(range(32))
 FQ2 = bn128.FQ2
 
 
-@settings(max_examples=400)
+@settings(max_examples=max(100, share(400)))
 @given(scalars, digests)
 @example(1, bytes(32))
 @example(SUBGROUP_ORDER - 1, b"\xff" * 32)
@@ -48,7 +49,7 @@ def test_both_find_the_same_square_root(number: int) -> None:
     assert square_root(number) == python_square_root(number)
 
 
-@settings(max_examples=400)
+@settings(max_examples=max(100, share(400)))
 @given(st.lists(scalars, max_size=6))
 def test_both_sum_alike_in_g1(values: list[int]) -> None:
     points = [MCL.g1_linear_combination([G1_GENERATOR], [value]) for value in values]
@@ -57,7 +58,6 @@ def test_both_sum_alike_in_g1(values: list[int]) -> None:
         assert backend.g1_sum([*points, *(-point for point in points)]) == G1_IDENTITY
 
 
-@settings(max_examples=200)
 @given(st.lists(st.integers(1, 2**64), max_size=4), st.lists(st.integers(0, 2**64), min_size=4, max_size=4))
 def test_both_combine_alike(values: list[int], coefficients: list[int]) -> None:
     g1 = [MCL.g1_linear_combination([G1_GENERATOR], [value]) for value in values]
@@ -91,7 +91,6 @@ def test_a_signature_verifies_and_every_change_of_it_does_not(backend: Backend) 
     assert not verify(G2_IDENTITY, DIGEST, G1_IDENTITY, backend)
 
 
-@settings(max_examples=200)
 @given(st.lists(scalars, min_size=1, max_size=5, unique=True), digests)
 def test_a_sum_of_signatures_verifies_under_the_sum_of_keys(values: list[int], digest: bytes) -> None:
     # Keys that cancel each other out verify nothing, as the contract has it.

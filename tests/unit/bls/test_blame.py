@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from support.effort import share
 from support.nodes.bls_backends import BACKENDS, MCL, MCL_BUILDS
 from support.nodes.bn254 import verify_sum
 
@@ -60,7 +61,7 @@ def test_exactly_the_bad_signers_are_named(size: int, data: st.DataObject) -> No
     assert find_invalid(MCL, DIGEST, entries, secrets.token_bytes) == tuple(sorted(bad))
 
 
-@settings(max_examples=60)
+@settings(max_examples=max(20, share(200)))
 @given(st.lists(st.tuples(st.sampled_from((5, -5, 9, -9, 11)), st.integers(-2, 2)), min_size=1, max_size=12))
 def test_neither_cancelling_errors_nor_cancelling_keys_change_who_is_named(
     signers: list[tuple[int, int]],

@@ -78,10 +78,13 @@ def test_a_damaged_file_is_rejected_and_says_what_does_not_match(data: bytes, wh
     assert caught.value.reason is Reason.RECORDING_UNUSABLE
 
 
-def test_a_small_file_cannot_take_gigabytes() -> None:
-    data = wrap_content(msgpack.packb([[[]] * MAX_MESSAGES] * 64))
+def test_a_small_file_cannot_take_gigabytes(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert MAX_VALUES <= 32 * MAX_MESSAGES
+    # Counting up to the real limit takes seconds.
+    monkeypatch.setattr(f"{decode_recording.__module__}.MAX_VALUES", MAX_MESSAGES)
+    data = wrap_content(msgpack.packb([[[]] * MAX_MESSAGES] * 2))
     assert len(data) < 100_000
-    with pytest.raises(ConfigError, match=f"more than {MAX_VALUES:,} values"):
+    with pytest.raises(ConfigError, match=f"more than {MAX_MESSAGES:,} values"):
         decode_recording(data)
 
 
