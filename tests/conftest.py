@@ -9,6 +9,7 @@ from functools import cache
 import pytest
 import structlog
 from hypothesis import HealthCheck, settings
+from support.chain.direct_requests import track_anvils
 from support.chain.shared_chain import SharedChain
 from support.chain.time_of_day import next_fixed_hour
 from support.effort import PATIENCE, share
@@ -113,6 +114,13 @@ def _list_solidity_library_once() -> Iterator[None]:
     """Every new project would otherwise resolve the imports of all contracts again."""
     with pytest.MonkeyPatch.context() as patched:
         patched.setattr(solidity, "library_files", cache(solidity.library_files))
+        yield
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _track_anvils() -> Iterator[None]:
+    """A shared chain may start in any file, and serve a later file that uses `direct_requests`."""
+    with track_anvils():
         yield
 
 

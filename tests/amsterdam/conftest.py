@@ -1,11 +1,12 @@
 """The chain that tests here run on, and whom it knows."""
 
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
+from support.chain.direct_requests import direct_requests
 from support.system_tools import unavailable
 from support.waiting import TIMEOUT_S
 
@@ -38,6 +39,12 @@ QUORUM = 4
 ONLY = PhaseIndex(0)
 
 Fork = Callable[[str], None]
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _direct_requests() -> Iterator[None]:
+    with direct_requests():
+        yield
 
 
 @pytest.fixture

@@ -6,8 +6,15 @@ from pathlib import Path
 
 import pytest
 from support.chain.cached_reads import cache_reads, cache_yaml
+from support.chain.direct_requests import direct_requests
 from support.chain.two_chains import SharedTwoChains, TwoChains
 from support.projects.declared_projects import Author, create_author
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _direct_requests() -> Iterator[None]:
+    with direct_requests():
+        yield
 
 
 @pytest.fixture

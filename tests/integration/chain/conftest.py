@@ -8,6 +8,11 @@ from support.chain.shared_chain import SharedChain
 from hourglass.testing.chain_under_test import ChainUnderTest, open_memory_chain
 
 
+@pytest.fixture(scope="module", autouse=True)
+def _direct_requests() -> None:
+    """Override the parent's fixture, because these tests cover the product's HTTP client."""
+
+
 @pytest.fixture(params=["memory", "anvil"])
 async def world(request: pytest.FixtureRequest, shared_chain: SharedChain) -> AsyncIterator[ChainUnderTest]:
     """Each test that takes it runs twice."""
