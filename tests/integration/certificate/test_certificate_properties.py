@@ -235,14 +235,26 @@ def words(*values: int) -> bytes:
     return b"".join(value.to_bytes(WORD, "big") for value in values)
 
 
-async def test_no_bit_of_a_certificate_may_change(verifier: Verifier) -> None:
-    """All of them, one after another. The contract's decoder follows an offset or a length wherever it leads, and ours
+def bits_of(encoded: bytes, step: int) -> list[int]:
+    """Return every `step`th bit, and the highest and the lowest bit of each word."""
+    return [
+        bit for bit in range(8 * len(encoded)) if bit % step == 0 or bit % (8 * WORD) in (0, 8 * WORD - 1)
+    ]
+
+
+# A step of 7 reaches each byte, and each position within a byte.
+each_step = pytest.mark.parametrize("step", [7, pytest.param(1, marks=pytest.mark.soak)])
+
+
+@each_step
+async def test_no_bit_of_a_certificate_may_change(verifier: Verifier, step: int) -> None:
+    """One after another. The contract's decoder follows an offset or a length wherever it leads, and ours
     does not; so where ours cannot read the bytes the contract may find another reason to refuse.
     """
     case = Case(table_of(3, [(StakeWeight(5),), (StakeWeight(6),)]), (0, 2), MESSAGE)
     encoded = case.certificate.encode()
-    outcomes = await side_by_side(refused(verifier, encoded, bit, case) for bit in range(8 * len(encoded)))
-    assert len(outcomes) == 8 * 736
+    outcomes = await side_by_side(refused(verifier, encoded, bit, case) for bit in bits_of(encoded, step))
+    assert len(outcomes) >= 8 * 736 // step
     expected = {
         "VerificationFailed",
         "InvalidPoint",
@@ -252,15 +264,19 @@ async def test_no_bit_of_a_certificate_may_change(verifier: Verifier) -> None:
     assert expected < set(outcomes), Counter(outcomes)
 
 
-async def test_without_witnesses_the_sign_of_their_offset_is_the_one_bit_that_may(verifier: Verifier) -> None:
+@each_step
+async def test_without_witnesses_the_sign_of_their_offset_is_the_one_bit_that_may(
+    verifier: Verifier, step: int
+) -> None:
     """Solidity takes the offset as a signed number, finds nothing that far away, and that is no witness, as before."""
     case = Case(table_of(3, [(StakeWeight(5),), (StakeWeight(6),)]), (0, 1, 2), MESSAGE)
     encoded = case.certificate.encode()
     spoilt = flipped(encoded, SIGN_OF_WITNESSES)
     assert verify_in_python(spoilt, case.table) == UNREADABLE
     assert await verifier.verify(spoilt, case.table) == case.signed
-    others = (bit for bit in range(8 * len(encoded)) if bit != SIGN_OF_WITNESSES)
-    assert len(await side_by_side(refused(verifier, encoded, bit, case) for bit in others)) == 8 * 352 - 1
+    others = (bit for bit in bits_of(encoded, step) if bit != SIGN_OF_WITNESSES)
+    outcomes = await side_by_side(refused(verifier, encoded, bit, case) for bit in others)
+    assert len(outcomes) >= 8 * 352 // step - 1
 
 
 @settings(laws, max_examples=EXAMPLES // 4)
