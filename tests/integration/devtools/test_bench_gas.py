@@ -5,6 +5,7 @@ from pathlib import Path
 from statistics import fmean
 
 import pytest
+from support.chain.cached_reads import cache_yaml
 from support.projects.bench_keepers import KEEPER, UNTIL_KEEPER, earlier_form
 from support.projects.margins import CHEAPEST, MOST_EXPENSIVE, assert_everybody_gains_but_not_by_sending
 
@@ -21,6 +22,11 @@ from hourglass.extensions.schedules.contracts.measured_gas import SCHEDULED_STAR
 from hourglass.operations.project.templates import TEMPLATES
 from hourglass.operations.review.monthly_costs import ASSUMED_TARIFF, MONTH_DAYS, MONTH_S, estimate_month
 from hourglass.project.workflow_files import load_workflow
+
+
+@pytest.fixture(autouse=True)
+def _cached_yaml(monkeypatch: pytest.MonkeyPatch) -> None:
+    cache_yaml(monkeypatch)
 
 
 @pytest.mark.processes
