@@ -213,5 +213,5 @@ async def serve_both(walk: Walk, node: LocalNode) -> None:
     if node is walk.play.network.agents[0]:
         checks = json.dumps(await walk.run("hourglass doctor agent", {"agent.yaml": str(path)}))
         assert f"ECDSA key for {added['avs']}/{NEW_SET}" in checks
-    await node.process.stop()
+    await node.process.stop(at_once=True)  # The gated handlers would use up the whole grace period.
     await node.process.start()
