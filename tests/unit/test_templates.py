@@ -53,7 +53,9 @@ def test_generated_project_passes_its_tests_and_lint(template: str, tmp_path: Pa
     write_project(folder, template)
     files = [path for path in folder.rglob("*") if path.is_file()]
     assert not [path for path in files if NAME_PLACEHOLDER in path.read_text("utf-8")]
-    for module in (["pytest", "-q"], ["ruff", "check"], ["ruff", "format", "--check"]):
+    # A project does not depend on these plugins, and loading them is slow.
+    run_tests = ["pytest", "-q", "-p", "no:hypothesispytest", "-p", "no:xdist", "-p", "no:timeout"]
+    for module in (run_tests, ["ruff", "check"], ["ruff", "format", "--check"]):
         done = subprocess.run(
             [sys.executable, "-m", *module], cwd=folder, capture_output=True, text=True, env=os.environ
         )
