@@ -12,13 +12,16 @@ from support.projects.edited_projects import Editor, every, open_editor
 from typer.testing import CliRunner, Result
 
 from hourglass.cli.app import app
+from hourglass.errors import ChainError
+from hourglass.operations.releases import publishing
+from hourglass.reasons import Reason
 
 
 @pytest.fixture
 async def editor(
-    shared_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    fixed_hour_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> AsyncIterator[Editor]:
-    async with open_editor(shared_chain, tmp_path, monkeypatch) as opened:
+    async with open_editor(fixed_hour_chain, tmp_path, monkeypatch) as opened:
         yield opened
 
 
@@ -73,3 +76,18 @@ async def test_the_published_schedules_are_shown_as_they_are_after_the_last_step
     assert [(row["state"], row["paid from"]) for row in rows] == [("running", "owner's balance")] * 2
     listed = json.loads((await run(editor, "schedule", "list")).stdout)
     assert rows == [{name: row[name] for name in rows[0]} for row in listed]
+
+
+async def test_a_publication_succeeds_if_only_the_last_read_of_its_schedules_fails(
+    editor: Editor, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def fail(*_: object) -> None:
+        raise ChainError(Reason.CHAIN_UNREACHABLE, "eth_call timed out")
+
+    monkeypatch.setattr(publishing, "reread_schedules", fail)
+    monkeypatch.chdir(editor.write({"job": [every(1)]}))
+    published = await publish(editor, "--yes")
+    assert (published.exit_code, len(json.loads(published.stdout)["schedules"])) == (0, 1)
+    assert "may show an earlier state (The chain endpoint does not respond)" in " ".join(
+        published.stderr.split()
+    )
