@@ -178,13 +178,13 @@ def scrypt_parameters(salt: bytes, n: int = SCRYPT_N) -> dict[str, Any]:
 
 def aes_128_ctr(key: bytes, iv: bytes, data: bytes) -> bytes:
     """Encrypt or decrypt with AES-128-CTR. Raises ValueError unless the IV has 16 bytes."""
-    from Crypto.Cipher import AES
-    from Crypto.Util import Counter
+    # pycryptodome takes three times as long to import, because it loads a C parser.
+    from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 
     if len(iv) != IV_BYTES:
         raise ValueError(f"a keystore needs {IV_BYTES} bytes of iv, not {len(iv)}")
-    counter = Counter.new(IV_BYTES * 8, initial_value=int.from_bytes(iv, "big"))
-    return bytes(AES.new(key[:CIPHER_KEY_BYTES], AES.MODE_CTR, counter=counter).encrypt(data))
+    cipher = Cipher(algorithms.AES128(key[:CIPHER_KEY_BYTES]), modes.CTR(iv)).encryptor()
+    return cipher.update(data) + cipher.finalize()
 
 
 def check_supported(part: str, value: Any, supported: str | int) -> None:

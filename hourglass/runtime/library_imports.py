@@ -58,24 +58,14 @@ def _read_pem_blocks(path: Path | str) -> set[bytes]:
 
 def import_structlog() -> None:
     """Import structlog without rich and pygments, which it loads for a traceback format that our logs never use."""
-    _import_without("structlog", "rich")
-
-
-def import_pycryptodome() -> None:
-    """Make pycryptodome call its C code through ctypes. With cffi, it would load a C parser to open one keystore."""
-    _import_without("Crypto.Util.strxor", "cffi")
-
-
-def _import_without(module: str, optional: str) -> None:
-    """Import a module as if a library that it can do without were not installed."""
-    if optional in sys.modules:
-        import_module(module)
+    if "rich" in sys.modules:
+        import_module("structlog")
         return
-    sys.modules[optional] = None  # type: ignore[assignment]  # makes the import fail
+    sys.modules["rich"] = None  # type: ignore[assignment]  # makes the optional import fail
     try:
-        import_module(module)
+        import_module("structlog")
     finally:
-        del sys.modules[optional]
+        del sys.modules["rich"]
 
 
 @contextmanager
@@ -89,7 +79,6 @@ def importing_node() -> Iterator[None]:
     try:
         import_structlog()
         import_aiohttp()
-        import_pycryptodome()
         yield
         gc.freeze()
     finally:

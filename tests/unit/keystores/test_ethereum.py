@@ -44,6 +44,13 @@ def test_others_read_ours_and_we_read_theirs() -> None:
         assert read_ethereum_keystore(json.dumps(theirs).encode(), "pw") == SECRET
 
 
+@pytest.mark.parametrize("iv", [bytes(16), bytes(8) + b"\xff" * 8, b"\xff" * 16])
+def test_the_counter_carries_and_wraps_as_in_pycryptodome(iv: bytes) -> None:
+    """Releases up to 0.8.0 wrote their keystores with pycryptodome."""
+    expected = AES.new(SALT[:16], AES.MODE_CTR, nonce=b"", initial_value=iv).encrypt(SECRET * 3)
+    assert aes_128_ctr(SALT, iv, SECRET * 3) == expected
+
+
 def test_a_keystore_without_an_address_and_of_the_oldest_spelling_is_read() -> None:
     bare = {"Crypto": KEYSTORE["crypto"], "version": 3, "id": KEYSTORE["id"]}
     assert read_ethereum_keystore(json.dumps(bare).encode(), "pw") == SECRET

@@ -1,4 +1,4 @@
-"""The cheaper imports of libraries give the same results as the plain imports."""
+"""The cheaper import of aiohttp trusts the same CAs as the plain import."""
 
 import asyncio
 import hashlib
@@ -33,13 +33,6 @@ async def is_trusted(url):
 
 parsed = aiohttp.connector._SSL_CONTEXT_VERIFIED.cert_store_stats()["x509"]
 print(json.dumps([parsed, asyncio.run(is_trusted(sys.argv[1])), os.environ["SSL_CERT_FILE"]]))
-"""
-NODE = """
-import sys
-from hourglass.runtime.library_imports import importing_node
-with importing_node():
-    from hourglass.keystores.encryption import aes_128_ctr
-print(aes_128_ctr(*map(bytes.fromhex, sys.argv[1:])).hex(), "pycparser" in sys.modules)
 """
 
 
@@ -88,21 +81,6 @@ def test_a_certificate_does_not_count_after_a_gap_in_the_numbers(tmp_path: Path)
     assert not is_bundle_redundant(bundle, tmp_path)
     first.write_bytes(CERTIFICATES["other"].pem)
     assert is_bundle_redundant(bundle, tmp_path)
-
-
-@pytest.mark.processes
-async def test_a_node_runs_a_keystores_cipher_without_a_c_parser() -> None:
-    """The values are the first block of the CTR-AES128 example in NIST SP 800-38A, F.5.1."""
-    block = (
-        "2b7e151628aed2a6abf7158809cf4f3c",
-        "f0f1f2f3f4f5f6f7f8f9fafbfcfdfeff",
-        "6bc1bee22e409f96e93d7e117393172a",
-    )
-    node = await asyncio.create_subprocess_exec(
-        sys.executable, "-c", NODE, *block, stdout=asyncio.subprocess.PIPE
-    )
-    output, _ = await node.communicate()
-    assert output.split() == [b"874d6191b620e3261bef6864990db6ce", b"False"]
 
 
 def test_a_bundle_is_needed_if_the_folder_has_a_broken_link(tmp_path: Path) -> None:
