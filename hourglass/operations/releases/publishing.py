@@ -211,8 +211,8 @@ async def _refresh_schedules(payer: Payer, switch: Switch) -> None:
         switch.schedules = await reread_schedules(await open_schedule_account(payer), switch.schedules)
     except ChainError as error:
         payer.progress.note(
-            f"! The schedules below may show an earlier state ({error.reason.summary.rstrip('.')}). "
-            "Run `hourglass schedule list` for the current one."
+            "! The schedules below may show an earlier state. Run `hourglass schedule list` for the current one. "
+            f"Their last read failed: {error.detail}"
         )
 
 

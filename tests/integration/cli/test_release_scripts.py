@@ -88,6 +88,5 @@ async def test_a_publication_succeeds_if_only_the_last_read_of_its_schedules_fai
     monkeypatch.chdir(editor.write({"job": [every(1)]}))
     published = await publish(editor, "--yes")
     assert (published.exit_code, len(json.loads(published.stdout)["schedules"])) == (0, 1)
-    assert "may show an earlier state (The chain endpoint does not respond)" in " ".join(
-        published.stderr.split()
-    )
+    warning = " ".join(published.stderr.split()).partition("may show an earlier state")[2]
+    assert "eth_call timed out" in warning
