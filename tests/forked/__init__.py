@@ -1,8 +1,8 @@
 """A `hourglass` program that runs each command in a fork of a process that has already imported the libraries.
 
 Imports take most of a command's CPU time, and the tests run more than a thousand commands. Each command still has its
-own process, streams, folder and environment. Start a new interpreter instead if a test is about imports, start-up, the
-command's own process ID or the cost of a new keystore, as tests/e2e/test_command.py does.
+own process, streams, folder and environment. Start a new interpreter instead if a test is about imports, start-up or
+the command's own process ID, as tests/e2e/test_command.py does. Forked commands write keystores with a low scrypt cost.
 """
 
 import atexit

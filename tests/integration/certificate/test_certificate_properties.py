@@ -254,7 +254,7 @@ async def test_no_bit_of_a_certificate_may_change(verifier: Verifier, step: int)
     case = Case(table_of(3, [(StakeWeight(5),), (StakeWeight(6),)]), (0, 2), MESSAGE)
     encoded = case.certificate.encode()
     outcomes = await side_by_side(refused(verifier, encoded, bit, case) for bit in bits_of(encoded, step))
-    assert len(outcomes) >= 8 * 736 // step
+    assert len(outcomes) == len(bits_of(bytes(736), step)) >= 8 * 736 // step
     expected = {
         "VerificationFailed",
         "InvalidPoint",
@@ -276,7 +276,7 @@ async def test_without_witnesses_the_sign_of_their_offset_is_the_one_bit_that_ma
     assert await verifier.verify(spoilt, case.table) == case.signed
     others = (bit for bit in bits_of(encoded, step) if bit != SIGN_OF_WITNESSES)
     outcomes = await side_by_side(refused(verifier, encoded, bit, case) for bit in others)
-    assert len(outcomes) >= 8 * 352 // step - 1
+    assert len(outcomes) == len(bits_of(bytes(352), step)) - 1 >= 8 * 352 // step - 1
 
 
 @settings(laws, max_examples=EXAMPLES // 4)

@@ -106,4 +106,12 @@ MUTANTS: tuple[Mutant, ...] = (
         "        reference_timestamp=table.reference_timestamp + 1,\n",
         test="tests/unit/certificate/test_ticks.py::test_the_on_chain_verifiers_rules_accept_a_ticks_certificate",
     ),
+    Mutant(
+        "live: a backup updates a feed without waiting for its turn",
+        "two aggregators send each update, and one pays for a revert",
+        "aggregator/extensions/delivery/jobs/stream_feeds.py",
+        "        return self.turns.turn_starts_at(tracked.progress, tracked.leading.execution_id, tracked.key[1])\n",
+        "        return 0.0\n",
+        test="tests/unit/aggregator/extensions/delivery/test_stream_feed_work.py::test_the_second_steps_in_after_a_turn_also_if_the_price_wavers",
+    ),
 )

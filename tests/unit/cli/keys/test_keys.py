@@ -72,6 +72,21 @@ def test_a_new_key_is_the_owners_alone_and_shown_again(kind: str, form: str) -> 
     assert answer("new", "other.json", "--kind", kind) | {"keystore": "key.json"} != made
 
 
+@pytest.mark.parametrize("kind", ["bn254", "ecdsa"])
+def test_a_new_keystore_has_the_standard_scrypt_cost(kind: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("write_keystore", "write_ethereum_keystore"):
+        monkeypatch.setattr(key_files, name, getattr(key_files, name).func)
+    costs = []
+
+    def record(_password: bytes, *, n: int, r: int, p: int, dklen: int, **_: object) -> bytes:
+        costs.append((n, r, p))
+        return bytes(dklen)
+
+    monkeypatch.setattr("hashlib.scrypt", record)
+    answer("new", "key.json", "--kind", kind)
+    assert set(costs) == {(2**18, 8, 1)}
+
+
 def test_nothing_is_ever_written_over_a_key() -> None:
     answer("new", "key.json")
     before = Path("key.json").read_bytes()
