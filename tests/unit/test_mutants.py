@@ -16,7 +16,12 @@ TOY = """
 LIMIT, UNTESTED = 1, 1
 """
 TOY_TESTS = """
+import pytest
 from limits import LIMIT
+
+@pytest.mark.parametrize("most", [2, pytest.param(1, marks=pytest.mark.soak)])
+def test_with_a_soak_case(most):
+    assert LIMIT <= most
 
 def test_limit():
     assert LIMIT == 1
@@ -35,8 +40,10 @@ def test_mutant_applies_and_names_a_test_that_ci_runs(mutant: Mutant) -> None:
         node.name: node for node in statements if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)
     }
     assert name in tests, f"Update the mutant {mutant.name!r} in tests/mutants/planted.py."
-    marks = [*tests[name].decorator_list, *(node for node in statements if isinstance(node, ast.Assign))]
-    assert not [mark for mark in map(ast.unparse, marks) if "mark.soak" in mark or "mark.containers" in mark]
+    nodes = [*tests[name].decorator_list, *(node for node in statements if isinstance(node, ast.Assign))]
+    # Single cases may be marked, because a hunt omits them, as the last test of this file shows.
+    marks = [mark for mark in map(ast.unparse, nodes) if not mark.startswith("pytest.mark.parametrize(")]
+    assert not [mark for mark in marks if "mark.soak" in mark or "mark.containers" in mark]
 
 
 @pytest.mark.processes
@@ -78,9 +85,16 @@ async def test_mutant_is_caught_only_if_its_test_passes_without_it_and_fails_wit
         return Mutant(new, "", "limits.py", "1, 1", new, test=f"toy/test_limits.py::{test}")
 
     mutants = [toy("2, 1"), toy("1, 2"), toy("1, 1; import absent"), toy("2, 1", "test_broken")]
+    mutants.append(toy("2, 1", "test_with_a_soak_case"))
     with project_copy() as copy:
         (copy / "toy").mkdir()
         (copy / "toy" / "test_limits.py").write_text(TOY_TESTS)
         (copy / "limits.py").write_text(TOY)
         problems = [verdict.problem async for verdict in hunt(mutants, copy)]
-    assert problems == ["", "the test passed", "the test did not run", "without the mutant, the test failed"]
+    assert problems == [
+        "",
+        "the test passed",
+        "the test did not run",
+        "without the mutant, the test failed",
+        "the test passed",
+    ]
