@@ -125,7 +125,8 @@ async def test_an_avs_leaves_bn254_by_the_page(walk: Walk) -> None:
     await nats.reload()
     with (walk.folder / "workflow.py").open("a", encoding="utf-8") as file:
         file.write(f"\n\n{NEW_LINE}")
-    for node in network.agents:
+    # Requests stop at a quorum. Every quorum needs the first agent, so if it restarts last, all get them again.
+    for node in reversed(network.agents):
         await serve_both(walk, node)
 
     assert (await walk.run("hourglass workflow register workflow.py:on_ecdsa"))["version"] > 1

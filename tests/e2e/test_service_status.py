@@ -21,6 +21,7 @@ from support.commands import local_network, run
 from support.servers.webhook_receiver import TOKEN, open_pager
 from support.waiting import TIMEOUT_S, eventually
 
+from hourglass.cli.common.exit_codes import Exit
 from hourglass.client import Client, ServiceState
 from hourglass.common.keccak import keccak
 from hourglass.extensions.services.rules.common import GRACE_S
@@ -201,7 +202,10 @@ async def test_status_reports_each_keeper_failure_and_its_recovery(tmp_path: Pat
         author.do("guardian", "stop")
         await author.expect("The guardian has stopped deliveries", "unhealthy", "guard_stopped")
 
-        author.do("release", "close", "--yes")
+        closed = shell.run("release", "close", "--yes")
+        # If the next execution's stream has begun, the vault keeps its lock until it has counted the ticks.
+        is_locked = "the lock of execution" in closed.stdout.partition("Pending:")[2]
+        assert closed.returncode == (Exit.PENDING if is_locked else Exit.FINE), closed.stdout + closed.stderr
         await author.expect("The service is closed", "unhealthy", "service_stopped")
 
 
