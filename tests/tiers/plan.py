@@ -14,13 +14,13 @@ FILE = Path("tests", "tiers", "plan.txt")
 HEADER = "# Written by `make plan`: share (0 is the gate), tier, CPU seconds, cases, name\n"
 GATE, SHARES = 0, (1, 2, 3, 4)
 
-QUICK_S, GATE_S, SHARE_S = 100, 1_350, 1_480
-"""The budgets. The gate and one share fill the 35 minutes of `.ci/run`, so never raise them to fit a test."""
+QUICK_S, GATE_S, SHARE_S = 80, 1_150, 1_200
+"""The budgets. The gate and the four shares fill the 60 minutes of `.ci/run all`, so never raise them to fit a test."""
 NOISE = 1.1
 """A run may exceed a budget by this factor. The plan itself may not."""
 NEW_TESTS_S = 200
 """The part of the gate that the plan leaves free for new tests, while the shares have room."""
-QUICK_TESTS_S = 66
+QUICK_TESTS_S = 55
 """The part of `make test` that the plan fills. Collecting the tests costs as much again, and has no budget."""
 
 
