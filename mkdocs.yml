@@ -66,6 +66,7 @@ nav:
           - concepts/phases.md
           - concepts/operators-and-quorums.md
           - concepts/certificates.md
+          - concepts/calls.md
           - concepts/finality.md
           - concepts/slashing-protection.md
           - concepts/speculative-execution.md

@@ -1081,6 +1081,18 @@ class Reason(Enum):
         "No aggregator serves the forwarder's chain, nothing pays for the call, or the forwarder rejects its proof.",
         "Check the gas deposit and the aggregators. Anyone can submit a tick with `hourglass stream --feed`.",
     )
+    CALL_EXPIRED = (
+        "call_expired", Fault.AUTHOR,
+        "A certified call expired before it could act.",
+        "The target rejected the call, nothing paid for it, or no aggregator sent it in time.",
+        "Check whether the need remains, and remove the obstacle. A later tick or execution decides again.",
+    )
+    CALL_INEFFECTIVE = (
+        "call_ineffective", Fault.AUTHOR,
+        "The target accepts a call, but the need remains.",
+        "The target catches its own error, its effect is asynchronous, or the check does not see the effect.",
+        "Make the check return None once the call has been made. Repetitions wait longer each time, up to an hour.",
+    )
     FEED_HALTED = (
         "feed_halted", Fault.AUTHOR,
         "A feed is halted, so its reads revert.",
