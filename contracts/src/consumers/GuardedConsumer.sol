@@ -76,7 +76,7 @@ abstract contract GuardedConsumer is ResultConsumer {
     function _actOnTrusted(CertifiedResult calldata certified) internal virtual;
 
     /// @dev The deliveries contract has the same guard, and has already applied it.
-    function _act(CertifiedResult calldata certified) internal override {
+    function _act(CertifiedResult calldata certified) internal virtual override {
         if (!_acceptsPhase(certified.phaseIndex)) revert OtherPhase(phaseIndex, certified.phaseIndex);
         bytes32 actual = keccak256(certified.payload);
         if (payloadHash != 0 && actual != payloadHash) revert OtherPayload(payloadHash, actual);

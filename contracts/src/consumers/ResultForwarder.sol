@@ -2,26 +2,91 @@
 pragma solidity ^0.8.30;
 
 import {CertifiedResult} from "../interfaces/IResultConsumer.sol";
+import {CallRule} from "../libraries/CallRule.sol";
 import {AllowedCalls} from "./AllowedCalls.sol";
 import {GuardedConsumer, IReportingQuorum} from "./GuardedConsumer.sol";
 
 /// @title Makes the calls that a phase returned as its result
 /// @notice This is the forwarder for workflows that events start, and for responses of several phases. The deliveries
-/// contract guarantees the gas limit, and delivers each result once.
+/// contract guarantees the gas limit, and delivers each result once. Calls are a decision, which is void once another
+/// for the same need has acted, or they are owed, and act in any order. With a pinned payload, all executions serve one
+/// need. Otherwise only equal calls do.
+/// @dev A result is packed calls. Terms may precede them: the byte 0xff, with which no chain ID begins (EIP-2294), the
+/// lifetime in seconds (uint16, or 0 for calls that are owed), and the time of the state that the operators read
+/// (uint40, or 0 for the phase's start). Without terms, calls are a decision if the payload is pinned.
 contract ResultForwarder is GuardedConsumer, AllowedCalls {
+    /// @notice Another call for the same need has acted since the state on which this call was decided. Nothing needs
+    /// to be done, because the next execution sees that action.
+    error CallVoid(uint256 actedAt, uint256 observedAt);
+
+    struct Terms {
+        bool isDecision;
+        uint16 lifetime; // zero if only `maxResultAge` limits the calls
+        uint64 observedAt;
+        bytes32 need;
+    }
+
+    bytes1 private constant TERMS_MARKER = 0xff;
+    uint256 private constant TIME_START = 3;
+    uint256 private constant TERMS_BYTES = 8;
+
+    /// @dev One second after each need's latest action. A phase that starts in the action's block may have been signed
+    /// speculatively, before that block existed.
+    mapping(bytes32 need => uint256) private _visibleFrom;
+
     constructor(Subscription memory subscription, AllowedCall[] memory calls)
         GuardedConsumer(subscription)
         AllowedCalls(calls, _isOnSourceChain(subscription.deliveries))
     {}
 
-    function _actOnTrusted(CertifiedResult calldata certified) internal override {
-        if (certified.result.length != 0) _forward(certified.result, ALL_GAS);
+    /// @notice Returns true if another call has served the need of this result since the result was decided.
+    function isVoid(bytes calldata result, uint64 phaseStartedAt) external view returns (bool) {
+        (Terms memory terms,) = _split(result, phaseStartedAt);
+        return _isVoid(terms);
     }
 
-    /// @dev With a pinned payload, all executions do the same job, and the latest calls replace earlier ones. Otherwise
-    /// each execution serves its own event, and must act whenever its result arrives.
+    /// @dev Precedes the check of `maxResultAge`, so that a void call is never reported as one that expired unserved.
+    function _act(CertifiedResult calldata certified) internal override {
+        (Terms memory terms,) = _split(certified.result, certified.phaseStartedAt);
+        if (_isVoid(terms)) revert CallVoid(_visibleFrom[terms.need] - 1, terms.observedAt);
+        super._act(certified);
+    }
+
+    function _actOnTrusted(CertifiedResult calldata certified) internal override {
+        if (certified.result.length == 0) return;
+        (Terms memory terms, bytes calldata calls) = _split(certified.result, certified.phaseStartedAt);
+        if (terms.lifetime != 0 && CallRule.hasExpired(terms.observedAt, terms.lifetime)) {
+            revert ResultExpired(terms.observedAt, terms.lifetime);
+        }
+        if (terms.isDecision) _visibleFrom[terms.need] = block.timestamp + 1;
+        _forward(calls, ALL_GAS);
+    }
+
+    /// @dev With a pinned payload, the latest execution's decision also replaces those that earlier ones make later.
     function _supersedes(CertifiedResult calldata certified) internal view override returns (bool) {
-        return payloadHash != 0 && certified.result.length != 0;
+        (Terms memory terms,) = _split(certified.result, certified.phaseStartedAt);
+        return payloadHash != 0 && terms.isDecision;
+    }
+
+    function _isVoid(Terms memory terms) private view returns (bool) {
+        return terms.isDecision && CallRule.isVoid(terms.observedAt, _visibleFrom[terms.need]);
+    }
+
+    function _split(bytes calldata result, uint64 phaseStartedAt)
+        private
+        view
+        returns (Terms memory terms, bytes calldata calls)
+    {
+        (calls, terms.observedAt) = (result, phaseStartedAt);
+        if (result.length > TERMS_BYTES && result[0] == TERMS_MARKER) {
+            uint40 readAt = uint40(bytes5(result[TIME_START:]));
+            if (readAt != 0) terms.observedAt = readAt;
+            (calls, terms.lifetime) = (result[TERMS_BYTES:], uint16(bytes2(result[1:])));
+            terms.isDecision = terms.lifetime != 0;
+        } else {
+            terms.isDecision = payloadHash != 0 && result.length != 0;
+        }
+        if (terms.isDecision && payloadHash == 0) terms.need = keccak256(calls);
     }
 
     /// @dev Only a destination chain's deliveries contract has `homeChain`.

@@ -4,6 +4,7 @@ pragma solidity ^0.8.30;
 import {ICertificateVerifier, OperatorSet} from "../interfaces/ICertificateVerifier.sol";
 import {IGuard} from "../interfaces/IGuard.sol";
 import {ITrustPolicy} from "../interfaces/ITrustPolicy.sol";
+import {CallRule} from "../libraries/CallRule.sol";
 import {DefinitionProofs} from "../libraries/DefinitionProofs.sol";
 import {Quorum} from "../libraries/Quorum.sol";
 import {StreamProofs} from "../libraries/StreamProofs.sol";
@@ -101,9 +102,12 @@ contract StreamForwarder is AllowedCalls {
     /// (DefinitionNotTrusted) and the initiator (InitiatorNotTrusted); a quorum signed it for this stream
     /// (TableBeforeResume, and errors of StreamProofs, Quorum and the verifier); each call is listed (CallNotAllowed),
     /// gets its gas (TooLittleGas) and succeeds (TargetWithoutCode, CallReverted).
+    /// @dev A tick without calls is verified before it is rejected, whatever its age. Simulating one therefore shows
+    /// whether the next call would be accepted.
     function update(bytes calldata proof) external {
         DefinitionProofs.Single calldata single = DefinitionProofs.decode(proof);
         bytes calldata value = single.proof.value;
+        if (value.length == 0) _verify(single.proof, single.definitionHash);
         if (value.length <= CALLS_START || value.length > MAX_VALUE_BYTES) revert NotCalls();
         if (address(bytes20(value)) != address(this)) revert OtherForwarder(address(bytes20(value)));
         _requireCurrent(uint64(bytes8(value[BLOCK_START:])), bytes32(value[HASH_START:]));
@@ -121,7 +125,7 @@ contract StreamForwarder is AllowedCalls {
 
     /// @dev The EVM knows the last 256 hashes. On a chain with fast blocks, a valid tick may have read an older block.
     function _requireCurrent(uint256 observedBlock, bytes32 observedHash) private view {
-        if (observedBlock < actedInBlock) revert AlreadyActed(actedInBlock, observedBlock);
+        if (CallRule.isVoid(observedBlock, actedInBlock)) revert AlreadyActed(actedInBlock, observedBlock);
         bytes32 canonical = blockhash(observedBlock);
         if (observedBlock >= block.number || (canonical != 0 && canonical != observedHash)) {
             revert ObservedOtherBlock(observedBlock);
@@ -131,7 +135,7 @@ contract StreamForwarder is AllowedCalls {
     /// @dev Applies the rules of GuardedStream, whose price interface a forwarder must not inherit.
     function _verify(StreamProofs.Proof calldata proof, bytes32 definitionHash) private {
         (uint256 time, uint64 resumedAt) = (proof.time, guard.requireRunning());
-        if (time + maxAge < block.timestamp) revert CallExpired(time);
+        if (proof.value.length != 0 && CallRule.hasExpired(time, maxAge)) revert CallExpired(time);
         if (time > block.timestamp + MAX_CLOCK_LEAD) revert TooEarly(time);
         if (time <= resumedAt) revert BeforeResume(resumedAt, time);
         policy.requireTrustedExecution(definitionHash, proof.initiator);

@@ -5,6 +5,7 @@ import {GasDeposits} from "../../src/GasDeposits.sol";
 import {AllowedCalls} from "../../src/consumers/AllowedCalls.sol";
 import {GuardedConsumer} from "../../src/consumers/GuardedConsumer.sol";
 import {ResultConsumer} from "../../src/consumers/ResultConsumer.sol";
+import {ResultForwarder} from "../../src/consumers/ResultForwarder.sol";
 import {StreamForwarder} from "../../src/consumers/StreamForwarder.sol";
 import {IGuard} from "../../src/interfaces/IGuard.sol";
 import {CertifiedResult} from "../../src/interfaces/IResultConsumer.sol";
@@ -219,6 +220,16 @@ contract StreamForwarderTest is Forwarding {
         _refuses(_tick(abi.encodePacked(worker, uint16(5), Worker.work.selector)), AllowedCalls.NotCalls.selector);
     }
 
+    function test_anIdleTick_showsWhatWouldRejectACall() external {
+        bytes memory old = _signed("", block.timestamp);
+        skip(1 hours);
+        _refuses(old, AllowedCalls.NotCalls.selector);
+        signers = 7;
+        _refuses(_signed("", block.timestamp), StreamProofs.TooLittleStake.selector);
+        stop();
+        _refuses(_signed("", block.timestamp), IGuard.GuardStopped.selector);
+    }
+
     function test_withoutAQuorumForATrustedDefinition_nothingIsCalled() external {
         signers = 7;
         _refuses(_tick(work()), StreamProofs.TooLittleStake.selector);
@@ -370,6 +381,82 @@ contract ResultForwarderTest is Forwarding {
         vm.assertEq(worker.calls(), 1, "only the latest calls");
     }
 
+    function test_withAPinnedPayload_callsThatMissedTheLatestAction_areVoid() external {
+        address forwarder = _deploy(keccak256("payload"), 600);
+        CertifiedResult memory first = _result(1, _upkeep("a"));
+        skip(60);
+        CertifiedResult memory second = _result(2, _upkeep("b"));
+        skip(12);
+        deliveries.deliver(forwarder, first);
+        _isVoid(forwarder, second);
+        _isVoid(forwarder, _result(3, _upkeep("a")));
+        skip(12);
+        deliveries.deliver(forwarder, _result(4, _upkeep("a")));
+        vm.assertEq(worker.calls(), 2, "the first decision, and the first that saw its action");
+        skip(1 days);
+        second.startedAt = uint64(block.timestamp);
+        _isVoid(forwarder, second);
+    }
+
+    function test_anEmptyResult_orACallThatReverts_voidsNothing() external {
+        address forwarder = _deploy(keccak256("payload"), 600);
+        CertifiedResult memory first = _result(1, _upkeep("a"));
+        skip(12);
+        deliveries.deliver(forwarder, _result(2, ""));
+        CertifiedResult memory failing =
+            _result(3, bytes.concat(bytes8(0), toWorker(abi.encodeCall(Worker.refuse, (0)))));
+        vm.expectPartialRevert(AllowedCalls.CallReverted.selector);
+        deliveries.deliver(forwarder, failing);
+        deliveries.deliver(forwarder, first);
+        vm.assertEq(worker.calls(), 1, "the earlier call");
+    }
+
+    function test_decisionsOfEvents_voidOnlyEqualCalls() external {
+        address forwarder = _deploy(0, 0);
+        deliveries.deliver(forwarder, _result(2, _stated(300, 0, "pool a")));
+        _isVoid(forwarder, _result(1, _stated(300, 0, "pool a")));
+        _isVoid(forwarder, _result(3, _stated(600, block.timestamp, "pool a")));
+        deliveries.deliver(forwarder, _result(1, _stated(300, 0, "pool b")));
+        skip(12);
+        deliveries.deliver(forwarder, _result(4, _stated(300, 0, "pool a")));
+        vm.assertEq(worker.calls(), 3, "each pool, and a later need");
+    }
+
+    function test_aDecisionExpires_afterTheStateThatWasRead() external {
+        address forwarder = _deploy(0, 0);
+        CertifiedResult memory waited = _result(1, _stated(300, block.timestamp + 1, "a"));
+        CertifiedResult memory result = _result(2, _stated(300, 0, "a"));
+        skip(301);
+        vm.expectRevert(abi.encodeWithSelector(GuardedConsumer.ResultExpired.selector, result.phaseStartedAt, 300));
+        deliveries.deliver(forwarder, result);
+        deliveries.deliver(forwarder, waited);
+        vm.assertEq(worker.calls(), 1, "in its last second");
+        _isVoid(forwarder, result);
+    }
+
+    function test_callsThatAreOwed_waitAndActInAnyOrder_withEitherKindOfPayload() external {
+        for (uint256 i = 0; i < 2; ++i) {
+            address forwarder = _deploy(i == 0 ? bytes32(0) : keccak256("payload"), 0);
+            CertifiedResult memory first = _result(1, _stated(0, 0, "equal"));
+            CertifiedResult memory second = _result(2, _stated(0, 0, "equal"));
+            skip(3 days);
+            deliveries.deliver(forwarder, second);
+            deliveries.deliver(forwarder, first);
+        }
+        vm.assertEq(worker.calls(), 4, "every payout");
+    }
+
+    function test_signedTerms_doNotExtendTheForwardersOwnLimit() external {
+        address forwarder = _deploy(0, 600);
+        CertifiedResult memory owed = _result(1, _stated(0, 0, "a"));
+        CertifiedResult memory postdated = _result(2, _stated(300, block.timestamp + 1 days, "a"));
+        skip(601);
+        vm.expectPartialRevert(GuardedConsumer.ResultExpired.selector);
+        deliveries.deliver(forwarder, owed);
+        vm.expectPartialRevert(GuardedConsumer.ResultExpired.selector);
+        deliveries.deliver(forwarder, postdated);
+    }
+
     function test_anUnlistedCall_orAnotherKindOfResult_isRejected() external {
         address forwarder = deployed("ResultForwarder", abi.encode(_subscription(0), allowed()));
         CertifiedResult memory result =
@@ -384,6 +471,26 @@ contract ResultForwarderTest is Forwarding {
         deliveries.deliver(forwarder, result);
     }
 
+    function _deploy(bytes32 payloadHash, uint32 maxResultAge) private returns (address) {
+        GuardedConsumer.Subscription memory subscription = _subscription(payloadHash);
+        subscription.maxResultAge = maxResultAge;
+        return deployed("ResultForwarder", abi.encode(subscription, allowed()));
+    }
+
+    function _upkeep(bytes memory data) private view returns (bytes memory) {
+        return bytes.concat(bytes8(0), toWorker(abi.encodeCall(Worker.performUpkeep, (data))));
+    }
+
+    function _stated(uint16 lifetime, uint256 readAt, bytes memory data) private view returns (bytes memory) {
+        return abi.encodePacked(bytes1(0xff), lifetime, uint40(readAt), _upkeep(data));
+    }
+
+    function _isVoid(address forwarder, CertifiedResult memory result) private {
+        vm.assertTrue(ResultForwarder(forwarder).isVoid(result.result, result.phaseStartedAt), "the view agrees");
+        vm.expectPartialRevert(ResultForwarder.CallVoid.selector);
+        deliveries.deliver(forwarder, result);
+    }
+
     function _subscription(bytes32 payloadHash) private view returns (GuardedConsumer.Subscription memory) {
         return GuardedConsumer.Subscription(address(deliveries), address(this), NAME, policy, 0, payloadHash, 0);
     }
@@ -391,6 +498,6 @@ contract ResultForwarderTest is Forwarding {
     function _result(uint64 number, bytes memory value) private view returns (CertifiedResult memory result) {
         (result.creator, result.initiator, result.workflowName) = (address(this), address(this), NAME);
         (result.executionNumber, result.startedAt) = (number, uint64(block.timestamp));
-        (result.payload, result.result) = ("payload", value);
+        (result.phaseStartedAt, result.payload, result.result) = (result.startedAt, "payload", value);
     }
 }
