@@ -168,6 +168,8 @@ class RetryPolicy:
     event_timeout_s: float = 30.0
     """Seconds to wait for a completed job's events to be confirmed. After this time, the contract is queried again."""
     max_attempts: float = float("inf")
+    steady_attempts: int = 0
+    """The number of rejections before the backoff begins to grow."""
     max_paid_attempts: float = float("inf")
     """Maximum number of transactions per job that may pass simulation and then revert on-chain.
 
@@ -270,7 +272,9 @@ class RetryState:
         self.tries += 1
         self.paid_failures += is_paid
         self.error = error
-        self.next_try = now + backoff_s(self.tries, waits.initial_backoff_s, waits.max_backoff_s)
+        self.next_try = now + backoff_s(
+            self.tries - waits.steady_attempts, waits.initial_backoff_s, waits.max_backoff_s
+        )
         if is_paid and self.paid_failures == waits.max_paid_attempts - 1:
             self.next_try = max(self.next_try, now + FINAL_ATTEMPT_DELAY_S)
         is_exhausted = self.tries >= waits.max_attempts or self.paid_failures >= waits.max_paid_attempts

@@ -48,6 +48,7 @@ from hourglass.reasons import Fault, Reason
 from hourglass.runtime.remote_reads import RemoteChainSource
 from hourglass.workflow.authoring.action_streams import complete_value
 from hourglass.workflow.authoring.authored_phase import ConditionCache, Phase, call_when_function
+from hourglass.workflow.authoring.call_expiry import add_call_terms
 from hourglass.workflow.authoring.compiling import validate_dynamic_condition
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.conditions.trigger_conditions import Condition
@@ -221,6 +222,7 @@ async def encode_result(phase: Phase[Any], context: Context, value: Any, stop: b
         encoded = phase.value_type.encode(
             value if phase.decimals is None else scale_result(value, phase.decimals)
         )
+    encoded = add_call_terms(phase, context, encoded)
     if PLANS[phase.phase_type].observes:
         _require_reducible(phase, encoded)
     if PLANS[phase.phase_type].ticks:

@@ -5,17 +5,22 @@ import logging
 import traceback
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
-from hourglass.testing.fakes.chain.consumers import ConsumerReverted, MemoryConsumer, ReportedResult
+from hourglass.testing.fakes.chain.consumers import (
+    ConsumerReverted,
+    ForwarderTerms,
+    MemoryConsumer,
+    ReportedResult,
+)
 from hourglass.testing.fakes.chain.forwarder_rules import build_forwarder
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.workflow.authoring.authored_phase import Phase
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, to_address
-from hourglass.workflow.streams.actions import ACTION
+from hourglass.workflow.streams.actions import ACTION, CALL, CALLS
 from hourglass.workflow.streams.series import sends_calls
 
 logger = logging.getLogger(__name__)
@@ -107,6 +112,12 @@ def build_mock_consumers(
         consumers[address] = MemoryConsumer(
             StubConsumer(act, workflow.phases, [] if errors is None else errors).handle_result
         )
+    terms = ForwarderTerms(
+        is_pinned=bool(workflow.schedules) and not (workflow.awaited or workflow.awaited_results)
+    )
+    for phase in workflow.phases:
+        if phase.value_type in (CALL, CALLS) and (consumer := phase.settings.consumer):
+            consumers[consumer.account] = replace(consumers[consumer.account], forwarder=terms)
     return consumers
 
 

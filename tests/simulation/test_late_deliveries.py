@@ -1,11 +1,10 @@
-"""A watcher's next execution waits for the delivery of its last action."""
+"""A watcher keeps watching while its last action is on its way, and the alarm that it then repeats is void."""
 
 import asyncio
 
 import pytest
 from simulation.keeper_network import Run, keeper, now, simulate
 
-from aggregator.extensions.schedules.jobs.pending_actions import MAX_DELIVERY_WAIT_S
 from hourglass.extensions.delivery.contracts.port import DeliveryRefusal, RefusalOutcome
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 
@@ -33,16 +32,17 @@ def pause_s(run: Run) -> int:
     return run.times("WorkflowExecutionStarted")[1] - run.times("WorkflowCompleted")[0]
 
 
+@pytest.mark.parametrize("time", [50, 110, 122, 270])
 def test_one_condition_causes_one_action_although_its_delivery_is_late(
-    monkeypatch: pytest.MonkeyPatch,
+    time: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    run = deliver_at(110, 160, monkeypatch)
-    assert [execution.status.name for execution in run.executions] == ["COMPLETED", "RUNNING"]
-    assert run.times("WorkflowExecutionStarted")[1] == run.times("Delivered")[0] + 12
+    run = deliver_at(time, time + 150, monkeypatch)
+    assert len(run.times("Delivered")) == 1
+    assert run.executions[-1].status.name == "RUNNING"
 
 
-def test_a_stuck_delivery_delays_the_watcher_for_a_bounded_time(monkeypatch: pytest.MonkeyPatch) -> None:
-    assert MAX_DELIVERY_WAIT_S <= pause_s(deliver_at(270, 260, monkeypatch)) <= MAX_DELIVERY_WAIT_S + 24
+def test_a_stuck_delivery_does_not_delay_the_watcher(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert pause_s(deliver_at(270, 80, monkeypatch)) == 12
 
 
 def test_a_rejected_delivery_does_not_delay_the_watcher(monkeypatch: pytest.MonkeyPatch) -> None:

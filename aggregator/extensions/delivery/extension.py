@@ -15,6 +15,7 @@ from aggregator.extensions.delivery.audit.job import FeedAuditWork
 from aggregator.extensions.delivery.audit.metrics import audit_metric_families
 from aggregator.extensions.delivery.audit.witness import Witness
 from aggregator.extensions.delivery.console_notes import describe_deliveries, describe_feeds
+from aggregator.extensions.delivery.jobs.decisions import Decisions
 from aggregator.extensions.delivery.jobs.deliveries import DeliveryWork
 from aggregator.extensions.delivery.jobs.disarmed_streams import DisarmedStreamWork
 from aggregator.extensions.delivery.jobs.halt_funds import HaltFunds
@@ -87,7 +88,6 @@ class DeliveryExtension(Extension):
         self._audits = _build_audit_jobs(core, chains, self._feeds)
         if self._local is None:
             return
-        core.delivery_checks.append(self._local.may_deliver)
         core.speculation.add_submission_hook(
             partial(self._local.deliver_in_same_block, core.order.send_urgent)
         )
@@ -169,6 +169,7 @@ def _build_local_job(core: NodeCore, deliveries: Deliveries) -> DeliveryWork:
         delivered=core.phases.on_result_delivered,
         request_rescan=core.missed_events.emit,
         is_stream=core.source.is_stream,
+        decisions=Decisions(core.chain, core.source.workflow),
     )
 
 
@@ -198,6 +199,7 @@ def _build_remote_job(
         delivered=local.delivered,
         request_rescan=local.request_rescan,
         is_stream=local.is_stream,
+        decisions=Decisions(core.chain, core.source.workflow),
     )
 
 

@@ -8,7 +8,6 @@ from aggregator.console.extension_points import ConsolePage
 from aggregator.extension import Extension, Job, NodeCore
 from aggregator.extensions.schedules.console_pages import SchedulePages
 from aggregator.extensions.schedules.jobs.payments import PaymentWork
-from aggregator.extensions.schedules.jobs.pending_actions import PendingActions
 from aggregator.extensions.schedules.jobs.renewal_funds import RenewalFunds
 from aggregator.extensions.schedules.jobs.renewals import RenewalWork
 from aggregator.extensions.schedules.jobs.starts import StartWork
@@ -110,7 +109,6 @@ def _build_start_job(core: NodeCore, schedules: Schedules) -> StartWork:
 
     return StartWork(
         find_streaming=find_streaming,
-        actions=PendingActions(schedules, core.source, core.delivery_checks),
         turns=core.turns,
         stopping=core.stopping,
         schedules=schedules,

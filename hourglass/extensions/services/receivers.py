@@ -9,11 +9,13 @@ from hourglass.chain.fees.gas_deposits import GasDeposits
 from hourglass.chain.port import ChainLog
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
+from hourglass.extensions.delivery.contracts.consumer_errors import explain_expiry
 from hourglass.extensions.delivery.contracts.feed_events import decode_feed_value
-from hourglass.extensions.delivery.contracts.forwarder import STREAM_FORWARDER
+from hourglass.extensions.delivery.contracts.forwarder import RESULT_FORWARDER, STREAM_FORWARDER
 from hourglass.extensions.delivery.contracts.measured_gas import ACTION
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments, DeliveryRefusal, RefusalOutcome
 from hourglass.extensions.delivery.contracts.reimbursement import Reimbursements, evaluate_terms
+from hourglass.extensions.delivery.contracts.void_results import Decision, PastDelivery
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.services.facts import FeedFacts, Obstacle, Receiver, Run, Undelivered
 from hourglass.extensions.services.health import ServiceEffect
@@ -23,12 +25,14 @@ from hourglass.extensions.services.sources import ServiceSources, Window
 from hourglass.reasons import Reason
 from hourglass.records.typed_results import decode_result, format_scaled
 from hourglass.workflow.definition import Consumer, RegisteredWorkflow
-from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, PhaseIndex
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, ExecutionId, PhaseIndex
+from hourglass.workflow.starting_event import decode_event_payload
+from hourglass.workflow.streams.actions import holds_calls, is_owed
 from hourglass.workflow.streams.series import decode_continuous_metadata, keyed_plan_of, sends_calls
 
 FEED = "GuardedStreamFeed"
-SUPERSEDED_ERRORS = ("OldResult", "OldAnswer")
-"""The errors of a consumer that already has a later result."""
+SUPERSEDED_ERRORS = ("OldResult", "OldAnswer", "CallVoid")
+"""The errors of a consumer that no longer needs a result."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -251,9 +255,8 @@ class ReceiverReader:
         ordered = self._order_by_result(receiver, delivered)
         # Nothing makes up for a lost event, so later deliveries must not hide it.
         read = {run.state.execution_id for run in self.runs}
-        lost = (
-            start for start in self.starts if start.execution not in delivered and start.execution not in read
-        )
+        undelivered = [start for start in self.starts if start.execution not in delivered]
+        lost = (start for start in undelivered if start.execution not in read)
         groups = [
             ordered,
             *([start] for start in await recent_events(self.window_of_source, lost)),
@@ -265,12 +268,33 @@ class ReceiverReader:
         missing = [
             each for starts in pending if (each := await self._find_undelivered(starts, receiver, consumer))
         ]
+        if undelivered and await self._is_result_forwarder(receiver):
+            missing += [each async for each in self._find_unserved_calls(undelivered, receiver, consumer)]
         worst = min(
             missing,
             key=lambda each: (each.refusal is None, each.awaits_finality, each.completed_at),
             default=None,
         )
         return replace(receiver, undelivered=worst)
+
+    async def _is_result_forwarder(self, receiver: Receiver) -> bool:
+        address = receiver.address
+        return await self.window.view(RESULT_FORWARDER, address, "isAllowed", str(address), b"") is not None
+
+    async def _find_unserved_calls(
+        self, undelivered: Sequence[Start], receiver: Receiver, consumer: Consumer
+    ) -> AsyncIterator[Undelivered]:
+        """Yield the calls that later deliveries do not make up for: a timer's may be empty, and a debt remains."""
+        known = {run.state.execution_id: run for run in self.runs}
+        for start in thin_out(undelivered):
+            run = known.get(start.execution) or await self.reader.read(self.window_of_source, start)
+            completed = (
+                run.state.phase(receiver.phase).completed if receiver.phase in run.completions else None
+            )
+            if completed is None or (decode_event_payload(start.payload) and not is_owed(completed.result)):
+                continue
+            if missing := await self._find_undelivered([start], receiver, consumer):
+                yield missing
 
     def _order_by_result(self, receiver: Receiver, delivered: Mapping[bytes, BlockNumber]) -> list[Start]:
         """Return the starts with the latest result first. A long vote ends after a short one that started later."""
@@ -325,12 +349,20 @@ class ReceiverReader:
         chain, deliveries, end = self.sources.chain, self.sources.deliveries, run.completions[receiver.phase]
         execution, completed = run.state.execution_id, run.state.phase(receiver.phase).completed
         missing = Undelivered(execution, end.at)
-        if not self._is_source or deliveries is None or completed is None:
+        if deliveries is None or completed is None:
             return missing
+        if not self._is_source:
+            return None if await self._is_void_there(run, receiver, completed.result) else missing
         number = await deliveries.get_execution_number(execution)
         arguments = DeliveryArguments(
             execution, receiver.phase, number, completed.result, run.state.workflow_id
         )
+        past = [
+            PastDelivery(log.block, ExecutionId(log.topics[1]), PhaseIndex(int.from_bytes(log.topics[2])))
+            for log in await self.delivered_logs(receiver)
+        ]
+        if await Decision(chain, run.version, arguments, end.block, receiver.address).find_voiding(past):
+            return None
         try:
             outcome = await deliveries.prepare_delivery(
                 arguments, next(iter(await chain.aggregators()), self.latest.creator)
@@ -343,10 +375,19 @@ class ReceiverReader:
             return missing
         if outcome.outcome is RefusalOutcome.DELIVERED or outcome.error.startswith(SUPERSEDED_ERRORS):
             return None
+        outcome = explain_expiry(outcome, completed.result)
         text = (
             f"it reverts with {outcome.error}" if outcome.reason is Reason.CONSUMER_FAILED else outcome.error
         )
         return replace(missing, refusal=Obstacle(outcome.reason, text))
+
+    async def _is_void_there(self, run: Run, receiver: Receiver, result: bytes) -> bool:
+        """Ask a forwarder on a destination chain, where a delivery cannot be simulated without signatures."""
+        phase = holds_calls(result) and await self.sources.chain.phase(run.state.execution_id, receiver.phase)
+        return bool(
+            phase
+            and await self.window.view(RESULT_FORWARDER, receiver.address, "isVoid", result, phase.started_at)
+        )
 
     # ── Feeds ─────────────────────────────────────────────────────────────────────────────────────────
 

@@ -16,6 +16,7 @@ from hourglass.chain.contracts.create2 import FACTORY, compute_create2_address, 
 from hourglass.chain.local_networks import is_network_contract
 from hourglass.common.keccak import keccak
 from hourglass.errors import DefinitionError
+from hourglass.extensions.delivery.contracts.forwarder import RESULT_FORWARDER, STREAM_FORWARDER
 from hourglass.extensions.delivery.contracts.trust_policy import policy_at
 from hourglass.operations.feeds.decimals import find_unchecking_policy
 from hourglass.operations.feeds.unguarded import warn_if_unguarded
@@ -463,10 +464,11 @@ def _mentions(argument: object, reference: str) -> bool:
 def unchanged_addresses(name: str, contract: str, code: bytes) -> set[Address]:
     """Return the addresses at which a project's entry counts as deployed from this creation code.
 
-    An upgrade of this package does not change the project, and a new policy or feed would need new readers.
+    An upgrade of this package does not change the project, and a new policy, feed or forwarder would need new readers
+    or permissions.
     """
     codes = [code]
-    if contract == "TrustPolicy":
+    if contract in ("TrustPolicy", STREAM_FORWARDER, RESULT_FORWARDER):
         codes = in_every_build(contract, code)
     elif contract in GUARDED_FEEDS:
         codes = in_every_build(contract, code, since=FIRST_HALTING_RELEASE)

@@ -15,15 +15,17 @@ from hourglass.operations.project.named_arguments import Parameter, find_stated,
 from hourglass.operations.project.outlines import Outline, Outlines
 from hourglass.operations.project.policy_settings import PolicyConfig
 from hourglass.operations.project.tiny_stakes import require_plausible_stake
+from hourglass.workflow.authoring.call_expiry import FINALITY_S, MAX_LIFETIME_S
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.identifiers import Address
+from hourglass.workflow.streams.actions import OWED
 from hourglass.workflow.streams.decimals import decimals_of
-from hourglass.workflow.streams.series import is_price_stream, keyed_plan_of
+from hourglass.workflow.streams.series import decode_continuous_metadata, is_price_stream, keyed_plan_of
 
-CALL_MAX_AGE_S = 120
-"""The life of a tick's calls. Aggregators send them for a minute, and the second minute is for their inclusion."""
-CALL_DELIVERY_TIME_S = 1_800
-"""The time in which a result's calls must be delivered after its phase's timeout. It includes Ethereum's finality."""
+CALL_MAX_AGE_S, SLOW_CALL_MAX_AGE_S = 120, 600
+"""The bounds on the life of a tick's calls, which otherwise last until the next tick."""
+CALL_DELIVERY_TIME_S = 300
+"""The time in which a result's calls must be delivered on the source chain after their phase's timeout."""
 SetKey = tuple[Address | None, int]
 """An operator set's AVS, or None for the state machine's, and its number."""
 
@@ -41,6 +43,8 @@ class ImpliedArguments:
     outlines: Outlines
     uses_ecdsa: Mapping[SetKey, bool]
     is_local: bool
+    deployed_age_s: int | None = None
+    """The time for which a deployed forwarder accepts calls. A default that differs is no reason to replace it."""
 
     @property
     def reads_stream(self) -> bool:
@@ -64,7 +68,8 @@ class ImpliedArguments:
             case "", "decimals", "uint8" if is_consumer:
                 return decimals_of(self._phase)
             case "", "max_age", "uint32" if self._is_forwarder:
-                return CALL_MAX_AGE_S
+                interval_s = decode_continuous_metadata(self._phase.metadata).interval_s
+                return self.deployed_age_s or min(max(interval_s, CALL_MAX_AGE_S), SLOW_CALL_MAX_AGE_S)
             case "", "interval", "uint32" if self.reads_stream:
                 return (plan := keyed_plan_of(self._phase)) and plan.interval_s
             case _, "min_stake", _ if struct == LIMITS:
@@ -101,9 +106,17 @@ class ImpliedArguments:
         return values[name]() if name in values else None
 
     def _max_result_age(self) -> int:
-        # The next execution repeats a call that has expired, but nothing repeats an event.
-        is_repeated = self._is_forwarder and self._outline.payloads is not None
-        return self._phase.timeout_s + (CALL_DELIVERY_TIME_S if is_repeated else DELIVERY_TIME_S)
+        timeout_s = self._phase.timeout_s
+        if not self._is_forwarder:
+            return timeout_s + DELIVERY_TIME_S
+        if self.deployed_age_s is not None:
+            return self.deployed_age_s
+        if (lifetime_s := self._outline.call_lifetimes.get(self.phase_index)) is not None:
+            # The signed lifetime decides, so a release can change it.
+            return 0 if lifetime_s == OWED else timeout_s + MAX_LIFETIME_S
+        if self._outline.payloads is None:
+            return timeout_s + DELIVERY_TIME_S  # Nothing repeats an event.
+        return timeout_s + (FINALITY_S if self._phase.remote_consumers else CALL_DELIVERY_TIME_S)
 
     @cached_property
     def _policy_name(self) -> str:

@@ -37,6 +37,8 @@ class Outline:
     """The number of its different triggers."""
     call_problems: tuple[tuple[PhaseIndex, str], ...] = ()
     """The phases that do not fit the forwarder to which they deliver, each with a message."""
+    call_lifetimes: Mapping[int, int | None] = field(default_factory=dict)
+    """Each phase's `calls_expire`, in seconds."""
 
     @classmethod
     def of(cls, workflow: Workflow, folder: Path, project: ProjectConfig) -> "Outline":
@@ -54,7 +56,8 @@ class Outline:
         is_open = workflow.awaited or workflow.awaited_results
         payloads = None if is_open else frozenset(schedule.payload for schedule in workflow.schedules)
         problems = tuple(find_call_problems(workflow, folder, project))
-        return cls(definition, payloads, deliveries, count_triggers(workflow), problems)
+        lifetimes = {int(phase.index): phase.settings.calls_expire_s for phase in workflow.phases}
+        return cls(definition, payloads, deliveries, count_triggers(workflow), problems, lifetimes)
 
 
 def count_triggers(workflow: Workflow) -> int:

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from hourglass.chain.client import EvmChain
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.local_networks import is_local_network, is_network_contract
 from hourglass.errors import ConfigError, DefinitionError
 from hourglass.extensions.delivery.contracts.forwarder import RESULT_FORWARDER, STREAM_FORWARDER
@@ -48,6 +49,8 @@ class ResolvedProject:
     """The listed policies that `release publish` has deployed. That command compares them with the project."""
     mock_origins: Mapping[str, Address | None] = field(default_factory=dict)
     """For the `stand_ins` on the chain: the CREATE2 address of the mock's code, or None for a real contract."""
+    forwarder_ages: Mapping[str, int] = field(default_factory=dict)
+    """The time for which each deployed forwarder accepts calls. A local network replaces its forwarders instead."""
 
     @classmethod
     def offline(cls, folder: Path, outlines: Outlines | None = None) -> "ResolvedProject":
@@ -70,6 +73,7 @@ class ResolvedProject:
             uses_ecdsa=await replace(project, deployed=deployed)._read_key_types(source),
             adopted=await project._find_adopted(target),
             mock_origins=await project._read_mock_origins(source),
+            forwarder_ages={} if project.is_local else await project._read_forwarder_ages(target),
         )
 
     def policy(self, name: str) -> PolicyConfig:
@@ -164,6 +168,7 @@ class ResolvedProject:
             self.outlines,
             self.uses_ecdsa,
             self.is_local,
+            self.forwarder_ages.get(name),
         )
 
     def _with_stakes(self, argument: Any) -> Any:
@@ -186,6 +191,16 @@ class ResolvedProject:
                 )
                 found[name] = DeployedTerms((await policy.state()).rules, bool(lists_starters), is_final)
         return found
+
+    async def _read_forwarder_ages(self, chain: EvmChain) -> dict[str, int]:
+        specs = (*self.config.contracts.items(), *self.config.destination_contracts.items())
+        names, ages = {name for name, spec in specs if is_forwarder(spec)}, {}
+        listed = read_addresses(self.folder, chain.chain_id) if names else {}
+        for name in names.intersection(listed):
+            for contract, view in ((STREAM_FORWARDER, "maxAge"), (RESULT_FORWARDER, "maxResultAge")):
+                if (age := await chain.view_or_none(load_contract(contract), listed[name], view)) is not None:
+                    ages[name] = age
+        return ages
 
     async def _read_mock_origins(self, source: EvmChain) -> dict[str, Address | None]:
         if not (self.is_local and self.config.stand_ins):

@@ -33,7 +33,7 @@ from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.identifiers import Address, OperatorSetId
 from hourglass.workflow.review.definition_warnings import Finding, Severity
-from hourglass.workflow.streams.actions import ACTION
+from hourglass.workflow.streams.actions import ACTION, CALL, CALLS, OWED
 
 
 async def review_deployed_forwarders(
@@ -53,10 +53,13 @@ async def review_deployed_forwarders(
                     if consumer.chain_id is not None:
                         config = destinations[consumer.chain_id].to_chain_config()
                         chain = (await stack.enter_async_context(open_remote_deliveries(config))).chain
-                    problems = _Review(chain, workflow, phase, consumer, creator).find_problems()
+                    review = _Review(chain, workflow, phase, consumer, creator)
                     findings += [
-                        Finding(Severity.ERROR, FORWARDER_RULE, text, phase.index) async for text in problems
+                        Finding(Severity.ERROR, FORWARDER_RULE, text, phase.index)
+                        async for text in review.find_problems()
                     ]
+                    if text := await review.find_early_expiry():
+                        findings.append(Finding(Severity.WARNING, "early_expiry", text, phase.index))
             except ChainError as error:
                 if consumer.chain_id is None:
                     raise
@@ -108,6 +111,22 @@ class _Review:
             if differences:
                 yield f"{subject} {', and '.join(differences)}. {advice}"
 
+    async def find_early_expiry(self) -> str:
+        """Return a message if a forwarder's own limit would end calls that their phase means to be valid."""
+        settings, address = self.phase.settings, self.consumer.account
+        if self.phase.value_type not in (CALL, CALLS):
+            return ""
+        contract, lifetime_s = load_contract(ConsumerKind.RESULT_FORWARDER), settings.calls_expire_s
+        limit_s = await self.chain.view_or_none(contract, address, "maxResultAge")
+        if not limit_s or (lifetime_s != OWED and limit_s >= max(settings.timeout_s, lifetime_s or 0)):
+            return ""
+        entry = self._find_entry()
+        return (
+            f"The forwarder {address} on chain {self.chain.chain_id} accepts calls only for {limit_s} s after their "
+            f"phase's start, which is less than the `timeout` or `calls_expire` of {self.phase.name!r}. Later calls "
+            f"are lost. {replacement_advice(entry.name) if entry else ''}"
+        ).rstrip()
+
     async def _compare_terms(self, kind: ConsumerKind) -> AsyncIterator[str]:
         phase = self.workflow.compile().phases[self.phase.index]
         if self.creator not in (None, creator := await self._view(kind, "workflowCreator")):
@@ -117,6 +136,9 @@ class _Review:
         if (index := await self._view(kind, "phaseIndex")) != self.phase.index:
             yield f"serves phase {index}, but {phase.name!r} is phase {self.phase.index}"
         if kind is ConsumerKind.RESULT_FORWARDER:
+            view = self.chain.view_or_none(load_contract(kind), self.consumer.account, "isVoid", b"", 0)
+            if await view is None and self.phase.settings.calls_expire_s is not None:
+                yield "is of release 0.8.0, and would reject every call of a phase with `calls_expire`"
             return  # The state machine verifies a result, and the policy limits the quorum.
         avs, number = await self._view(kind, "avs"), await self._view(kind, "operatorSetId")
         if number != phase.operator_set_id or (phase.options.avs or avs) != avs:

@@ -75,6 +75,8 @@ class PhaseSettings:
     hash_only: bool = False
     consumer: Consumer | None = None
     remote_consumers: tuple[Consumer, ...] = ()
+    calls_expire_s: int | None = None
+    """The lifetime of the phase's calls, 0 if they never expire, or None if the phase does not state it."""
 
 
 @dataclass(frozen=True, slots=True, eq=False, kw_only=True)

@@ -11,6 +11,7 @@ from hourglass.workflow.authoring.authored_phase import (
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.encoding.calls import Contract
 from hourglass.workflow.identifiers import Address
+from hourglass.workflow.phase_arguments import Duration
 from hourglass.workflow.streams.keyed.tree import MerkleRoot
 from hourglass.workflow.streams.latest import Latest
 
@@ -25,6 +26,7 @@ class PhaseKeywords(TypedDict, total=False):
     attempts: int
     on_failure: str | Phase[Any]
     stored: str
+    calls_expire: Duration | None
     deliver_to: Consumer | Contract | Address | str | Sequence[Consumer | Contract | Address | str] | None
 
 

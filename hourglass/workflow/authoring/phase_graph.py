@@ -12,6 +12,7 @@ from hourglass.workflow.authoring.authored_phase import (
     PhaseSettings,
     checkable,
 )
+from hourglass.workflow.authoring.call_expiry import check_calls_expire, parse_calls_expire
 from hourglass.workflow.authoring.decorator_types import (
     DecoratorKeywords,
 )
@@ -83,6 +84,7 @@ class PhaseGraph(AutomaticStarts):
             raise DefinitionError(f"phase {phase.name!r}: another phase has this name.")
         if phase.reducer is not None:
             require_fit(phase.reducer, phase.value_type.shape, f"phase {phase.name!r}")
+        check_calls_expire(phase)
         numbered = replace(
             phase, index=PhaseIndex(len(self.phases)), workflow=self.name, permissions=self.permissions
         )
@@ -135,6 +137,7 @@ class PhaseGraph(AutomaticStarts):
             ),
             consumer=local_consumer,
             remote_consumers=remote_consumers,
+            calls_expire_s=parse_calls_expire(common.get("calls_expire"), where),
         )
         return Phase(
             name=name,

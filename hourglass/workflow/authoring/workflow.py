@@ -73,6 +73,9 @@ class Workflow(ContinuousPhases, ConditionalPhases):
       still receive the full result. Defaults to "hash" with `deliver_to` or `until`, and otherwise to "bytes".
     - `deliver_to`: the consumer contract to call with the result, once per execution. Pass an address, a `Consumer` to
       set the gas limit or destination chain, or a list with one entry per chain.
+    - `calls_expire`: for a phase that returns calls. With "1m" to "1h", they are a decision, which expires that long
+      after the state that the handler saw, and is void once its need has been served. With "never", they are owed,
+      and wait until they have acted exactly once. A workflow that events start should state one of the two.
     - `name`: the phase's name. Defaults to the handler's name.
     - `decimals`: the number of decimals of a price, which guarded feeds check. The handler then returns a `Decimal`, or
       `dict[str, Decimal]` in a stream. Operators sign it as an integer, rounded half to even. Reducers, later phases

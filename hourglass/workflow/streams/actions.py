@@ -1,9 +1,10 @@
-"""Encodes the calls that a handler returns, in the packed forms that `AllowedCalls.sol` and `StreamForwarder.sol` read.
+"""Encodes the calls that a handler returns, in the packed forms that the forwarders read.
 
     calls  = uint64(chain ID, or 0 for the source chain) ‖ for each call: target ‖ uint16(length) ‖ calldata
     action = forwarder ‖ uint64(block number) ‖ block hash ‖ uint32(gas limit) ‖ calls
+    result = calls, or 0xff ‖ uint16(lifetime) ‖ uint40(time of the state that was read) ‖ calls
 
-Without calls, both forms are empty. Operators therefore agree on an idle tick even if they are on different forks.
+Without calls, all forms are empty. Operators therefore agree on an idle tick even if they are on different forks.
 """
 
 import struct
@@ -25,6 +26,27 @@ T = TypeVar("T")
 ACTION_HEADER, CHAIN_ID, CALL_HEADER = struct.Struct(">20sQ32sI"), struct.Struct(">Q"), struct.Struct(">20sH")
 MAX_TICK_CALL_BYTES = MAX_ACTION_BYTES - ACTION_HEADER.size - CHAIN_ID.size
 """The room for a tick's calls, each of which takes 22 bytes more than its calldata."""
+TERMS_MARKER, TERMS_BYTES, TIME_START = b"\xff", 8, 3
+OWED = 0
+"""The lifetime of calls that never expire."""
+
+
+@dataclass(frozen=True, slots=True)
+class CallTerms:
+    """What a phase states about its calls with `calls_expire`."""
+
+    lifetime_s: int
+    read_at: int = 0
+    """The time of the block that the handler read, or 0 for the phase's start."""
+
+    @property
+    def is_owed(self) -> bool:
+        """True if the calls wait for their target, and no other call makes them void."""
+        return self.lifetime_s == OWED
+
+    def encode(self) -> bytes:
+        """Return the bytes that precede the calls."""
+        return TERMS_MARKER + self.lifetime_s.to_bytes(2) + self.read_at.to_bytes(TERMS_BYTES - TIME_START)
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,8 +104,38 @@ def encode_calls(value: object) -> bytes:
     return CHAIN_ID.pack(calls[0].chain_id or 0) + b"".join(packed)
 
 
-def decode_calls(data: bytes) -> list[Call]:
-    """Decode the output of `encode_calls`. Raises ValueError."""
+def split_terms(result: bytes) -> tuple[CallTerms | None, bytes]:
+    """Return a result's terms, if it is calls that have some, and the rest."""
+    if not result.startswith(TERMS_MARKER) or not _is_packed(result[TERMS_BYTES:]):
+        return None, result
+    lifetime_s, read_at = int.from_bytes(result[1:TIME_START]), int.from_bytes(result[TIME_START:TERMS_BYTES])
+    return CallTerms(lifetime_s, read_at), result[TERMS_BYTES:]
+
+
+def holds_calls(result: bytes) -> bool:
+    """Return True if a result has the layout of at least one call. A definition does not record the result's type."""
+    return _is_packed(split_terms(result)[1])
+
+
+def is_owed(result: bytes) -> bool:
+    """Return True if a result is calls that must not be lost."""
+    terms, _ = split_terms(result)
+    return terms is not None and terms.is_owed
+
+
+def decode_calls(result: bytes) -> list[Call]:
+    """Decode a phase's result. Raises ValueError."""
+    return _unpack(split_terms(result)[1])
+
+
+def _is_packed(data: bytes) -> bool:
+    try:
+        return bool(_unpack(data))
+    except ValueError:
+        return False
+
+
+def _unpack(data: bytes) -> list[Call]:
     if not data:
         return []
     calls, start = list[Call](), CHAIN_ID.size
@@ -121,7 +173,7 @@ def decode_action(data: bytes) -> Action:
     if not ACTION_HEADER.size < len(data) <= MAX_ACTION_BYTES:
         raise ValueError(f"an action cannot have {len(data)} bytes")
     forwarder, block, block_hash, gas_limit = ACTION_HEADER.unpack_from(data)
-    calls = tuple(decode_calls(data[ACTION_HEADER.size :]))
+    calls = tuple(_unpack(data[ACTION_HEADER.size :]))
     return Action(calls, Address(forwarder), block, block_hash, gas_limit)
 
 

@@ -7,6 +7,7 @@ Phases do not wait for deliveries, unless a phase has a delivery as its conditio
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterable, Iterator
+from contextlib import AsyncExitStack
 from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import takewhile
@@ -14,6 +15,8 @@ from typing import Any
 
 import structlog
 
+from aggregator.extensions.delivery.jobs.call_retries import OWED_POLL_S
+from aggregator.extensions.delivery.jobs.decisions import Decisions
 from aggregator.extensions.delivery.jobs.pending_results import (
     STREAM_RESULT_NOT_DELIVERED,
     PendingDeliveries,
@@ -37,16 +40,19 @@ from hourglass.chain.events.past_events import BackfillBatch
 from hourglass.chain.events.watcher import HeadAdvanced
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.errors import ChainError, RevertedError
+from hourglass.extensions.delivery.contracts.consumer_errors import explain_expiry
 from hourglass.extensions.delivery.contracts.port import (
     TRUST_REASONS,
     Delivered,
     Deliveries,
     DeliverResult,
+    DeliveryArguments,
     DeliveryRefusal,
     LoggedDeliveryEvent,
     RefusalOutcome,
 )
 from hourglass.extensions.delivery.contracts.receivers import UNPROTECTED_CONSUMER_WARNING
+from hourglass.extensions.delivery.contracts.void_results import PastDelivery
 from hourglass.reasons import Reason
 from hourglass.workflow.execution.events import LoggedEvent
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex, WorkflowId
@@ -84,11 +90,15 @@ class DeliveryWork(Work[PendingDelivery]):
 
     The job does not deliver a stream's result. `stream_feeds.py` sends the stream's values instead.
     """
+    decisions: Decisions | None = None
+    """If None, only consumers keep a need from being served twice."""
     pending: PendingDeliveries = field(default_factory=PendingDeliveries)
     given_up: int = 0
     """The number of deliveries abandoned since the node started."""
     subsidized: int = 0
     """The number of unpaid deliveries made for creators that have not moved to the current fee vault."""
+    _head: BlockNumber = BlockNumber(0)
+    """The head block of the source chain."""
     _is_following: bool = False
     """True once the job has caught up with the head block."""
     _has_recent_history: bool = False
@@ -118,11 +128,14 @@ class DeliveryWork(Work[PendingDelivery]):
         """Discard all state and start following events from block `first`."""
         self.pending = PendingDeliveries(first, self.waits)
         self._is_following = self._has_recent_history = False
+        if self.decisions is not None:
+            self.decisions.rewind(BlockNumber(0))
 
     def add(self, logged: Any) -> None:
         """Apply a new chain event to the set of pending deliveries."""
         if isinstance(logged, LoggedEvent | LoggedDeliveryEvent):
             self.pending.add(logged.block, logged.event, self.now)
+            self._record_delivery(logged.block, logged.event)
             if isinstance(logged.event, Delivered) and self._is_following:
                 self.delivered(logged.event.execution_id)
 
@@ -134,6 +147,8 @@ class DeliveryWork(Work[PendingDelivery]):
             if isinstance(logged, LoggedEvent | LoggedDeliveryEvent)
         ]
         self.pending.add_backfilled(events, self.now, earlier.is_last)
+        for block, event in events:
+            self._record_delivery(block, event)
         if earlier.is_last or self.pending.first - earlier.first >= INITIAL_BACKFILL.to_blocks(
             self.turns.pace.block_s
         ):
@@ -143,10 +158,22 @@ class DeliveryWork(Work[PendingDelivery]):
     def rewind(self, first_removed: BlockNumber) -> None:
         """Undo the events of blocks that a reorg removed."""
         self.pending.rewind(first_removed, self.now)
+        if self.decisions is not None:
+            self.decisions.rewind(first_removed)
+
+    def _record_delivery(self, block: BlockNumber, event: object) -> None:
+        if isinstance(event, Delivered) and self.decisions is not None:
+            self.decisions.record(event.consumer, PastDelivery(block, event.execution_id, event.phase_index))
+
+    def _record_receipt(self, block: BlockNumber, arguments: DeliveryArguments) -> None:
+        """Record this node's own delivery at once, because its event awaits confirmations."""
+        workflow, index = arguments.workflow_id, arguments.phase_index
+        if workflow and (consumer := self.pending.get_consumer(workflow, index)):
+            self._record_delivery(block, Delivered(arguments.execution_id, index, consumer.account))
 
     def on_block(self, head: HeadAdvanced) -> None:
         """Wake the job on a new head block, because deliveries may have become due."""
-        self._is_following = True
+        self._is_following, self._head = True, head.block.number
         self.pending.rewind_blocks = MAX_REWIND_SPAN.to_blocks(head.block_s)
         self._wake_if_pending()
 
@@ -241,10 +268,16 @@ class DeliveryWork(Work[PendingDelivery]):
 
     async def process_item(self, delivery: PendingDelivery) -> None:
         """Simulate the delivery and send it if the simulation succeeds."""
+        async with AsyncExitStack() as until_mined:
+            await self._deliver(delivery, until_mined)
+
+    async def _deliver(self, delivery: PendingDelivery, until_mined: AsyncExitStack) -> None:
         before, simulated = self._simulation_order.pop(delivery)
         try:
             if before is not None:
                 await before.wait()
+            if self.decisions is not None:
+                await until_mined.enter_async_context(self.decisions.exclusive(delivery))
             # The simulation may miss a delivery that is mined while it runs.
             unmined_wei = self._in_flight_wei.copy()
             prepared = await self._prepare_delivery(delivery)
@@ -273,6 +306,7 @@ class DeliveryWork(Work[PendingDelivery]):
             return
         finally:
             self._in_flight_wei -= cost_wei
+        self._record_receipt(receipt.block, delivery.arguments)
         self._mark_delivered(delivery)
         self._record_subsidy(prepared)
         log.info("delivered", gas_used=receipt.gas_used, **self.log_fields(delivery))
@@ -342,7 +376,12 @@ class DeliveryWork(Work[PendingDelivery]):
     async def _prepare_delivery(self, delivery: PendingDelivery) -> DeliverResult | DeliveryRefusal:
         if self.is_stream is not None and await self.is_stream(*delivery.workflow_phase):
             return DeliveryRefusal(RefusalOutcome.DECLINED, STREAM_RESULT_NOT_DELIVERED)
-        return await self.deliveries.prepare_delivery(delivery.arguments, self.turns.me)
+        prepared = await self.deliveries.prepare_delivery(delivery.arguments, self.turns.me)
+        consumer = self.pending.get_consumer(*delivery.workflow_phase)
+        is_delivered = isinstance(prepared, DeliveryRefusal) and prepared.outcome is RefusalOutcome.DELIVERED
+        if self.decisions is None or consumer is None or is_delivered:
+            return prepared
+        return await self.decisions.find_refusal(delivery, consumer.account) or prepared
 
     async def deliver_in_same_block(self, send: SendCall, submitted: SubmitPhaseResult) -> None:
         """Send a delivery directly after the transaction that submits the result, so that both are mined in one block.
@@ -356,10 +395,12 @@ class DeliveryWork(Work[PendingDelivery]):
         if arguments is None:
             return
         try:
+            if await self._may_be_void(arguments):
+                return
             for _ in range(MEMPOOL_POLLS):
                 prepared = await self.deliveries.prepare_delivery(arguments, self.turns.me, after_pool=True)
                 if isinstance(prepared, DeliverResult) and prepared.is_checked_on_chain:
-                    await send(prepared)
+                    self._record_receipt((await send(prepared)).block, arguments)
                     self._record_subsidy(prepared)
                     return
                 if isinstance(prepared, DeliveryRefusal) and prepared.reason in TRUST_REASONS:
@@ -368,6 +409,16 @@ class DeliveryWork(Work[PendingDelivery]):
         except ChainError as error:
             if isinstance(error, RevertedError) and error.was_mined and arguments.workflow_id is not None:
                 self.pending.same_block_disabled.add((arguments.workflow_id, arguments.phase_index))
+
+    async def _may_be_void(self, arguments: DeliveryArguments) -> bool:
+        """Return True if another execution has lately delivered. Only the mined result shows what its operators saw."""
+        workflow, started = arguments.workflow_id, self.pending.start_block(arguments.execution_id)
+        consumer = workflow and self.pending.get_consumer(workflow, arguments.phase_index)
+        if self.decisions is None or not (workflow and consumer):
+            return False
+        since = max(started, self._head - self.pending.rewind_blocks)
+        others = self.decisions.delivered_after(consumer.account, since)
+        return bool(others) and await self.decisions.is_decision(workflow, arguments.result)
 
     def _reject_if_stale(
         self, delivery: PendingDelivery, prepared: DeliverResult | DeliveryRefusal
@@ -410,7 +461,28 @@ class DeliveryWork(Work[PendingDelivery]):
     def _mark_delivered(self, delivery: PendingDelivery) -> None:
         """Record that the consumer has processed the result, whether this node or another account delivered it."""
         self.pending.mark_processed(delivery)
+        if delivery.progress.state is WorkState.FAILING:
+            for other in self._iter_failing_owed(delivery.workflow_phase):
+                other.progress.next_try = self.now  # Their target has probably resumed.
         delivery.progress.mark_done(self.now)
+
+    def _iter_failing_owed(self, workflow_phase: WorkflowPhase) -> Iterator[PendingDelivery]:
+        return (
+            delivery
+            for delivery in self.pending.iter_undelivered()
+            if delivery.is_owed
+            and delivery.progress.state is WorkState.FAILING
+            and delivery.workflow_phase == workflow_phase
+            and not (delivery.progress.paid_failures or self.is_unsponsored(delivery))
+        )
+
+    def _poll_owed(self, delivery: PendingDelivery) -> None:
+        """Queue owed calls behind the others of their phase, so that one of them is retried every `OWED_POLL_S`."""
+        if delivery in (waiting := list(self._iter_failing_owed(delivery.workflow_phase))):
+            last = max(
+                (other.progress.next_try for other in waiting if other is not delivery), default=self.now
+            )
+            delivery.progress.next_try = min(delivery.progress.next_try, max(last, self.now) + OWED_POLL_S)
 
     def _handle_refusal(
         self, delivery: PendingDelivery, refusal: DeliveryRefusal, is_paid: bool = False
@@ -418,6 +490,7 @@ class DeliveryWork(Work[PendingDelivery]):
         if refusal.outcome is RefusalOutcome.DELIVERED:
             self._mark_delivered(delivery)
             return
+        refusal = explain_expiry(refusal, delivery.arguments.result)
         if refusal.outcome is RefusalOutcome.MISCOUNTED:
             self.request_rescan()
             raise ChainError(Reason.UNKNOWN_EXECUTION, refusal.error)
@@ -427,6 +500,8 @@ class DeliveryWork(Work[PendingDelivery]):
             if is_unsponsored:
                 progress.policy = replace(self.waits, max_paid_attempts=MAX_UNSPONSORED_REVERTS)
             progress.record_rejection(self.now, refusal.error, is_paid)
+            if delivery.is_owed:
+                self._poll_owed(delivery)
         else:
             is_declined = refusal.outcome is RefusalOutcome.DECLINED
             progress.mark_terminal(WorkState.DECLINED if is_declined else WorkState.GIVEN_UP, refusal.error)
@@ -447,7 +522,8 @@ class DeliveryWork(Work[PendingDelivery]):
         }.get(progress.state, "a delivery is tried again later")
         if refusal.reason is Reason.GUARD_STOPPED:
             event = "the guard blocks this result"
-        reason = refusal.reason if refusal.reason in TRUST_REASONS else Reason.CONSUMER_FAILED
+        is_named = refusal.reason in (*TRUST_REASONS, Reason.CALL_EXPIRED)
+        reason = refusal.reason if is_named else Reason.CONSUMER_FAILED
         self.log_event(delivery, event, reason, refusal.error, is_given_up)
 
     def log_fields(self, delivery: PendingDelivery) -> dict[str, object]:
@@ -464,10 +540,6 @@ class DeliveryWork(Work[PendingDelivery]):
             and self.pending.get_consumer(*delivery.workflow_phase) is not None
             for delivery in self.pending.iter_undelivered()
         )
-
-    def may_deliver(self, execution_id: ExecutionId) -> bool:
-        """Return True if the execution has a delivery on its way, or this node cannot tell yet."""
-        return not self._has_recent_history or self.pending.may_deliver(execution_id)
 
     def status(self, execution_id: ExecutionId) -> list[dict[str, Any]]:
         """Return the status of an execution's deliveries as JSON-serializable records."""

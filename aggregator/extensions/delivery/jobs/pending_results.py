@@ -12,6 +12,7 @@ from collections import Counter, OrderedDict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
+from aggregator.extensions.delivery.jobs.call_retries import retry_policy_for
 from aggregator.leader_rotation import (
     DELIVERY_RETRY_POLICY,
     TERMINAL_STATES,
@@ -33,6 +34,7 @@ from hourglass.workflow.execution.events import (
 )
 from hourglass.workflow.execution.history import RewindError
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex, WorkflowId
+from hourglass.workflow.streams.actions import is_owed
 
 WorkflowInitiator = tuple[WorkflowId, Address]
 """A workflow ID and the account that started an execution of that workflow."""
@@ -120,8 +122,12 @@ class PendingDelivery:
     """The block of the `Delivered` event, or None while the delivery is pending."""
     is_unpaid: bool = False
     """True if the last try was held back, because the creator would not have reimbursed it."""
+    is_owed: bool = False
+    """True for calls that never expire."""
     has_yielded: bool = False
     """True if the delivery has let older unpaid ones try first. It does so once, as they may stay too expensive."""
+    started: BlockNumber = UNKNOWN_BLOCK
+    """The block in which the execution started."""
     leader_term: int = 0
     """Selects the order of the aggregators' turns. Results that wait together share it, so that none overtakes."""
 
@@ -319,9 +325,13 @@ class PendingDeliveries:
                 number, workflow = self.started_before + started.number, started.workflow_id
                 arguments = DeliveryArguments(*key, number, completed.result, workflow)
                 start = None if started.initiator is None else (started.workflow_id, started.initiator)
-                progress, delivered = RetryState(completed.since, self.waits), self._delivered.get(key)
+                progress, delivered = (
+                    RetryState(completed.since, retry_policy_for(completed.result, self.waits)),
+                    self._delivered.get(key),
+                )
                 delivery = PendingDelivery(arguments, workflow, completed.block, progress, start, delivered)
-                delivery.leader_term = self._find_leader_term(delivery)
+                delivery.is_owed = is_owed(completed.result)
+                delivery.started, delivery.leader_term = started.block, self._find_leader_term(delivery)
                 self.deliveries[key], self._latest[delivery.workflow_phase] = delivery, key
         if before or self.is_backfill_complete:
             del self._undecided[key]
@@ -467,9 +477,14 @@ class PendingDeliveries:
         is_unsponsored = self.sponsorship.is_unsponsored((started.workflow_id, started.initiator))
         if self.get_consumer(*place) is None or is_unsponsored or place in self.same_block_disabled:
             return None
-        if any(delivery.workflow_phase == place for delivery in self.iter_undelivered()):
+        waiting = (each for each in self.iter_undelivered() if each.progress.state not in TERMINAL_STATES)
+        if any(delivery.workflow_phase == place for delivery in waiting):
             return None
         return DeliveryArguments(*key, self.started_before + started.number, result, started.workflow_id)
+
+    def start_block(self, execution_id: ExecutionId) -> BlockNumber:
+        """Return the block in which a running execution started."""
+        return self._started[execution_id].block
 
     def get_consumer(self, workflow_id: WorkflowId, phase_index: PhaseIndex) -> Consumer | None:
         """Return the phase's current consumer, or None."""
@@ -507,17 +522,6 @@ class PendingDeliveries:
             return None
         number = self.started_before + latest
         return number if number > delivery.arguments.number else None
-
-    def may_deliver(self, execution_id: ExecutionId) -> bool:
-        """Return True until the execution's end has been seen, and each of its results was delivered or refused."""
-        return (
-            (execution_id in self._started and execution_id not in self._ended)
-            or any(execution == execution_id for execution, _ in self._undecided)
-            or any(
-                delivery.delivered is None and delivery.progress.state is WorkState.DUE
-                for delivery in self.deliveries_for_execution(execution_id)
-            )
-        )
 
     def deliveries_for_execution(self, execution_id: ExecutionId) -> Iterator[PendingDelivery]:
         """Iterate over the tracked deliveries of one execution."""

@@ -21,7 +21,6 @@ from hourglass.certificate.digests import expiring_report_id, report_id, report_
 from hourglass.certificate.report_expiry import MAX_RESULT_AGE_S, next_expiry
 from hourglass.certificate.slots import report_slot
 from hourglass.chain.events.past_events import BackfillBatch
-from hourglass.chain.events.watcher import HeadAdvanced
 from hourglass.chain.fees.gas_deposits import build_call
 from hourglass.chain.port import Block, Chain
 from hourglass.errors import ChainError, RevertedError
@@ -195,8 +194,6 @@ class ReportWork(DeliveryWork):
 
     chain_id: ChainId
     deliveries: CrossChainDeliveries
-    _head: BlockNumber = BlockNumber(0)
-    """The head block of the source chain."""
     _finalized: BlockNumber = BlockNumber(-1)
     """The source chain's finalized block, as of the last poll."""
     _needs_finality: asyncio.Event = field(default_factory=asyncio.Event)
@@ -242,6 +239,9 @@ class ReportWork(DeliveryWork):
             case _:
                 return None
 
+    def _record_receipt(self, block: BlockNumber, arguments: DeliveryArguments) -> None:
+        """Record nothing. This block is not of the source chain, so only a forwarder can tell which calls are void."""
+
     def _mark_delivered(self, delivery: PendingDelivery) -> None:
         """Record that a result was delivered.
 
@@ -252,11 +252,6 @@ class ReportWork(DeliveryWork):
         self.delivered(delivery.arguments.execution_id)
         if delivery.progress.rechecks >= CHECKS_UNTIL_FINAL:
             delivery.delivered = delivery.completed
-
-    def on_block(self, head: HeadAdvanced) -> None:
-        """Record the source chain's new head block. With this block, more results may have enough confirmations."""
-        self._head = head.block.number
-        super().on_block(head)
 
     def earliest_start_time(self, delivery: PendingDelivery) -> float:
         """Return the time at which this node may send the delivery.

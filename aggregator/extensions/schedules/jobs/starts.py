@@ -20,7 +20,6 @@ from aggregator.extensions.schedules.jobs.due_starts import DueStart, DueStarts
 from aggregator.extensions.schedules.jobs.events import EventReader
 from aggregator.extensions.schedules.jobs.forecasts import Forecasts
 from aggregator.extensions.schedules.jobs.payments import MAX_UNPAID_STARTS, PaymentWork
-from aggregator.extensions.schedules.jobs.pending_actions import PendingActions
 from aggregator.extensions.schedules.jobs.stream_skips import StreamSkips
 from aggregator.leader_rotation import SCHEDULE_RETRY_POLICY, AddressBackoff, retry_forever
 from aggregator.session_driver import SendCall
@@ -73,8 +72,6 @@ MIN_LIST_REFRESH_S = 1.0
 DUE_CHECK_INTERVAL_S = 1.0
 """Maximum seconds between two checks for due occurrences."""
 DUE_CHECK_POLLS = 20
-DELIVERY_POLL_S = 2.0
-"""Seconds between two tries of a start that waits for a delivery."""
 MAX_QUERIES_PER_POLL = 50
 """Maximum number of schedules queried per poll for a due occurrence. Each query costs one request."""
 MAX_REVERT_BACKOFF_S = 3_600.0
@@ -157,7 +154,6 @@ class StartWork(Work[DueStart]):
     poll_interval_s: float
     find_streaming: Callable[[], Mapping[Address, ExecutionId]] = dict
     """Returns the executions whose streams are producing values, by initiator."""
-    actions: PendingActions | None = None
     head: Block | None = None
     """The latest known head block. Due occurrences change only with a new block."""
     starts: DueStarts = field(default_factory=DueStarts)
@@ -432,10 +428,6 @@ class StartWork(Work[DueStart]):
                 self._handle_start_rejection(start, ready)
                 return
             self._obstacles.pop(schedule, None)
-            if occurrence.event is None and self.actions and await self.actions.delays_start(schedule):
-                # The turns begin again, or all aggregators would send the start once the delivery lands.
-                start.progress.since, start.progress.next_try = self.now, self.now + DELIVERY_POLL_S
-                return
             if self.stopping.is_set():
                 return
             if occurrence.event is not None and self.turns.me not in self.turns.allowlist:

@@ -1,6 +1,7 @@
 """Decodes the revert data of a failed delivery and decides whether a retry can succeed."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Any
 
 from hourglass.chain.encoding.catalogue import decode_bundled_error
@@ -12,12 +13,14 @@ from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.port import DeliveryRefusal, RefusalOutcome
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address
+from hourglass.workflow.streams.actions import holds_calls
 
 OUTCOME_BY_ERROR = {
     "AlreadyDelivered": RefusalOutcome.DELIVERED,
     "OtherNumber": RefusalOutcome.MISCOUNTED,
     "OldResult": RefusalOutcome.DECLINED,
     "OldAnswer": RefusalOutcome.DECLINED,
+    "CallVoid": RefusalOutcome.DECLINED,
     "InitiatorNotTrusted": RefusalOutcome.DECLINED,
     "StartedByStranger": RefusalOutcome.DECLINED,
     "StartedTooEarly": RefusalOutcome.DECLINED,
@@ -68,6 +71,15 @@ def decode_delivery_revert(data: bytes) -> DeliveryRefusal:
         return DeliveryRefusal(OUTCOME_BY_ERROR.get(name, RefusalOutcome.TRY_AGAIN), error_text(data))
     return DeliveryRefusal(
         RefusalOutcome.TRY_AGAIN, error_text(data), reason_for_contract_error(*_decode_error(data))
+    )
+
+
+def explain_expiry(refusal: DeliveryRefusal, result: bytes) -> DeliveryRefusal:
+    """Give the refusal of expired calls its own reason. Any other refusal is returned unchanged."""
+    if not (refusal.error.startswith("ResultExpired") and holds_calls(result)):
+        return refusal
+    return replace(
+        refusal, error=f"{refusal.error}. {Reason.CALL_EXPIRED.summary}", reason=Reason.CALL_EXPIRED
     )
 
 

@@ -28,6 +28,7 @@ from hourglass.reasons import Reason
 from hourglass.testing.contract_answers import StubContract
 from hourglass.testing.fakes.chain.at_cost.calls import read_vault
 from hourglass.testing.fakes.chain.at_cost.state import AT_COST_VAULT
+from hourglass.testing.fakes.chain.call_rule import read_result_forwarder
 from hourglass.testing.fakes.chain.calls import is_valid_erc1271_signature
 from hourglass.testing.fakes.chain.consumers import MemoryContract
 from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
@@ -349,6 +350,8 @@ class MemoryChain(MockStateReads):
             return read_forwarder(to, mined.state.forwarders[to], data)
         if to == GAS_DEPOSITS and mined.state.forwarders:
             return read_gas_deposits(mined.state, data)
+        if (code := self.ledger.code.get(to)) and (answer := read_result_forwarder(code.forwarder, data)):
+            return answer
         contract = self._mock_contract(to, block)
         try:
             return b"" if contract is None else contract.call(data)

@@ -55,6 +55,15 @@ def accept_any_result(_result: ReportedResult, _before: Sequence[ReportedResult]
 
 
 @dataclass(frozen=True, slots=True)
+class ForwarderTerms:
+    """The subscription of a fake `ResultForwarder`."""
+
+    is_pinned: bool = False
+    """True if it accepts only one payload, so that all executions serve one need."""
+    max_result_age_s: int = 0
+
+
+@dataclass(frozen=True, slots=True)
 class MemoryConsumer:
     """A fake consumer contract. The ledger records which results the consumer has processed."""
 
@@ -65,6 +74,8 @@ class MemoryConsumer:
     """True if the consumer uses the Chainlink CRE receiver interface. For such a consumer, `Deliveries` checks who
     started the execution and that results arrive in order.
     """
+    forwarder: ForwarderTerms | None = None
+    """If given, void and expired calls are rejected before `judge` sees them."""
 
 
 class MemoryContract(Protocol):

@@ -11,6 +11,7 @@ from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, Delivered, DeliveryArguments
 from hourglass.testing.fakes.chain.at_cost.balances import Balances
+from hourglass.testing.fakes.chain.call_rule import apply_call_rule
 from hourglass.testing.fakes.chain.consumers import ConsumerReverted, ReportedResult
 from hourglass.testing.fakes.chain.rules import ContractState
 from hourglass.testing.fakes.chain.transitions import CallState
@@ -104,12 +105,16 @@ def _deliver(progress: CallState, arguments: DeliveryArguments) -> None:
     try:
         if code.gas > consumer.gas_limit:
             raise ConsumerReverted(b"")
+        if code.forwarder is not None:
+            apply_call_rule(progress, consumer.account, code.forwarder, certified)
         code.judge(certified, before)
     except ConsumerReverted as error:
         reason = error.data[:MAX_REASON_BYTES]
         raise DeliveriesReverted("Deliveries", "ConsumerFailed", str(consumer.account), reason) from error
     acted = {**state.processed_results, consumer.account: (*before, certified)}
-    progress.state = replace(state, delivered=state.delivered | {delivery_key}, processed_results=acted)
+    progress.state = replace(
+        progress.state, delivered=state.delivered | {delivery_key}, processed_results=acted
+    )
     progress.events.append(Delivered(arguments.execution_id, arguments.phase_index, consumer.account))
     if state.at_cost.is_installed:
         Balances(progress).pay_delivery(certified.creator, DELIVERIES)

@@ -122,6 +122,8 @@ class ContractState:
     """The delivered results, as (workflow ID, phase index, execution number)."""
     processed_results: Mapping[Address, tuple[ReportedResult, ...]] = field(default_factory=dict)
     """The results that each consumer has processed, in order."""
+    served_needs: Mapping[tuple[Address, bytes], AttemptStart] = field(default_factory=dict)
+    """The time and block of the latest action for each need of each `ResultForwarder`."""
     schedules: Mapping[Address, StoredSchedule] = field(default_factory=dict)
     """The schedules by address, in order of creation."""
     cover: CoverState = field(default_factory=CoverState)

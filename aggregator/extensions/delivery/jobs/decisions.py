@@ -1,0 +1,86 @@
+"""Keeps the delivery job from sending two decisions about one need. `docs/concepts/calls.md` has the rule."""
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
+from weakref import WeakValueDictionary
+
+from aggregator.extensions.delivery.jobs.pending_results import PendingDelivery, WorkflowPhase
+from hourglass.chain.port import Chain
+from hourglass.common.bounded_cache import BoundedCache
+from hourglass.extensions.delivery.contracts.port import DeliveryRefusal, RefusalOutcome
+from hourglass.extensions.delivery.contracts.void_results import (
+    MAX_COMPARED,
+    Decision,
+    PastDelivery,
+    is_decision,
+)
+from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.identifiers import Address, BlockNumber, WorkflowId
+from hourglass.workflow.starting_event import decode_event_payload
+from hourglass.workflow.streams.actions import split_terms
+
+MAX_CONSUMERS = 4_096
+
+
+@dataclass(slots=True)
+class Decisions:
+    """The latest deliveries to each consumer, and the needs with one in flight. Coroutines may raise ChainError."""
+
+    chain: Chain
+    read_workflow: Callable[[WorkflowId], Awaitable[RegisteredWorkflow]]
+    _latest: BoundedCache[Address, list[PastDelivery]] = field(
+        default_factory=lambda: BoundedCache(MAX_CONSUMERS)
+    )
+    _in_flight: WeakValueDictionary[tuple[WorkflowPhase, bytes], asyncio.Lock] = field(
+        default_factory=WeakValueDictionary
+    )
+
+    def record(self, consumer: Address, delivery: PastDelivery) -> None:
+        """Record a delivery on the source chain, in any order."""
+        others = (each for each in self._latest.get(consumer, ()) if each[1:] != delivery[1:])
+        self._latest.put_most_recent(consumer, sorted((*others, delivery))[-MAX_COMPARED:])
+
+    def rewind(self, first_removed: BlockNumber) -> None:
+        """Forget the deliveries from this block on."""
+        for deliveries in self._latest.values():
+            deliveries[:] = [each for each in deliveries if each.block < first_removed]
+
+    def delivered_after(self, consumer: Address, block: int) -> list[PastDelivery]:
+        """Return the consumer's latest deliveries after this block, in order."""
+        return [each for each in self._latest.get(consumer, ()) if each.block > block]
+
+    async def is_decision(self, workflow_id: WorkflowId, result: bytes) -> bool:
+        """Return True if another delivery could make this result void."""
+        return is_decision(await self.read_workflow(workflow_id), result)
+
+    @asynccontextmanager
+    async def exclusive(self, delivery: PendingDelivery) -> AsyncIterator[None]:
+        """Wait until no other decision about the same need is in flight, because a simulation would not see it."""
+        if (need := await self._find_need(delivery)) is None:
+            yield
+            return
+        async with self._in_flight.setdefault((delivery.workflow_phase, need), asyncio.Lock()):
+            yield
+
+    async def find_refusal(self, delivery: PendingDelivery, consumer: Address) -> DeliveryRefusal | None:
+        """Return a refusal if the result is void, although its consumer may accept it."""
+        if not (others := self.delivered_after(consumer, delivery.started - 1)):
+            return None
+        workflow = await self.read_workflow(delivery.workflow_id)
+        decision = Decision(self.chain, workflow, delivery.arguments, delivery.completed, consumer)
+        if (voiding := await decision.find_voiding(others)) is None:
+            return None
+        error = f"the result is void, because execution 0x{voiding.execution.hex()} has served its need since"
+        return DeliveryRefusal(RefusalOutcome.DECLINED, error, is_checked_on_chain=False)
+
+    async def _find_need(self, delivery: PendingDelivery) -> bytes | None:
+        result = delivery.arguments.result
+        if not await self.is_decision(delivery.workflow_id, result):
+            return None
+        execution = await self.chain.execution(delivery.arguments.execution_id)
+        if execution is None or decode_event_payload(execution.payload) is None:
+            return None if execution is None else execution.payload
+        terms, calls = split_terms(result)
+        return None if terms is None else calls

@@ -1,0 +1,44 @@
+"""The rule that the fake `ResultForwarder` applies to calls, with the real contract's errors. No I/O."""
+
+from dataclasses import replace
+
+from hourglass.chain.encoding.codec import SELECTOR_BYTES, load_contract
+from hourglass.common.keccak import keccak
+from hourglass.testing.fakes.chain.consumers import ConsumerReverted, ForwarderTerms, ReportedResult
+from hourglass.testing.fakes.chain.rules import AttemptStart
+from hourglass.testing.fakes.chain.transitions import CallState
+from hourglass.workflow.identifiers import WORD_BYTES, Address
+from hourglass.workflow.streams.actions import split_terms
+
+IS_ALLOWED = keccak(b"isAllowed(address,bytes)")[:SELECTOR_BYTES]
+
+
+def apply_call_rule(
+    progress: CallState, forwarder: Address, limits: ForwarderTerms, certified: ReportedResult
+) -> None:
+    """Record that the result's calls act now. Raises ConsumerReverted if they are void or have expired."""
+    state, revert = progress.state, load_contract("ResultForwarder").encode_revert
+    terms, calls = split_terms(certified.result)
+    is_decision = limits.is_pinned and bool(calls) if terms is None else not terms.is_owed
+    start = state.attempt_starts[certified.execution_id, certified.phase_index]
+    observed_at, need = (terms and terms.read_at) or start.at, (forwarder, b"" if limits.is_pinned else calls)
+    # A test's clock may stand still, so blocks decide between equal times.
+    acted = state.served_needs.get(need) if is_decision else None
+    if acted is not None and (observed_at, start.block) <= (acted.at, acted.block):
+        raise ConsumerReverted(revert("CallVoid", acted.at, observed_at))
+    for since, lifetime_s in ((start.at, limits.max_result_age_s), (observed_at, terms and terms.lifetime_s)):
+        if lifetime_s and since + lifetime_s < progress.now:
+            raise ConsumerReverted(revert("ResultExpired", since, lifetime_s))
+    if is_decision:
+        served = {**state.served_needs, need: AttemptStart(progress.now, progress.block.number)}
+        progress.state = replace(state, served_needs=served)
+
+
+def read_result_forwarder(limits: ForwarderTerms | None, data: bytes) -> bytes:
+    """Answer the views by which nodes recognize a forwarder, or return nothing. It allows every call."""
+    contract = load_contract("ResultForwarder")
+    if limits is not None and data.startswith(IS_ALLOWED):
+        return contract.encode_result("isAllowed", True)
+    if limits is not None and not limits.is_pinned and data == contract.encode_call("payloadHash"):
+        return bytes(WORD_BYTES)
+    return b""

@@ -1,0 +1,39 @@
+"""The pace at which rejected calls are simulated again."""
+
+from itertools import pairwise
+
+import pytest
+
+from aggregator.extensions.delivery.jobs.call_retries import retry_policy_for
+from aggregator.leader_rotation import DELIVERY_RETRY_POLICY, RetryState, WorkState
+from hourglass import Call
+from hourglass.workflow.streams.actions import OWED, CallTerms, encode_calls
+
+CALLS = encode_calls(Call(b"\x07" * 20, b"work"))
+
+
+def retry_times(result, until_s):
+    progress, times = RetryState(0, retry_policy_for(result, DELIVERY_RETRY_POLICY)), [0]
+    while times[-1] < until_s and progress.state is not WorkState.GIVEN_UP:
+        progress.record_rejection(times[-1], "paused")
+        times.append(progress.next_try)
+    return times
+
+
+@pytest.mark.parametrize(
+    ("result", "lifetime_s"),
+    [(CALLS, 600), (CallTerms(300).encode() + CALLS, 300), (CallTerms(3_600).encode() + CALLS, 3_600)],
+)
+def test_a_decision_is_retried_at_a_steady_pace_until_it_expires(result, lifetime_s):
+    times = retry_times(result, lifetime_s)
+    assert times[-1] == lifetime_s
+    assert {later - earlier for earlier, later in pairwise(times)} == {15}
+
+
+def test_calls_without_terms_are_still_retried_for_a_day_and_owed_calls_for_ever():
+    assert 86_400 <= retry_times(CALLS, 10**7)[-1] < 10**5
+    assert retry_times(CallTerms(OWED).encode() + CALLS, 10**7)[-1] >= 10**7
+
+
+def test_other_results_keep_their_policy():
+    assert retry_policy_for(bytes(31) + b"\x01", DELIVERY_RETRY_POLICY) is DELIVERY_RETRY_POLICY
