@@ -1,9 +1,13 @@
 """A target is paused for a few minutes while one need is open. It does not check the call again, like a payment."""
 
+from dataclasses import replace
+from math import inf
+
 import pytest
 
+from hourglass.testing.fakes.chain.consumers import ForwarderTerms
 from life.chain import now
-from life.scenarios import actions_for_one_need, demand, play, stay_awake, timed_keeper, until_keeper
+from life.scenarios import actions_for_one_need, codes, demand, play, stay_awake, timed_keeper, until_keeper
 
 
 def count_actions(pause_s):
@@ -26,3 +30,41 @@ def test_an_until_keeper_acts_once(pause_s):
 def test_a_timed_call_acts_once(pause_s):
     with timed_keeper("1m"):
         assert count_actions(pause_s) == 1
+
+
+def test_a_void_response_to_an_alarm_is_no_problem():
+    async def script(world):
+        world.service.paused_until = now() + 200
+        demand(world)
+        await stay_awake(world, 1_000)
+        return actions_for_one_need(world), codes(await world.status.read())
+
+    with until_keeper():
+        assert play("edited", script, 1_060) == (1, [])
+
+
+def test_a_timer_whose_calls_all_failed_stays_unhealthy_until_one_acts():
+    async def script(world):
+        service, code = world.service, world.chain.ledger.code
+        terms = ForwarderTerms(True, service.max_result_age_s)
+        code[service.consumer] = replace(code[service.consumer], forwarder=terms)
+        service.paused_until, work = inf, demand(world)
+        await stay_awake(world, 200)
+        work.done_at = now()  # A rival has served it, so the later results are empty.
+        await stay_awake(world, 200)
+        found = [codes(await world.status.read())]
+        await stay_awake(world, 600)
+        found.append(codes(await world.status.read()))
+        service.paused_until = 0
+        demand(world)
+        await stay_awake(world, 200)
+        return *found, codes(await world.status.read())
+
+    with timed_keeper("2m"):
+        found = play("edited", script, 1_260)
+    # The template's deposit is too small for an execution every two minutes.
+    assert [set(each) - {"schedule_runs_dry"} for each in found] == [
+        {"consumer_failed"},
+        {"call_expired"},
+        set(),
+    ]

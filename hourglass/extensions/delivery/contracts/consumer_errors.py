@@ -79,7 +79,7 @@ def explain_expiry(refusal: DeliveryRefusal, result: bytes) -> DeliveryRefusal:
     if not (refusal.error.startswith("ResultExpired") and holds_calls(result)):
         return refusal
     return replace(
-        refusal, error=f"{refusal.error}. {Reason.CALL_EXPIRED.summary}", reason=Reason.CALL_EXPIRED
+        refusal, error=f"{Reason.CALL_EXPIRED.summary} {refusal.error}", reason=Reason.CALL_EXPIRED
     )
 
 
