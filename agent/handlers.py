@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import partial
 
 from agent.performers.code_files import CodeFiles
@@ -140,8 +140,7 @@ class Handlers:
         now = snapshot.tick_time if slot.tick and snapshot.tick_time < ends else view.as_of
         timeout_s = min(self.timeout_s, max(ends - now, 1.0))
         work = code.to_performer_call(timeout_s, ends)
-        if slot.tick and snapshot.schedule.format is StreamFormat.KEYED:
-            work = replace(work, report_dropped=partial(self.keyed_ticks.record_dropped, slot))
+        work.report_dropped = partial(self.keyed_ticks.record_dropped, slot)
         value = await self._performer_for(snapshot).perform(work, timeout_s)
         phase, limit = snapshot.phase, snapshot.observation_limit
         require_value_size(value, phase, slot.kind, limit)

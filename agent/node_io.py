@@ -387,7 +387,9 @@ class NodeIO:
     @timed_step("publish")
     async def publish(self, response: Response) -> None:
         """Publish a response. If an identical response is still being published, skip this one to spare a slow bus."""
-        if isinstance(response, Observation):
+        if isinstance(response, Attestation) and not response.slot.tick:
+            response = self.connections.handlers.keyed_ticks.attach_dropped(response)
+        elif isinstance(response, Observation):
             response = self.connections.handlers.keyed_ticks.attach_dropped(response)
             response = replace(response, revision=SET_KEY_REVISION)
             self.outdated_peers.record_observation(response)

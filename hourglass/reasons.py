@@ -385,8 +385,8 @@ class Reason(Enum):
     )
     KEYS_DROPPED = (
         "keys_dropped", Fault.AUTHOR,
-        "Operators drop invalid items from a keyed stream.",
-        "The handler returns an invalid key, or a value that is not an int64.",
+        "Operators leave items out of a stream's ticks.",
+        "A keyed stream has an invalid key or a value that is not an int64, or a `watch` omits calls that would fail.",
         "Correct the items that `hourglass why EXECUTION` names.",
     )
     NO_VALUES = (
@@ -1073,7 +1073,7 @@ class Reason(Enum):
         "call_fails", Fault.AUTHOR,
         "A certified call would revert, so it is not sent.",
         "The target rejects the call or its sender, the call needs more gas, or the forwarder does not list it.",
-        "Let the target accept the forwarder, and check the forwarder's `calls` and `gas_limit`. Each tick retries.",
+        "Admit the forwarder, and check its `calls` and `gas_limit`. Filter a list with `ctx.chain.omit_failing`.",
     )
     CALL_OVERDUE = (
         "call_overdue", Fault.AGGREGATOR,

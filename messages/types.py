@@ -156,7 +156,7 @@ class Observation:
     inputs_hash: InputsHash
     observation: SignedObservation
     dropped: str | None = None
-    """An unsigned explanation of the invalid items that the operator left out of a keyed stream's tick."""
+    """An unsigned explanation of the invalid keys or failing calls that the operator left out of a tick."""
     revision: int | None = field(default=None, compare=False)
     """The revision of the protocol that the agent implements, which is unsigned. From revision 1, an agent verifies
     observations that are signed with an operator set's key. Agents up to release 0.6.0 omit the field.
@@ -187,6 +187,8 @@ class Attestation:
     """The keys, values and confidences behind the root of a keyed stream's tick. They are unsigned, and are attached
     only for a request that names the operator.
     """
+    dropped: str | None = field(default=None, compare=False)
+    """An unsigned explanation of the failing calls that the operator left out of a phase's result."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -171,6 +171,7 @@ MESSAGE_CODECS: Mapping[str, tuple[type[Any], Mapping[str, FieldCodec]]] = {
             "result": ATTESTED,
             "signature": SIGNATURE,
             "values": KEYED_VALUES,
+            "dropped": optional_codec(text_codec(MAX_DETAIL_CHARACTERS)),
         },
     ),
     "refusal": (

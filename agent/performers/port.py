@@ -51,7 +51,7 @@ class PerformerCall:
     """True during speculative execution. Code that needs chain reads or the deadline must wait until the phase starts.
     """
     report_dropped: Callable[[str], None] | None = field(default=None, repr=False, compare=False)
-    """Receives the explanation of the invalid items that were dropped from a keyed stream's value."""
+    """Receives the explanation of the keys or calls that were left out of the value."""
     open_chain: OpenChain = field(default=open_no_chain, repr=False, compare=False)
     """Opens any of the operator's chains. The performer restricts it to the chains that the workflow declares."""
     event_position: EventPosition | None = None

@@ -179,7 +179,7 @@ class Response:
     value: bytes | list[bytes] | None = None
     reason: str | None = None
     detail: str = ""
-    """The failure, or the items that were dropped from a keyed stream's value."""
+    """The failure, or the keys or calls that were left out of the value."""
     frames: str = ""
     """The frames of the author's code, if it raised an exception."""
     traceback: str = ""

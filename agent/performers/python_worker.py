@@ -46,7 +46,7 @@ from hourglass.project.tracebacks import first_leaf, format_frames, format_trace
 from hourglass.project.workflow_files import load_for_handlers
 from hourglass.reasons import Fault, Reason
 from hourglass.runtime.remote_reads import RemoteChainSource
-from hourglass.workflow.authoring.action_streams import complete_value
+from hourglass.workflow.authoring.action_streams import complete_value, forwarders_of
 from hourglass.workflow.authoring.authored_phase import ConditionCache, Phase, call_when_function
 from hourglass.workflow.authoring.call_expiry import add_call_terms
 from hourglass.workflow.authoring.compiling import validate_dynamic_condition
@@ -91,7 +91,7 @@ would not recognize the remaining part. This limit therefore exceeds the agent's
 `redaction.LOOKAHEAD`, so the agent always discards that part.
 """
 MAX_REPORTED_KEYS = 3
-"""The number of dropped keys that one tick's line in the log explains."""
+"""The number of dropped keys or omitted calls that one line in the log explains."""
 MAX_MESSAGE_BYTES, MAX_LIST_ITEMS = 4 * 2**20, 1_024
 """Maximum bytes and list items in a message to the agent. They match the limits in `python_messages`. The agent kills a
 worker that exceeds them.
@@ -215,6 +215,8 @@ async def encode_result(phase: Phase[Any], context: Context, value: Any, stop: b
     # In a `watch`, a failed read that the handler caught would look like "nothing to do".
     if not PLANS[phase.phase_type].observes or phase.value_type is ACTION:
         _reraise_failed_chain_read(context)
+    if context.reader is not None and (omitted := context.reader._omitted):
+        DROPPED_KEYS.set(f"Omitted {len(omitted)} of the calls: {'; '.join(omitted[:MAX_REPORTED_KEYS])}")
     value = await complete_value(phase, context, value)
     if phase.value_type is KEYED:
         encoded = _encode_keyed(value, phase.decimals)
@@ -340,6 +342,10 @@ async def first_accepted_event(
 def _build_context(workflow: Workflow, request: Message, chain: ChainSource | None) -> Context:
     at = request.get("chain")
     others = only_declared(workflow.chains, request.get("open_chain", open_no_chain))
+    reader = None
+    if at is not None and chain is not None:
+        forwarders = forwarders_of(workflow.phases[request["phase"]])
+        reader = ChainReader(at[0], at[1], chain, [], others, _forwarders=forwarders)
     kind = SpeculativeContext if request.get("ahead") else Context
     return kind(
         workflow_name=workflow.name,
@@ -354,7 +360,7 @@ def _build_context(workflow: Workflow, request: Message, chain: ChainSource | No
         deadline=request["deadline"],
         awaited_event=None if request["awaited"] is None else unpack_event(request["awaited"]),
         phases=workflow.phases,
-        reader=None if at is None or chain is None else ChainReader(at[0], at[1], chain, [], others),
+        reader=reader,
         http_session=_http_session(request),
         _event_position=EventPosition(*position) if (position := request.get("event_position")) else None,
     )

@@ -39,6 +39,7 @@ from hourglass.workflow.handler.chain_reads import (
     SeenEvent,
     Transaction,
 )
+from hourglass.workflow.handler.simulation import Simulation
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, TxHash
 
 MAX_CONCURRENT_READS = 8
@@ -122,6 +123,13 @@ class ChainReads:
         outcomes += [None] * len(rest)
         self._undecided.update(call for call, outcome in zip(calls, outcomes, strict=True) if outcome is None)
         return list(map(_to_call_result, outcomes))
+
+    async def simulate(self, request: Simulation) -> list[CallOutcome | None]:
+        """Make the calls from a forwarder at the pinned block, in one request."""
+        self.budget.count_calls(request.calls)
+        found = await self._read_uncounted(partial(self.point.chain.simulate_at, request))
+        self.budget.count_bytes(sum(len(outcome.data) for outcome in found if outcome is not None))
+        return found
 
     async def balance(self, account: Address) -> int:
         """Return the account's balance in wei at the pinned block."""

@@ -4,7 +4,7 @@ The reduction runs no workflow code, so that aggregators can repeat it.
 """
 
 from dataclasses import dataclass, field, replace
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
 import structlog
 
@@ -29,6 +29,7 @@ from messages.types import Attestation, Observation, Proposal
 MAX_TREES = 256
 """Maximum number of reduced ticks whose values the agent keeps for aggregators."""
 
+R = TypeVar("R", Observation, Attestation)
 log = structlog.get_logger(__name__)
 
 
@@ -59,7 +60,7 @@ class KeyedTicks:
     _repeated: LogRateLimiter = field(default_factory=LogRateLimiter)
 
     def record_dropped(self, slot: ObservationSlot, explanation: str) -> None:
-        """Log why items were dropped from a tick, and keep the explanation for the tick's observation."""
+        """Log why items were dropped from a value, and keep the explanation for the operator's response."""
         if self._repeated.count_if_due((slot.execution_id, slot.phase_index)):
             log.warning(
                 "handler", line=explanation, execution=slot.execution_id.hex(), phase=slot.phase_index
@@ -68,10 +69,10 @@ class KeyedTicks:
             slot, hide_paths(redact_for_publication(explanation))[:MAX_DETAIL_CHARACTERS]
         )
 
-    def attach_dropped(self, observation: Observation) -> Observation:
-        """Return the observation with the explanation of its dropped items, if it has any."""
-        dropped = self._dropped.get(observation.slot) if self._dropped else None
-        return observation if dropped is None else replace(observation, dropped=dropped)
+    def attach_dropped(self, response: R) -> R:
+        """Return the response with the explanation of its dropped items, if it has any."""
+        dropped = self._dropped.get(response.slot.observation_slot) if self._dropped else None
+        return response if dropped is None else replace(response, dropped=dropped)
 
     def reduce(self, proposal: Proposal, snapshot: ChainSnapshot) -> bytes:
         """Return the value to sign for a verified proposal. Raises HandlerError if no key has a value."""

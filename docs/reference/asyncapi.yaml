@@ -562,8 +562,8 @@ components:
                 - type: string
                   maxLength: 256
                 - type: 'null'
-                description: An unsigned explanation of the invalid items that the operator left out of a keyed
-                  stream's tick.
+                description: An unsigned explanation of the invalid keys or failing calls that the operator left
+                  out of a tick.
               revision:
                 oneOf:
                 - $ref: '#/components/schemas/uint32_field'
@@ -634,6 +634,13 @@ components:
                 - $ref: '#/components/schemas/keyed_values'
                 description: The keys, values and confidences behind the root of a keyed stream's tick. They are
                   unsigned, and are attached only for a request that names the operator.
+              dropped:
+                oneOf:
+                - type: string
+                  maxLength: 256
+                - type: 'null'
+                description: An unsigned explanation of the failing calls that the operator left out of a phase's
+                  result.
     refusal:
       name: refusal
       title: Refusal

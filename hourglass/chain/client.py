@@ -77,7 +77,7 @@ class EvmChain:
 
         reads = HandlerReads(calls)
         self.call_batch, self.mined_transaction = reads.call_batch, reads.mined_transaction
-        self.code_at, self.nonce_at = reads.code_at, reads.nonce_at
+        self.code_at, self.nonce_at, self.simulate_at = reads.code_at, reads.nonce_at, reads.simulate_at
 
         state = StateReader(calls, self.eigenlayer, self.aggregator_urls, self.configured_url)
         self.workflow, self.latest_workflow = state.workflow, state.latest_workflow

@@ -41,6 +41,7 @@ if TYPE_CHECKING:
     from hourglass.chain.endpoints.new_blocks import HeadNotifier
     from hourglass.chain.transactions.plan import TransactionPlan
     from hourglass.workflow.handler.chain_reads import Transaction
+    from hourglass.workflow.handler.simulation import Simulation
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,21 +136,25 @@ class ChainState(Protocol):
         ...
 
     async def block(self, number: BlockNumber) -> Block | None:
-        """Return the block with this number, or None."""
+        """Return the block with this number, or None if it does not exist yet or is no longer available."""
         ...
 
     async def call_at_block(self, to: Address, data: bytes, block: Block) -> bytes:
-        """Call a contract at exactly this block."""
+        """Call a contract at exactly this block and return its return data, which is empty if there is no contract.
+
+        Raises RevertedError, with the same text for every endpoint, if the call reverts. Raises ChainError if the
+        endpoint lacks the block or has pruned its state.
+        """
         ...
 
     async def balance_at(self, account: Address, block: Block) -> int:
-        """Return the account's balance in wei at exactly this block."""
+        """Return the account's balance in wei at exactly this block. Raises the same errors as `call_at`."""
         ...
 
     async def logs_matching(
         self, emitter: Emitters, topics: TopicFilter, first: BlockNumber, last: BlockNumber
     ) -> tuple[ChainLog, ...]:
-        """Return the contracts' matching logs in an inclusive block range."""
+        """Return a contract's logs in an inclusive block range, in order. A topic of None matches any value."""
         ...
 
     async def call_batch(self, calls: Sequence[ViewCall], block: Block) -> "list[CallOutcome | None]":
@@ -157,6 +162,10 @@ class ChainState(Protocol):
 
         None stands for a call that must be made with `call_at_block`.
         """
+        ...
+
+    async def simulate_at(self, request: "Simulation", block: Block) -> "list[CallOutcome | None]":
+        """Make calls as `ChainSource.simulate` describes, at exactly this block. Never raises RevertedError."""
         ...
 
     async def nonce_at(self, account: Address, block: Block) -> int:
@@ -196,14 +205,6 @@ class Chain(ChainState, Protocol):
 
     def for_state_machine(self, state_machine: Address) -> "Chain":
         """Return a reader for another state machine on the same chain."""
-        ...
-
-    async def head(self) -> Block:
-        """Return the endpoint's head block."""
-        ...
-
-    async def block(self, number: BlockNumber) -> Block | None:
-        """Return the block with this number, or None if it does not exist yet or is no longer available."""
         ...
 
     async def finalized_block_number(self) -> BlockNumber:
@@ -275,12 +276,6 @@ class Chain(ChainState, Protocol):
         """
         ...
 
-    async def logs_matching(
-        self, emitter: Emitters, topics: TopicFilter, first: BlockNumber, last: BlockNumber
-    ) -> tuple[ChainLog, ...]:
-        """Return a contract's logs in an inclusive block range, in order. A topic of None matches any value."""
-        ...
-
     async def transaction_logs(self, tx_hash: TxHash) -> tuple[ChainLog, ...]:
         """Return all logs of a mined transaction in order, or an empty tuple if it is not mined."""
         ...
@@ -295,14 +290,6 @@ class Chain(ChainState, Protocol):
     async def call_latest(self, to: Address, data: bytes) -> bytes:
         """Call a contract at the latest block, like `call_at`. With `chain.quorum`, no single endpoint chooses the
         block.
-        """
-        ...
-
-    async def call_at_block(self, to: Address, data: bytes, block: Block) -> bytes:
-        """Call a contract at exactly this block and return its return data, which is empty if there is no contract.
-
-        Raises RevertedError, with the same text for every endpoint, if the call reverts. Raises ChainError if the
-        endpoint lacks the block or has pruned its state.
         """
         ...
 
@@ -321,10 +308,6 @@ class Chain(ChainState, Protocol):
 
         Returns None if the account is not an event schedule. Raises the same errors as `call_at`.
         """
-        ...
-
-    async def balance_at(self, account: Address, block: Block) -> int:
-        """Return the account's balance in wei at exactly this block. Raises the same errors as `call_at`."""
         ...
 
     async def aggregators(self) -> tuple[Address, ...]:

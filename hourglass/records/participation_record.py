@@ -54,10 +54,8 @@ def strip_message(message: Message) -> Message | None:
             return replace(message, ticks=0, certified=(), aggregator=ZERO_ADDRESS, signature=UNSIGNED)
         case Refusal():
             return replace(message, slot=message.slot.at_tick(Tick(0)), detail="", frames=None)
-        case Observation():
+        case Observation() | Attestation():
             return replace(message, dropped=None)
-        case Attestation():
-            return message
         case _:
             return None
 

@@ -89,7 +89,7 @@ class StreamHealth(TypedDict):
     idle: NotRequired[bool]
     """Present if a quorum's handlers return no keys, as while a market is closed."""
     dropped: NotRequired[str]
-    """Operators' explanation of the invalid items that they drop from a keyed stream, which is untrusted text."""
+    """Operators' explanation of the invalid keys or failing calls that they leave out, which is untrusted text."""
     alarm: NotRequired[AlarmStatus]
     """Present if the latest value is an alarm."""
     disarmed_on: NotRequired[list[int]]

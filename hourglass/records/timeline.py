@@ -259,6 +259,8 @@ def message_to_entry(message: Message, at: float, names: Mapping[str, str]) -> T
                 f"{message.reason_code}: {explanation}".rstrip(": "),
             )
             data = ("reason", message.reason_code), ("why", message.detail)
+    if isinstance(message, Observation | Attestation) and message.dropped:
+        detail, data = f"{detail}. {message.dropped}", (*data, ("dropped", message.dropped))
     return TimelineEntry(
         at,
         Source.BUS,

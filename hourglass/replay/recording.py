@@ -6,7 +6,7 @@ from hourglass.certificate.certification import AnyTable
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution.events import ExecutionEvent
 from hourglass.workflow.identifiers import Address, ChainId, ChainTime, ExecutionId
-from messages.types import Observation, PhaseRequest, Refusal
+from messages.types import Attestation, Observation, PhaseRequest, Refusal
 from messages.wire import Message
 
 
@@ -64,7 +64,7 @@ def sanitize_for_recording(message: Message) -> Message:
             return replace(message, wanted=())
         case Refusal():
             return replace(message, detail="", frames=None)
-        case Observation():
+        case Observation() | Attestation():
             return replace(message, dropped=None)
         case _:
             return message

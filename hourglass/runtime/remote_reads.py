@@ -12,6 +12,7 @@ from typing import Any
 
 from hourglass.reasons import Reason, reason_by_code
 from hourglass.runtime.request_queue import RequestQueue
+from hourglass.workflow.definition import MAX_CONSUMER_GAS, MAX_RESULT_BYTES
 from hourglass.workflow.encoding.log_filters import MAX_ALTERNATIVES, Emitters, TopicFilter, alternatives
 from hourglass.workflow.handler.block_header import BlockHeader
 from hourglass.workflow.handler.chain_reads import (
@@ -28,6 +29,7 @@ from hourglass.workflow.handler.chain_reads import (
     pack_event,
     unpack_event,
 )
+from hourglass.workflow.handler.simulation import Outcome, Simulation
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, BlockNumber, to_address
 
 MAX_TOPICS = 4
@@ -95,6 +97,11 @@ class RemoteChainSource:
         """Forward contract calls to the agent in one request."""
         results = await self._request("calls", [bytes(to) + data for to, data in calls])
         return [_unpack_revert(result) if isinstance(result, dict) else result for result in results]
+
+    async def simulate(self, request: Simulation) -> list[Outcome]:
+        """Forward a simulation to the agent."""
+        calls = [bytes(to) + data for to, data in request.calls]
+        return list(await self._request("simulate", bytes(request.forwarder), request.gas, calls))
 
     async def header(self, number: BlockNumber | None = None) -> BlockHeader:
         """Request a block's header from the agent."""
@@ -165,9 +172,7 @@ async def serve_chain_read(
                 source, request = await source.at(BlockNumber(block)), read
         match request:
             case ["calls", list(calls)] if all(_is_call(call) for call in calls):
-                results = await source.call_many(
-                    [(Address(call[:ADDRESS_BYTES]), call[ADDRESS_BYTES:]) for call in calls]
-                )
+                results = await source.call_many(_split_calls(calls))
                 packed = [pack_error(each) if isinstance(each, ContractError) else each for each in results]
                 return {"value": packed}
         return {"value": await _perform_read(source, request)}
@@ -185,6 +190,12 @@ async def _perform_read(source: ChainSource, request: Sequence[Any]) -> Any:
     match request:
         case ["call", bytes(to), bytes(data)]:
             return await source.call(Address(to), data)
+        case ["simulate", bytes(forwarder), int(gas), list(calls)] if (
+            0 <= gas <= MAX_CONSUMER_GAS
+            and all(map(_is_call, calls))
+            and sum(map(len, calls)) <= MAX_RESULT_BYTES
+        ):
+            return await source.simulate(Simulation(Address(forwarder), gas, _split_calls(calls)))
         case ["header", int() | None as number] if (number or 0) >= 0:
             fields = astuple(await source.header(None if number is None else BlockNumber(number)))
             return [*fields[:4], *map(str, fields[4:])]
@@ -220,6 +231,10 @@ async def _perform_read(source: ChainSource, request: Sequence[Any]) -> Any:
 
 def _is_call(call: object) -> bool:
     return isinstance(call, bytes) and len(call) >= ADDRESS_BYTES
+
+
+def _split_calls(calls: list[bytes]) -> list[tuple[Address, bytes]]:
+    return [(Address(call[:ADDRESS_BYTES]), call[ADDRESS_BYTES:]) for call in calls]
 
 
 def _is_word(value: object) -> bool:

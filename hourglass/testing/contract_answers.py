@@ -22,6 +22,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
+from hourglass.chain.encoding.call_batches import CallOutcome
 from hourglass.workflow.encoding.abi_json import read_declarations
 from hourglass.workflow.encoding.abi_signatures import (
     SELECTOR_BYTES,
@@ -103,6 +104,13 @@ class StubContract:
                 revert_data = error.data if isinstance(error, ContractError) else b""
                 raise ContractError(f"the call reverted: {error}", data=revert_data) from error
         return parsed_function.encode_return_data(value)
+
+    def simulate(self, data: bytes) -> CallOutcome | None:
+        """Return the outcome of a forwarder's call, or None if the account has no code."""
+        try:
+            return CallOutcome(False, self.call(data)) if self.runtime_code else None
+        except ContractError as error:
+            return CallOutcome(True, error.data)
 
 
 def build_mock_contracts(specs: MockContracts) -> dict[Address, StubContract]:

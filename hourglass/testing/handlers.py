@@ -12,6 +12,7 @@ from hourglass.testing.handler_checks import check_reduced_size, run_checked
 from hourglass.testing.mock_chains import ChainSpecs, StubChains, build_mock_chains
 from hourglass.testing.mock_http import MockHttp, MockSecret, mock_egress
 from hourglass.testing.stub_chain import StubChain, mock_block_hash
+from hourglass.workflow.authoring.action_streams import forwarders_of
 from hourglass.workflow.authoring.authored_phase import CheckedContext, Phase
 from hourglass.workflow.encoding import abi_signatures
 from hourglass.workflow.encoding.calls import Contract
@@ -156,7 +157,7 @@ def _build_chain_reader(
 ) -> ChainReader:
     source, declared = StubChain(build_mock_contracts(chain), block, time=time), phase.permissions.chains
     others = StubChains(declared, build_mock_chains(chains, declared), source, time)
-    return ChainReader(block, time, source, open_chain=others)
+    return ChainReader(block, time, source, open_chain=others, _forwarders=forwarders_of(phase))
 
 
 def agreed(phase: Phase[Any], observations: Iterable[tuple[Any, int]]) -> Any:

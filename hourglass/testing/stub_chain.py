@@ -15,6 +15,7 @@ from hourglass.testing.fakes.chain.mock_state import find_mock_transaction, mock
 from hourglass.workflow.encoding.log_filters import Emitters, TopicFilter, alternatives, matches_topics
 from hourglass.workflow.handler.block_header import BlockHeader
 from hourglass.workflow.handler.chain_reads import CallResult, ContractError, SeenEvent, Transaction
+from hourglass.workflow.handler.simulation import Outcome, Simulation
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ChainTime
 
 BLOCK_S = 12
@@ -72,6 +73,11 @@ class StubChain:
             except ContractError as error:
                 results.append(error)
         return results
+
+    async def simulate(self, request: Simulation) -> list[Outcome]:
+        """Call the mocks, which know neither a sender nor gas."""
+        self.budget.count_calls(request.calls)
+        return [mock_account(self.contracts, to, self.block).simulate(data) for to, data in request.calls]
 
     async def balance(self, account: Address) -> int:
         """Return the account's mocked balance in wei, or 0 by default."""

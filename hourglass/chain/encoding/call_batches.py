@@ -119,9 +119,9 @@ CONTROL_PROGRAM = _build_program(int.from_bytes(CONTROL_ADDRESS), push(CONTROL_G
 CONTROL_CREATION_CODE = _build_creation_code(len(_build_creation_code(0)))
 
 
-def encode_calls(calls: Sequence[ViewCall]) -> tuple[bytes, int]:
+def encode_calls(calls: Sequence[ViewCall], first_word: int = 0) -> tuple[bytes, int]:
     """Return the program's input for the leading calls that fit in one request, and their number."""
-    encoded, count = bytearray(WORD_BYTES), 0
+    encoded, count = bytearray(first_word.to_bytes(WORD_BYTES)), 0
     for to, data in calls:
         if len(encoded) + ENTRY_HEAD_BYTES + len(data) > MAX_INPUT_BYTES:
             break

@@ -6,7 +6,7 @@ OPCODES = {
     "calldatacopy": 0x37, "codesize": 0x38, "codecopy": 0x39, "returndatasize": 0x3D, "returndatacopy": 0x3E,
     "pop": 0x50, "mload": 0x51, "mstore": 0x52, "mstore8": 0x53, "jump": 0x56, "jumpi": 0x57, "pc": 0x58,
     "gas": 0x5A, "jumpdest": 0x5B, "call": 0xF1, "return": 0xF3, "delegatecall": 0xF4, "staticcall": 0xFA,
-    "revert": 0xFD,
+    "revert": 0xFD, "eq": 0x14, "extcodesize": 0x3B,
 }  # fmt: skip
 PUSH0 = 0x5F
 

@@ -1,4 +1,4 @@
-"""Makes the RPC requests that only handlers need: batched calls, accounts and transactions."""
+"""Makes the RPC requests that only handlers need: batched and simulated calls, accounts and transactions."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -6,7 +6,8 @@ from math import inf
 from typing import TYPE_CHECKING
 
 from hourglass.chain.encoding import call_batches
-from hourglass.chain.encoding.call_batches import CallOutcome
+from hourglass.chain.encoding.call_batches import CONTROL_ADDRESS, CallOutcome
+from hourglass.chain.encoding.forwarded_calls import FORWARDER_PROGRAM
 from hourglass.chain.encoding.view_batches import ViewCall
 from hourglass.chain.endpoints.provider_errors import is_missing_block_error
 from hourglass.chain.endpoints.rpc import RpcRefusedError, isolated
@@ -26,6 +27,7 @@ from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, TxHash
 
 if TYPE_CHECKING:
     from hourglass.workflow.handler.chain_reads import Transaction
+    from hourglass.workflow.handler.simulation import Simulation
 
 LOW_GAS_MEMORY_S = 600
 """How long batches ask for only `GAS_CAP` after the endpoint has failed on more."""
@@ -56,7 +58,7 @@ class HandlerReads:
             return outcomes
         # In an outage this plain call raises, and the caller retries the batch. Single calls would drain the creator's
         # budget, so they are only for an endpoint that fails on a batch just after it has served a call.
-        await self.calls.call_at_block(call_batches.CONTROL_ADDRESS, b"", block)
+        await self.calls.call_at_block(CONTROL_ADDRESS, b"", block)
         return await self._try_batch(calls, GAS_CAP, block) or [None] * count
 
     async def _try_batch(self, calls: Sequence[ViewCall], gas: int, block: Block) -> list[CallOutcome | None]:
@@ -90,9 +92,7 @@ class HandlerReads:
     async def _run_as_control(self, encoded: bytes, gas: int, block: Block) -> bytes:
         call = {"data": "0x" + (call_batches.CONTROL_CREATION_CODE + encoded).hex(), "gas": hex(gas)}
         try:
-            await self._call_with_code(
-                call, block, call_batches.CONTROL_ADDRESS, call_batches.CONTROL_PROGRAM
-            )
+            await self._call_with_code(call, block, CONTROL_ADDRESS, call_batches.CONTROL_PROGRAM)
         except RpcRefusedError as error:
             if not error.is_revert:
                 raise
@@ -103,6 +103,22 @@ class HandlerReads:
         override = {str(at): {"code": "0x" + code.hex()}}
         response = await isolated(self.calls.rpc).request("eth_call", call, block_hash_param(block), override)
         return self.calls.decode(parse_hex_bytes, response)
+
+    async def simulate_at(self, request: "Simulation", block: Block) -> list[CallOutcome | None]:
+        """Make calls from a forwarder. Single calls could give other results, so there is no fallback to them."""
+        forwarder, gas, calls = request
+        data = "0x" + call_batches.encode_calls(calls, gas)[0].hex()
+        call = {"from": str(CONTROL_ADDRESS), "to": str(forwarder), "data": data, "gas": hex(GAS_CAP)}
+        needs = f"A simulation needs an endpoint that allows `eth_call` state overrides and {GAS_CAP:,} gas."
+        try:
+            output = await self._call_with_code(call, block, forwarder, FORWARDER_PROGRAM)
+        except RpcRefusedError as error:
+            # The program never reverts, so a revert comes from an endpoint that ignored the override.
+            raise ChainError(Reason.ENDPOINT_REFUSED, f"{needs} {error}") from error
+        outcomes = self.calls.decode(lambda found: call_batches.decode_records(len(calls), found), output)
+        if len(outcomes) < len(calls) and all(each and not each.has_reverted for each in outcomes):
+            raise ChainError(Reason.ENDPOINT_REFUSED, needs)
+        return outcomes
 
     async def code_at(self, account: Address, block: Block) -> bytes:
         """Return the account's runtime code at exactly this block."""

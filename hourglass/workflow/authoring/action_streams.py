@@ -15,7 +15,7 @@ from hourglass.workflow.definition import Consumer
 from hourglass.workflow.handler.context import Context
 from hourglass.workflow.reducers.basic import Reducer, Weighed, majority
 from hourglass.workflow.reducers.tolerance import ValueTolerance, with_tolerance
-from hourglass.workflow.streams.actions import ACTION, Action, as_calls, decode_action, encode_action
+from hourglass.workflow.streams.actions import ACTION, CALLS, Action, as_calls, decode_action, encode_action
 from hourglass.workflow.streams.latest import StreamFormat, stream_result_codec
 from hourglass.workflow.streams.series import CALLS_REDUCER, encode_continuous_metadata
 from hourglass.workflow.streams.tick_depth import with_depth
@@ -24,6 +24,8 @@ RESTART_EVERY = "4d"
 """An execution must end before its operator table is 12.5 days old, and a weekly table can be a day late."""
 OVERLAP_S = 300
 """The time by which an execution outlasts the start of its successor. Ticks end a minute before the timeout."""
+RESULT_FORWARDER_GAS = 160_000
+"""What a `ResultForwarder` may use of its gas limit itself: its checks, and one new storage slot under Amsterdam."""
 
 
 def _majority_of_actions(observations: Sequence[Weighed[Action]]) -> Action:
@@ -34,10 +36,20 @@ def _majority_of_actions(observations: Sequence[Weighed[Action]]) -> Action:
 REDUCER = Reducer(CALLS_REDUCER, _majority_of_actions, tolerance=majority.tolerance)
 
 
+def forwarders_of(phase: Phase[Any]) -> tuple[Consumer, ...]:
+    """Return the consumers of a phase that returns calls, each with the gas that its calls get together."""
+    consumers = tuple(filter(None, (phase.settings.consumer, *phase.settings.remote_consumers)))
+    if phase.value_type.abi != CALLS.abi:
+        return consumers if phase.value_type is ACTION else ()
+    return tuple(
+        replace(each, gas_limit=max(each.gas_limit * 63 // 64 - RESULT_FORWARDER_GAS, each.gas_limit // 2))
+        for each in consumers
+    )
+
+
 def forwarder_of(phase: Phase[Any]) -> Consumer:
     """Return the phase's only consumer. Raises DefinitionError if it has none, or several."""
-    consumers = [each for each in (phase.settings.consumer, *phase.settings.remote_consumers) if each]
-    if len(consumers) != 1:
+    if len(consumers := forwarders_of(phase)) != 1:
         raise DefinitionError(
             f"phase {phase.name!r}: `deliver_to` must name one forwarder, not {len(consumers)}. Write "
             '`deliver_to=contract_address("Forwarder")`, and give each chain a `watch` of its own.'

@@ -3,7 +3,7 @@
 The handler process has no RPC endpoint. Its `ChainSource` forwards reads to the agent (see `remote_reads`).
 """
 
-from collections.abc import Awaitable, Callable, Collection, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
@@ -11,18 +11,15 @@ from typing import Any, Protocol, TypeVar
 
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
+from hourglass.workflow.definition import Consumer
 from hourglass.workflow.durations import whole_seconds
 from hourglass.workflow.encoding import abi_signatures
 from hourglass.workflow.encoding.abi_values import NamedValues
 from hourglass.workflow.encoding.addresses import address_text, make_comparable
 from hourglass.workflow.encoding.calls import Call, Contract
-from hourglass.workflow.encoding.log_filters import (
-    Emitters,
-    TopicFilter,
-    encode_choice,
-    is_choice,
-)
+from hourglass.workflow.encoding.log_filters import Emitters, TopicFilter, encode_choice, is_choice
 from hourglass.workflow.handler.block_header import BlockHeader
+from hourglass.workflow.handler.simulation import Outcome, Simulation, describe_failure, split_off_failing
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
     ZERO_ADDRESS,
@@ -31,6 +28,7 @@ from hourglass.workflow.identifiers import (
     ChainTime,
     to_address,
 )
+from hourglass.workflow.streams.actions import encode_calls
 
 FIRST_BLOCK = BlockNumber(0)
 MIN_BATCH_CALLS = 4
@@ -178,6 +176,10 @@ class ChainSource(Protocol):
         """
         ...
 
+    async def simulate(self, request: Simulation) -> Sequence[Outcome]:
+        """Return the outcome of each call. The outcomes may end after any failure."""
+        ...
+
     async def at(self, block: BlockNumber) -> "ChainSource":
         """Return a source that reads a recent ancestor of this source's block."""
         ...
@@ -258,6 +260,8 @@ class ChainReader:
     """Provides the readers that `on` returns."""
     _chain_id: int | None = field(default=None, repr=False)
     _is_earlier: bool = field(default=False, repr=False)
+    _forwarders: tuple[Consumer, ...] = field(default=(), repr=False)
+    _omitted: list[str] = field(default_factory=list, repr=False, compare=False)
 
     async def on(self, chain_id: int) -> "ChainReader":
         """Return a reader for one of the workflow's `chains`. All chains share the handler's read limits.
@@ -379,12 +383,63 @@ class ChainReader:
             if not error.data:
                 raise
             raise ContractError(call.describe_revert(error.data), data=error.data) from None
-        try:
-            return call.decode_result(data)
-        except ValueError as error:
-            name = "the call" if call.function is None else call.function.signature
-            problem = "nothing" if not data else f"another type: {error}"
-            raise ContractError(f"{name} on {call.to} returned {problem}") from error
+        return _decode_result(call, data)
+
+    async def simulate(self, call: Call) -> Any:
+        """Make a call as the phase's forwarder would: from its address, on its chain and with its gas. Nothing is sent.
+
+        Args:
+            call: The call.
+
+        Returns:
+            The return value, as from `read`.
+
+        Raises:
+            ContractError: The call would revert or run out of gas, or its target has no code.
+            ChainReadError: The agent could not perform the simulation.
+            ValueError: The phase has no forwarder for the call.
+        """
+        (outcome,) = await self._simulate([call])
+        data = b"" if outcome is None else outcome[1]
+        if failure := describe_failure(call, outcome):
+            raise ContractError(failure, data=data)
+        return _decode_result(call, data)
+
+    async def omit_failing(self, calls: Iterable[Call | list[Call]]) -> list[Call]:
+        """Simulate a list as `simulate` does a call, and omit the calls that fail. `hourglass logs` shows why.
+
+        Args:
+            calls: The calls that are due. An inner list, such as `[approve, swap]`, is kept or omitted as a whole.
+
+        Returns:
+            The calls that succeed in order. If all items fail, the first is returned, so that `hourglass status`
+                reports `call_fails` instead of an idle keeper.
+
+        Raises:
+            ChainReadError: The agent could not perform the simulation. That never omits a call.
+            ValueError: The phase has no forwarder for the calls.
+        """
+        items = [item if isinstance(item, list) else [item] for item in calls]
+        kept, stuck = await split_off_failing(items, self._simulate)
+        if stuck and not kept:
+            del stuck[first := min(stuck)]
+            kept = list(items[first])
+        self._omitted.extend(stuck.values())
+        return kept
+
+    async def _simulate(self, calls: list[Call]) -> Sequence[Outcome]:
+        encode_calls(calls)  # applies a result's rules for types, chains and size
+        chain_id, forwarders = calls[0].chain_id, {each.chain_id: each for each in self._forwarders}
+        # A call may also name the source chain by its ID.
+        forwarder = forwarders.get(chain_id, forwarders.get(None))
+        if forwarder is None or (chain_id is None and self._chain_id is not None):
+            raise ValueError(
+                f"no forwarder can make the call to {calls[0].to}: the phase must return calls and have `deliver_to`, "
+                "and a contract on another chain must be declared with its forwarder's `chain_id`"
+            )
+        reader = self if chain_id is None else await self.on(chain_id)
+        request = Simulation(forwarder.account, forwarder.gas_limit, [(call.to, call.data) for call in calls])
+        return await reader._record_failure(reader.source.simulate(request))
 
     async def call(
         self,
@@ -586,6 +641,15 @@ class ChainReader:
                 error.detail = f"Chain {self._chain_id}. {error.detail}".rstrip()
             self.failures.append(error)
             raise
+
+
+def _decode_result(call: Call, data: bytes) -> Any:
+    try:
+        return call.decode_result(data)
+    except ValueError as error:
+        name = "the call" if call.function is None else call.function.signature
+        problem = "nothing" if not data else f"another type: {error}"
+        raise ContractError(f"{name} on {call.to} returned {problem}") from error
 
 
 def to_slot(slot: object) -> int:

@@ -9,6 +9,7 @@ from hourglass.chain.encoding.view_batches import ViewCall
 from hourglass.chain.port import Block
 from hourglass.testing.contract_answers import StubContract
 from hourglass.workflow.handler.chain_reads import Transaction
+from hourglass.workflow.handler.simulation import Simulation
 from hourglass.workflow.identifiers import Address, BlockNumber, TxHash
 
 
@@ -49,6 +50,11 @@ class MockStateReads(ABC):
     async def call_batch(self, calls: Sequence[ViewCall], block: Block) -> list[CallOutcome | None]:
         """Leave every call to `call_at_block`, as an endpoint without state overrides does."""
         return [None] * len(calls)
+
+    async def simulate_at(self, request: Simulation, block: Block) -> list[CallOutcome | None]:
+        """Call the mocks, which know neither a sender nor gas."""
+        contracts = self.mock_contracts
+        return [mock_account(contracts, to, block.number).simulate(data) for to, data in request.calls]
 
     async def nonce_at(self, account: Address, block: Block) -> int:
         """Return an account's mocked nonce."""

@@ -141,7 +141,7 @@ class _Checker:
 
     def _read_function(self, read: ast.expr) -> FunctionSignature | None:
         match chain_method(read, self.names), read:
-            case "read", ast.Call(args=[call]):
+            case "read" | "simulate", ast.Call(args=[call]):
                 return self.called_function(call)
             case "call", ast.Call(args=[_, signature, *_]):
                 try:

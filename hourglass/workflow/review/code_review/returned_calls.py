@@ -67,7 +67,7 @@ def _returned_values(function: ast.AST) -> Iterator[ast.expr]:
                 | ast.Await(value=inner)
                 | ast.Starred(value=inner)
                 | ast.Subscript(value=inner, slice=ast.Slice())
-                | ast.Call(func=ast.Name(id="list"), args=[inner])
+                | ast.Call(func=ast.Name(id="list") | ast.Attribute(attr="omit_failing"), args=[inner])
             ):
                 pending.append(inner)
             case ast.Name(id=name) if name not in followed:
