@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 from aggregator.console.formats import DisplayState, Icon
 from hourglass.reasons import Reason
+from hourglass.records.progress import CallAttempts
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 
 SEVERITY = (Icon.FAILED, Icon.WARNING, Icon.RUNNING)
@@ -28,6 +29,7 @@ class DeliveryNote:
     """Why no aggregator sends a stream's due value, if this node knows. `GET /progress` reports it."""
     revert_data: bytes = b""
     """The error with which a forwarder rejects the latest calls. `GET /progress` reports it."""
+    attempts: CallAttempts | None = None
 
     @property
     def is_problem(self) -> bool:

@@ -72,6 +72,8 @@ def build_progress(
 
 def add_delivery_problems(progress: Progress, notes: Mapping[ExecutionId, Sequence[DeliveryNote]]) -> None:
     """Add what keeps each phase's due values from its feeds. The chain does not show that a value is due."""
+    if attempts := [note.attempts for own in notes.values() for note in own if note.attempts]:
+        progress["forwarders"] = attempts
     for phase in progress["phases"]:
         own = notes.get(ExecutionId(bytes.fromhex(phase["execution"].removeprefix("0x"))), ())
         reasons = dict.fromkeys(note.obstacle for note in own if note.phase == phase["phase"])

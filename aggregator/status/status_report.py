@@ -50,7 +50,7 @@ from hourglass.records.progress import Progress
 from hourglass.records.stream_health import STOPPED_REASONS
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 from hourglass.workflow.streams.alarms import UNTIL_FEATURE
-from hourglass.workflow.streams.series import CALLS_FEATURE
+from hourglass.workflow.streams.series import BACKOFF_FEATURE, CALLS_FEATURE
 from hourglass.workflow.streams.tick_depth import DEPTH_FEATURE
 from hourglass.workflow.streams.update_rule_markers import RULES_FEATURE
 
@@ -116,7 +116,7 @@ class NodeReport:
             "open_tasks": [attempt_status async for _, attempt_status in attempt_statuses(tasks, share)],
             "streams": self.streams(),
             "refused": {reason.code: count for reason, count in node.answers.refused.items()},
-            "features": [UNTIL_FEATURE, DEPTH_FEATURE, RULES_FEATURE, CALLS_FEATURE],
+            "features": [UNTIL_FEATURE, DEPTH_FEATURE, RULES_FEATURE, CALLS_FEATURE, BACKOFF_FEATURE],
         }
 
     def streams(self) -> list[StreamStatus]:

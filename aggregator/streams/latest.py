@@ -22,6 +22,7 @@ from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, ChainId, ExecutionId, PhaseIndex, Tick, WorkflowId
+from hourglass.workflow.streams.alarms import DEFAULT_MAX_BACKOFF_S
 from hourglass.workflow.streams.feed_updates import UpdateRule
 from hourglass.workflow.streams.keyed.keys import parse_chosen_keys
 from hourglass.workflow.streams.keyed.tree import KeyedTree, values_to_json
@@ -64,6 +65,7 @@ class ProvenStreamValue:
     """True if the value is an action for a forwarder."""
     calls_since: int | None = None
     """For an action with calls, the time of the first tick since which every tick that this node saw had calls."""
+    max_backoff_s: int = DEFAULT_MAX_BACKOFF_S
 
     @property
     def time(self) -> int:
@@ -206,6 +208,7 @@ class Streams:
             table=table,
             sends_calls=plan.sends_calls,
             calls_since=calls_since,
+            max_backoff_s=plan.max_backoff_s,
         )
         origin = Origin(table, start.is_replacement)
         self.tables.record_value(key, origin, new.time, plan.interval_s)

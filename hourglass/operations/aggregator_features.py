@@ -9,8 +9,9 @@ from hourglass.operations.network_config import NetworkConfig, read_access_token
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.review.definition_warnings import Finding, Severity
-from hourglass.workflow.streams.alarms import UNTIL_FEATURE
+from hourglass.workflow.streams.alarms import DEFAULT_MAX_BACKOFF_S, UNTIL_FEATURE
 from hourglass.workflow.streams.series import (
+    BACKOFF_FEATURE,
     CALLS_FEATURE,
     alarm_plan_of,
     decode_continuous_metadata,
@@ -66,6 +67,12 @@ def _find_needs(definition: WorkflowDefinition) -> Iterator[_Need]:
     if keeper := next(filter(sends_calls, definition.phases), None):
         danger = f"Aggregators of release 0.7.0 or earlier would ignore the calls of phase {keeper.name!r}"
         yield _Need(CALLS_FEATURE, danger, is_required=True)
+    for phase in filter(sends_calls, definition.phases):
+        if decode_continuous_metadata(phase.metadata).max_backoff_s != DEFAULT_MAX_BACKOFF_S:
+            danger = (
+                f"Aggregators of release 0.8.0 would ignore phase {phase.name!r}, which sets `max_backoff`"
+            )
+            yield _Need(BACKOFF_FEATURE, danger, is_required=True)
     if alarms := [phase for phase in definition.phases if alarm_plan_of(phase)]:
         danger = (
             f"Aggregators of release 0.6.0 or earlier would ignore the alarms of phase {alarms[0].name!r}"

@@ -13,6 +13,9 @@ MAX_PROGRESS_EXECUTIONS = 16
 MAX_DETAIL_CHARS = 1_000
 MAX_REVERT_BYTES = 512
 """Room for the longest error of a forwarder."""
+Number = Annotated[int, Field(ge=0, lt=2**32)]
+Hex = Annotated[str, Field(pattern=r"^0x([0-9a-f]{2})*$")]
+RevertData = Annotated[Hex, Field(max_length=2 + 2 * MAX_REVERT_BYTES)]
 
 
 class PhaseProblem(TypedDict):
@@ -28,15 +31,28 @@ class PhaseProgress(TypedDict):
 
     execution: str
     phase: int
-    checked_s_ago: Annotated[int, Field(ge=0, lt=2**32)] | None
+    checked_s_ago: Number | None
     """Seconds since a stream's latest certified tick or a condition's latest poll, or None if there has been none."""
     problems: list[PhaseProblem]
-    calls_since: NotRequired[Annotated[int, Field(ge=0, lt=2**32)]]
+    calls_since: NotRequired[Number]
     """If the latest tick of a `watch` has calls, the time since which every tick has had some."""
-    revert_data: NotRequired[
-        Annotated[str, Field(pattern=r"^0x([0-9a-f]{2})*$", max_length=2 + 2 * MAX_REVERT_BYTES)]
-    ]
+    revert_data: NotRequired[RevertData]
     """The error with which the forwarder rejects those calls in a simulation."""
+
+
+class CallAttempts(TypedDict):
+    """An aggregator's record of a `watch`. docs/reference/service-health.md explains the fields."""
+
+    execution: str
+    phase: int
+    checked_at: Number
+    actions: Number
+    backoff_s: Number
+    missed_needs: Number
+    missed_since: Number
+    missed_at: Number
+    missed_error: RevertData
+    idle_proof: Hex
 
 
 class Progress(TypedDict):
@@ -45,6 +61,7 @@ class Progress(TypedDict):
     chain_time: int | None
     """The timestamp of the latest block that the aggregator has read, or None while it starts."""
     phases: list[PhaseProgress]
+    forwarders: NotRequired[list[CallAttempts]]
     obstacle: NotRequired[PhaseProblem]
     """Present if the aggregator lacks the bus, is not allowlisted, or could not pay for a result."""
 

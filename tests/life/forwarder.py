@@ -39,6 +39,7 @@ class Forwarder(Feed):
     def view(self, data, now):
         views = {
             "actedInBlock": self.acted_in_block,
+            "maxAge": self.max_age_s,
             "payloadHash": keccak(b""),
             "tableOverlap": self.table_overlap_s,
             "minStake": self.min_stake,
@@ -51,6 +52,8 @@ class Forwarder(Feed):
     def updated(self, state, encoded, now):
         proof, block = StreamProof.decode(encoded), self.ledger.head.number + 1
         if not (action := decode_action(proof.signed.value)):
+            # An idle tick never expires.
+            replace(self, max_age_s=now).verify(state, proof, now)
             raise revert_error("NotCalls")
         if action.forwarder != self.address:
             raise revert_error("OtherForwarder", action.forwarder)

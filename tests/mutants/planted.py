@@ -597,7 +597,7 @@ MUTANTS = (
         "watch: calls never expire",
         "a relayer gets a call made long after its tick",
         FORWARDER,
-        "    if time + forwarder.max_age_s < call.now:",
+        "    if proof.signed.value and time + forwarder.max_age_s < call.now:",
         "    if False:",
         test=RELAYER,
     ),

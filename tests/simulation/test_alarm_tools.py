@@ -9,6 +9,7 @@ from simulation.virtual_http import on_virtual_time_with_http
 from support.waiting import on_virtual_time
 from unit.workflow.test_update_rules import TIERS, define
 
+from hourglass import Call, Context, Workflow
 from hourglass.errors import ConfigError
 from hourglass.operations.aggregator_features import check_aggregators
 from hourglass.operations.network_config import NetworkConfig
@@ -69,6 +70,22 @@ async def test_an_aggregator_that_would_ignore_alarms_prevents_the_registration(
         for unknown in (network_with(), network_with(current, private)):
             (warning,) = await check_aggregators(unknown, definition)
             assert warning.rule == "unchecked_aggregators"
+
+
+async def test_a_watch_with_max_backoff_is_rejected_while_an_aggregator_would_ignore_it() -> None:
+    def define_watch(**options):
+        workflow = Workflow("keeper", operator_set=1, threshold="66.67%")
+
+        @workflow.watch(every="1m", deliver_to="0x" + "f1" * 20, **options)
+        async def upkeep(ctx: Context) -> Call | None:
+            return None
+
+        return workflow.compile()
+
+    async with serve_mock(lambda: lambda _: httpx.Response(200, json={"features": ["calls"]})) as old:
+        assert await check_aggregators(network_with(old), define_watch()) == []
+        with pytest.raises(ConfigError, match="max_backoff"):
+            await check_aggregators(network_with(old), define_watch(max_backoff=0))
 
 
 async def test_an_aggregator_that_ignores_the_depth_gets_a_warning() -> None:

@@ -110,6 +110,18 @@ def test_a_due_call_that_is_never_mined_makes_the_service_unhealthy_until_it_is(
     assert target_of(simulate_watch([20], script)).served == b"\0"
 
 
+def test_an_idle_tick_shows_what_would_reject_the_next_call(monkeypatch: pytest.MonkeyPatch) -> None:
+    """No view of the forwarder shows this obstacle."""
+
+    async def script(run: Run) -> None:
+        await until(80)
+        assert await read_verdict(run) == HEALTHY
+        monkeypatch.setattr(forwarder_rules, "quorum_reached", lambda *_: False)
+        assert await read_verdict(run) == ("unhealthy", "consumer_failed")
+
+    simulate_watch([], script)
+
+
 @pytest.mark.parametrize(("used_gas", "verdict"), [(320_000, ()), (700_000, ("feed_unpaid",))])
 def test_the_deposit_must_pay_for_an_action_like_the_last(
     monkeypatch: pytest.MonkeyPatch, used_gas: int, verdict: tuple[str, ...]

@@ -7,6 +7,7 @@ from aggregator.console.formats import DisplayState, Icon
 from aggregator.extensions.delivery.jobs.deliveries import DeliveryWork
 from aggregator.extensions.delivery.jobs.pending_results import STREAM_RESULT_NOT_DELIVERED, PendingDelivery
 from aggregator.extensions.delivery.jobs.stream_feeds import FEED_REFRESH_INTERVAL_S, StreamFeedWork
+from aggregator.extensions.delivery.jobs.tracked_forwarder import TrackedForwarder
 from aggregator.leader_rotation import WorkState
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ExecutionId
@@ -75,6 +76,7 @@ def describe_feeds(job: StreamFeedWork, executions: Collection[ExecutionId]) -> 
                 problems.get(status["state"]),
                 obstacle,
                 feed.revert_data,
+                feed.report_attempts() if isinstance(feed, TrackedForwarder) else None,
             )
 
 

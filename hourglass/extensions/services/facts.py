@@ -37,6 +37,14 @@ class Obstacle(NamedTuple):
     detail: str
 
 
+class Retirement(NamedTuple):
+    """The times at which a policy admits a successor of the latest version, and retires that version."""
+
+    policy: Address
+    admitted_at: int
+    retired_at: int
+
+
 class PhaseEnd(NamedTuple):
     """The block and time at which a phase got its result."""
 
@@ -119,6 +127,11 @@ class Receiver:
     needs_confirmations: bool = False
     is_paid: bool = True
     """False for a forwarder, or a consumer on a destination chain, that no gas deposit covers."""
+    unlisted: tuple[Address, ...] = ()
+    """The current aggregators that the gas deposit's stale copy of their list lacks."""
+    retirement: Retirement | None = None
+    earlier_build: str = ""
+    """The contract's name, if it is a forwarder of release 0.8.0."""
 
 
 @dataclass(frozen=True, slots=True)

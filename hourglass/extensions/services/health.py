@@ -90,6 +90,8 @@ class ServiceHealth:
     """The start of the period in which effects were searched, or None if the search failed."""
     funds: tuple[ServiceFunds, ...] | None = None
     """The author's ether on all chains, or None if it could not be read in full."""
+    notes: tuple[str, ...] = ()
+    """Sentences that need no action yet, such as what a contract of an earlier release lacks."""
 
     def to_json(self) -> dict[str, Any]:
         """Return the object that `hourglass status --check -o json` prints. Amounts are decimal strings."""
@@ -113,6 +115,7 @@ class ServiceHealth:
                 for each in self.problems
             ],
             "funds": None if self.funds is None else [_funds_to_json(each) for each in self.funds],
+            "notes": list(self.notes),
         }
 
 

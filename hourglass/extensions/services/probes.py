@@ -4,15 +4,17 @@ Copying a contract's conditions would miss some of them, and whatever an author'
 the contract's code instead, and count the errors that no result could avoid.
 """
 
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Mapping
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.encoding.catalogue import decode_bundled_error
 from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.fees.gas_deposits import build_call
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.consumer_errors import error_text
 from hourglass.extensions.delivery.contracts.forwarder import STREAM_FORWARDER
+from hourglass.extensions.delivery.contracts.reimbursement import Offer
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.services.facts import Obstacle, Receiver
 from hourglass.extensions.services.sources import Window
@@ -29,6 +31,10 @@ DELIVERY_ERRORS = {
 }
 """The errors with which a consumer rejects every result of a schedule."""
 READ_ERRORS = {"FeedHalted": Reason.FEED_HALTED, "AnswerStale": Reason.FEED_OVERDUE}
+TICK_ERRORS = dict.fromkeys(
+    ("NotCalls", "CallExpired", "TooEarly", "BeforeResume", "PaidTooRecently", "ValueBeforeInterval")
+)
+"""The errors of an idle tick that a later tick with calls avoids."""
 LATEST_NUMBER = 2**64 - 1
 EVENT_PAYLOAD = b"an event"
 
@@ -81,8 +87,21 @@ async def _probe_stream(
     return await _explain_revert(window.chain.call_latest(policy, data), DELIVERY_ERRORS, subject)
 
 
+async def probe_idle_tick(
+    window: Window, receiver: Receiver, proof: bytes, creator: Address, sender: Address, offer: Offer
+) -> Obstacle | None:
+    """Simulate sending an idle tick, which a forwarder rejects only after all other checks. Raises ChainError."""
+    call = CallContract(receiver.address, load_contract(STREAM_FORWARDER).encode_call("update", proof))
+    if offer.is_covered:
+        call = build_call(offer.deposits, "updateFeed", creator, receiver.address, proof)
+    subject = f"The forwarder {receiver.address} on chain {receiver.chain_id} would reject the next call"
+    return await _explain_revert(
+        window.chain.estimate_gas(call, sender), TICK_ERRORS, subject, Reason.CONSUMER_FAILED
+    )
+
+
 async def probe_forwarder(window: Window, version: RegisteredWorkflow, receiver: Receiver) -> Obstacle | None:
-    """Check that a `watch` delivers to a forwarder for its ticks. Otherwise only its first need would show that."""
+    """Name the setting that does not fit the `watch`. This needs no tick, and works with release 0.8.0's build."""
     subject, index = f"{receiver.address} on chain {receiver.chain_id}", receiver.phase
     if await window.view(STREAM_FORWARDER, receiver.address, "actedInBlock") is None:
         return Obstacle(Reason.CONSUMER_FAILED, f"{subject} is not a {STREAM_FORWARDER}.")
@@ -118,15 +137,16 @@ async def probe_read(window: Window, receiver: Receiver) -> Obstacle | None:
 
 
 async def _explain_revert(
-    call: Awaitable[object], reasons: dict[str, Reason], subject: str
+    call: Awaitable[object],
+    reasons: Mapping[str, Reason | None],
+    subject: str,
+    otherwise: Reason | None = None,
 ) -> Obstacle | None:
     try:
         await call
     except RevertedError as error:
         # The in-memory chain's errors have only a name.
         name, _ = decode_bundled_error(error.data) or (error.error_name, ())
-        if name in reasons:
-            return Obstacle(
-                reasons[name], f"{subject}: {error_text(error.data) if error.data else error.detail}"
-            )
+        if reason := reasons.get(name, otherwise):
+            return Obstacle(reason, f"{subject}: {error_text(error.data) if error.data else error.detail}")
     return None

@@ -151,8 +151,9 @@ class _Survey:
         self.payloads = separate_payloads(schedules, runs, window.head.timestamp)
         is_paused = bool(await window.view(MACHINE, chain.state_machine, "paused"))
         self.facts = replace(self.facts, now=window.head.timestamp, runs=runs, is_paused=is_paused)
-        running = [run.state.execution_id for run in runs if run.state.open_phases][:MAX_PROGRESS_EXECUTIONS]
-        reports = tuple(await sources.read_progress(running))
+        # Between two executions of a `watch`, aggregators keep its record under the one that has ended.
+        asked = [run.state.execution_id for run in runs if run.state.open_phases or run in runs[:2]]
+        reports = tuple(await sources.read_progress(asked[:MAX_PROGRESS_EXECUTIONS]))
         triggers = tuple([await read_trigger(sources, window, latest, each, runs) for each in schedules])
         self.facts = replace(self.facts, reports=reports, triggers=triggers)
         await self._read_chains(window, latest, days, schedules, renewal)
@@ -224,6 +225,7 @@ class _Survey:
             [each.schedule for each in self.facts.triggers],
             self.runs,
             self.window,
+            self.facts.reports,
         )
         receivers = await reader.read_all(
             address for chain_id, address in self.service.contracts if chain_id == window.chain.chain_id

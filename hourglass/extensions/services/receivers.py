@@ -4,6 +4,8 @@ from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import takewhile
 
+from hourglass.chain.contracts.builds import Build
+from hourglass.chain.contracts.code_identity import creates
 from hourglass.chain.executions.report_finality import last_final_block
 from hourglass.chain.fees.gas_deposits import GasDeposits
 from hourglass.chain.port import ChainLog
@@ -14,15 +16,17 @@ from hourglass.extensions.delivery.contracts.feed_events import decode_feed_valu
 from hourglass.extensions.delivery.contracts.forwarder import RESULT_FORWARDER, STREAM_FORWARDER
 from hourglass.extensions.delivery.contracts.measured_gas import ACTION
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments, DeliveryRefusal, RefusalOutcome
-from hourglass.extensions.delivery.contracts.reimbursement import Reimbursements, evaluate_terms
+from hourglass.extensions.delivery.contracts.reimbursement import Offer, Reimbursements
 from hourglass.extensions.delivery.contracts.void_results import Decision, PastDelivery
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.services.facts import FeedFacts, Obstacle, Receiver, Run, Undelivered
 from hourglass.extensions.services.health import ServiceEffect
-from hourglass.extensions.services.probes import probe_delivery, probe_forwarder, probe_read
+from hourglass.extensions.services.probes import probe_delivery, probe_forwarder, probe_idle_tick, probe_read
+from hourglass.extensions.services.retirement import find_retirement
 from hourglass.extensions.services.runs import RunReader, Start, recent_events, thin_out
 from hourglass.extensions.services.sources import ServiceSources, Window
 from hourglass.reasons import Reason
+from hourglass.records.progress import Progress
 from hourglass.records.typed_results import decode_result, format_scaled
 from hourglass.workflow.definition import Consumer, RegisteredWorkflow
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, ExecutionId, PhaseIndex
@@ -31,8 +35,15 @@ from hourglass.workflow.streams.actions import holds_calls, is_owed
 from hourglass.workflow.streams.series import decode_continuous_metadata, keyed_plan_of, sends_calls
 
 FEED = "GuardedStreamFeed"
+EARLIER_FORWARDERS = Build(STREAM_FORWARDER, "4362441f"), Build(RESULT_FORWARDER, "4362441f")
 SUPERSEDED_ERRORS = ("OldResult", "OldAnswer", "CallVoid")
 """The errors of a consumer that no longer needs a result."""
+
+
+def _refusal_of(offer: Offer, least_gas: int) -> str:
+    if offer.is_covered and not offer.refusal and (gas := min(offer.max_gas, offer.max_call_gas)) < least_gas:
+        return f"An action needs about {least_gas:,} gas, but the deposit now pays an aggregator for at most {gas:,}."
+    return offer.refusal if offer.is_covered else ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,6 +62,7 @@ class ReceiverReader:
     schedules: Sequence[ScheduleOverview]
     reader: RunReader
     window_of_source: Window
+    reports: Sequence[Progress] = ()
 
     @property
     def _is_source(self) -> bool:
@@ -73,10 +85,17 @@ class ReceiverReader:
                 receivers.append(receiver)
         for address in sorted(set(contracts).difference(each.address for each in receivers)):
             receivers += filter(None, [await self._as_pulled_feed(address)])
-        return [
-            replace(receiver, obstacles=tuple([each async for each in self._obstacles(receiver)]))
-            for receiver in receivers
-        ]
+        return [await self._add_outlook(receiver) for receiver in receivers]
+
+    async def _add_outlook(self, receiver: Receiver) -> Receiver:
+        receiver = replace(receiver, obstacles=tuple([each async for each in self._obstacles(receiver)]))
+        if not receiver.is_pulled and (receiver.feed is not None or not self._is_source):
+            receiver = await self._add_sending(receiver)
+        policy = await self.window.view("GuardedFixedCall", receiver.address, "policy")
+        retirement = policy and await find_retirement(self.window, policy, self.latest.definition_hash)
+        code = await self.window.chain.code_at(receiver.address, self.window.head)
+        names = (build.name for build in EARLIER_FORWARDERS if creates(build.contract.bytecode, code))
+        return replace(receiver, retirement=retirement, earlier_build=next(names, ""))
 
     async def _as_pulled_feed(self, address: Address) -> Receiver | None:
         window, definition = self.window, self.latest.definition
@@ -136,13 +155,6 @@ class ReceiverReader:
         ]
         for obstacle in filter(None, probes):
             yield obstacle
-        uses_deposit = not receiver.is_pulled and (receiver.feed is not None or not self._is_source)
-        # A rare need would show too late that the deposit cannot pay for an action.
-        least_gas = await self._expected_action_gas(receiver) if is_forwarder else 0
-        target = receiver.address if receiver.feed else self.deliveries
-        if uses_deposit and (refusal := await self._gas_refusal(target, least_gas)):
-            reason = Reason.FEED_UNPAID if receiver.feed else Reason.DELIVERY_UNPAID
-            yield Obstacle(reason, f"Nothing pays for the next call to {where}. {refusal}")
 
     async def _find_doomed_run(
         self, receiver: Receiver, guard: Address | None, policy: Address | None
@@ -195,28 +207,47 @@ class ReceiverReader:
         # Anyone can relay an action inside a larger transaction.
         return min(max(receipt.gas_used, ACTION.gas), ACTION.gas + forwarder.gas_limit)
 
-    async def _gas_refusal(self, target: Address, least_gas: int) -> str:
-        """Return why the author's gas deposit would not pay. Without a deposit, an aggregator may pay by agreement."""
+    async def _add_sending(self, receiver: Receiver) -> Receiver:
+        """Add what the current aggregators would meet. Without a deposit, one of them may pay by agreement."""
         chain, creator = self.window.chain, self.latest.creator
+        target = receiver.address if receiver.feed else self.deliveries
         deposits = await GasDeposits.of_sponsor(chain, creator)
-        if not (settings := await deposits.target(creator, target)).max_gas:
-            return ""
-        if settings.max_gas < least_gas:
-            return f"An action needs about {least_gas:,} gas, but the deposit pays for at most {settings.max_gas:,}."
-        account = await deposits.account(creator)
-        relayer = next(iter(account.relayers), ZERO_ADDRESS)
-        offer = evaluate_terms(account, settings, relayer, await chain.fees(), self.window.head.timestamp)
-        # Some relayer's share is at least an equal part of what is left.
-        if offer.refusal or offer.max_gas >= least_gas * max(1, len(account.relayers)):
-            return offer.refusal
-        shares = [Reimbursements(chain, each) for each in account.relayers or (relayer,)]
-        most = max([(await each.offer(creator, target, is_feed=True)).max_gas for each in shares])
-        if most >= least_gas:
-            return ""
-        return (
-            f"An action needs about {least_gas:,} gas, but at the current gas price, the gas deposit pays an "
-            f"aggregator for only {most:,} more today."
+        listed = (await deposits.account(creator)).relayers
+        aggregators = await self.sources.chain.aggregators() or listed or (creator,)
+        is_forwarder = sends_calls(self.latest.definition.phases[receiver.phase])
+        # A rare need would show too late that the deposit cannot pay for an action.
+        least_gas = await self._expected_action_gas(receiver) if is_forwarder else 0
+        refusals = []
+        for sender in aggregators:
+            offer = await Reimbursements(chain, sender).offer(
+                creator, target, is_feed=receiver.feed is not None
+            )
+            if not (refusal := _refusal_of(offer, least_gas)):
+                break
+            refusals.append((offer.pays_only_others, refusal))
+        else:
+            reason = Reason.FEED_UNPAID if receiver.feed else Reason.DELIVERY_UNPAID
+            detail = f"Nothing pays for the next call to {receiver.address} on chain {receiver.chain_id}."
+            return replace(
+                receiver, obstacles=(*receiver.obstacles, Obstacle(reason, f"{detail} {min(refusals)[1]}"))
+            )
+        # An author may choose some of the aggregators, but hardly an account that has ceased to be one.
+        if offer.is_covered and not set(listed).issubset(aggregators):
+            receiver = replace(receiver, unlisted=tuple(each for each in aggregators if each not in listed))
+        if is_forwarder and not receiver.obstacles and (proof := self._idle_proof(receiver)):
+            obstacle = await probe_idle_tick(self.window, receiver, proof, creator, sender, offer)
+            return replace(receiver, obstacles=(obstacle,) if obstacle else ())
+        return receiver
+
+    def _idle_proof(self, receiver: Receiver) -> bytes:
+        own = {(run.label, receiver.phase) for run in self.runs if run.version == self.latest}
+        records = (each for report in self.reports for each in report.get("forwarders", ()))
+        ticks = (
+            (each["checked_at"], each["idle_proof"])
+            for each in records
+            if (each["execution"], each["phase"]) in own
         )
+        return bytes.fromhex(max(ticks, default=(0, "0x"))[1][2:])
 
     # ── Consumers ─────────────────────────────────────────────────────────────────────────────────────
 

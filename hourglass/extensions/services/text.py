@@ -93,6 +93,8 @@ def describe_service(health: ServiceHealth) -> Iterator[tuple[str, str]]:
             "blocked by",
             "nothing" if health.state is ServiceState.HEALTHY else "nothing, but no schedule starts it",
         )
+    for note in health.notes:
+        yield "note", note
     if health.version is not None:
         for number, line in enumerate(describe_money(health)):
             yield "" if number else "money", line

@@ -20,6 +20,7 @@ from hourglass.extensions.services.rules.common import (
     running_runs,
 )
 from hourglass.extensions.services.rules.effects import find_last_effect, judge_receiver
+from hourglass.extensions.services.rules.outlook import NOTE, judge_outlook
 from hourglass.extensions.services.rules.phases import (
     current_reports,
     has_check,
@@ -48,10 +49,12 @@ def judge_service(facts: ServiceFacts) -> ServiceHealth:
     # A running stream or watcher still acts, so whatever prevents only the next start is a risk.
     is_watching = is_checking or (not current_reports(facts) and any(map(has_open_stream, facts.runs)))
     start_state = AT_RISK if is_watching else UNHEALTHY
+    outlook = dict.fromkeys(each for receiver in facts.receivers for each in judge_outlook(facts, receiver))
     problems = [
         *judge_triggers(facts, start_state),
         *(problem for receiver in facts.receivers for problem in judge_receiver(facts, receiver)),
         *(problem for receiver in facts.receivers for problem in judge_calls(facts, receiver)),
+        *(problem for problem in outlook if problem.state is not NOTE),
         *(problem for use in facts.tables for problem in judge_table_use(use, start_state)),
         *judge_open_phases(open_phases),
         *judge_outcomes(facts, open_phases),
@@ -94,4 +97,5 @@ def judge_service(facts: ServiceFacts) -> ServiceHealth:
         find_last_effect(facts, open_phases),
         facts.searched_since,
         facts.funds,
+        tuple(f"{each.detail} {each.advice}" for each in outlook if each.state is NOTE),
     )

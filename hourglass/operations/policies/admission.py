@@ -37,6 +37,8 @@ class Proposal:
     """The timestamp at which the policy admits the definition, or 0 if it trusts the definition already."""
     ready_at: float = inf
     """The same moment on the event loop's clock. An idle chain mines no block that would show that it has passed."""
+    retirement: str = ""
+    """A sentence about the time at which the policy retires the registered version, if it is known."""
 
     @property
     def hash(self) -> bytes:
@@ -166,6 +168,9 @@ class Admission:
         latest = await self.creator.chain.latest_workflow(self.creator.address, name)
         if latest is not None and latest.definition_hash == state.current:
             retired_at = format_timestamp(proposal.admitted_at + state.rules.overlap_s)
+            proposal.retirement = (
+                f" Otherwise the service stops when version {latest.version} retires at {retired_at}."
+            )
             self.creator.progress.note(
                 f"  It trusts version {latest.version} until {retired_at}: finish the upgrade before then."
             )
@@ -216,7 +221,8 @@ async def admit(payer: Payer, definition: WorkflowDefinition, timeout_s: float) 
 def resume_advice(waiting: Sequence[Proposal]) -> str:
     """Return the sentences that say why nothing was registered, and when to continue."""
     last = format_timestamp(max(proposal.admitted_at for proposal in waiting))
-    return f"A trust policy's delay has not ended, so nothing was registered. → Run this command again at {last}."
+    text = f"A trust policy's delay has not ended, so nothing was registered. → Run this command again at {last}."
+    return text + "".join(dict.fromkeys(proposal.retirement for proposal in waiting))
 
 
 def _now() -> float:

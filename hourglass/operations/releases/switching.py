@@ -197,6 +197,10 @@ async def switch_to(
                 payer.progress.note(f"! The operators' readiness is unknown. {error}")
         lacks_quorum = needs_quorum and not (switch.readiness and switch.readiness.has_quorum)
         switch.proposals = await admission.wait(0.0 if lacks_quorum else timeout_s)
+        if lacks_quorum and admission.proposals and not switch.proposals and any(before):
+            payer.progress.note(
+                "! A trust policy will retire the running version. `hourglass status` shows when."
+            )
     if lacks_quorum or switch.proposals:
         return
     if last_check is not None:

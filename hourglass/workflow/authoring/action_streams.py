@@ -16,6 +16,7 @@ from hourglass.workflow.handler.context import Context
 from hourglass.workflow.reducers.basic import Reducer, Weighed, majority
 from hourglass.workflow.reducers.tolerance import ValueTolerance, with_tolerance
 from hourglass.workflow.streams.actions import ACTION, CALLS, Action, as_calls, decode_action, encode_action
+from hourglass.workflow.streams.alarms import DEFAULT_MAX_BACKOFF_S
 from hourglass.workflow.streams.latest import StreamFormat, stream_result_codec
 from hourglass.workflow.streams.series import CALLS_REDUCER, encode_continuous_metadata
 from hourglass.workflow.streams.tick_depth import with_depth
@@ -58,7 +59,12 @@ def forwarder_of(phase: Phase[Any]) -> Consumer:
 
 
 def build_action_stream(
-    base: Phase[Any], interval_s: int, depth: int, chains: Sequence[int], others: Sequence[Phase[Any]]
+    base: Phase[Any],
+    interval_s: int,
+    depth: int,
+    max_backoff_s: int,
+    chains: Sequence[int],
+    others: Sequence[Phase[Any]],
 ) -> Phase[Any]:
     """Complete the phase of a `watch`, given the workflow's chains and earlier phases. Raises DefinitionError."""
     where, forwarder = f"phase {base.name!r}", forwarder_of(base)
@@ -86,7 +92,8 @@ def build_action_stream(
                 f"{where}: its forwarder already serves phase {other.name!r}. Declare a second forwarder, or return "
                 "a list of calls from one handler."
             )
-    name = with_tolerance(with_depth(REDUCER.name, depth, where), ValueTolerance())
+    backoff = "" if max_backoff_s == DEFAULT_MAX_BACKOFF_S else f"max_backoff={max_backoff_s} "
+    name = with_tolerance(with_depth(backoff + REDUCER.name, depth, where), ValueTolerance())
     try:
         metadata = encode_continuous_metadata(interval_s, 0, name, True, format=StreamFormat.WITH_DEFINITION)
     except ValueError as error:

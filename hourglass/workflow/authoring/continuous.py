@@ -298,6 +298,7 @@ class ContinuousPhases(PhaseGraph):
         every: Duration,
         deliver_to: Consumer | Contract | Address | str,
         depth: int = SUGGESTED_DEPTH,
+        max_backoff: Duration | None = None,
         restart_every: Duration = RESTART_EVERY,
         operator_set: int | None = None,
         threshold: str | int | None = None,
@@ -318,6 +319,8 @@ class ContinuousPhases(PhaseGraph):
             deliver_to: The forwarder's address. Pass a `Consumer` to set its chain, or the gas that the calls get.
             depth: All operators read the block that was the latest this many block times before the check, from 1 to
                 16. The default tolerates endpoints that lag by two blocks, and reads 36 s old state on Ethereum.
+            max_backoff: After seven actions with the same calls and no idle check, each repetition waits twice as long
+                as the last, up to this time. Defaults to "1h". Pass 0 if the same calls are rightly always due.
             restart_every: The time after which a new execution takes over, with the latest operator table.
             operator_set: The number of the operator set that executes the phase. Defaults to the workflow's.
             threshold: The share of stake that must sign, such as "67%". Defaults to the workflow's.
@@ -353,8 +356,9 @@ class ContinuousPhases(PhaseGraph):
                     f"{where}: declare that its handler returns `Call | None` or `list[Call]`."
                 )
             interval_s = parse_seconds(every, where, "`every`")
+            max_backoff_s = parse_max_backoff(max_backoff, where)
             phase = self._add_phase(
-                build_action_stream(base_phase, interval_s, depth, self.chains, self.phases)
+                build_action_stream(base_phase, interval_s, depth, max_backoff_s, self.chains, self.phases)
             )
             if (schedule := build_schedule(restart_every, overlap="start")) not in self.schedules:
                 self.schedules.append(schedule)

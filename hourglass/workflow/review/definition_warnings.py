@@ -51,6 +51,7 @@ from hourglass.workflow.streams.series import (
     TickSchedule,
     alarm_plan_of,
     depth_of,
+    interval_of,
     sends_calls,
     tick_schedule_of,
 )
@@ -62,6 +63,7 @@ later round to complete.
 """
 ETHEREUM_BLOCK_S = 12
 """Ethereum's block time in seconds. Most other chains are faster."""
+SLOW_WATCH_S = 3_600
 RESULT_METHOD = "result"
 APPROVAL_FUNCTION = "approved_by"
 RESULT_GUARD_NAMES = frozenset({"has_result", "NoResultError"})
@@ -113,6 +115,7 @@ def find_definition_warnings(workflow: Workflow, definition: WorkflowDefinition)
             ("acts_twice", _warn_unawaited_report(phase, definition)),
             ("unshared_block", _warn_unshared_block(phase, phase_definition)),
             ("unconditional_call", _warn_unconditional_call(phase, phase_definition)),
+            ("slow_watch", _warn_slow_watch(phase_definition)),
             ("unfit_reducer", _warn_reducer_type(phase)),
             (INDEXED.name, _warn_ambiguous_event_indexing(phase)),
             (NEVER_MATCHES.name, _warn_unmatchable(phase._filter_doubts)),
@@ -233,6 +236,15 @@ def _warn_unconditional_call(phase: Phase[Any], phase_definition: PhaseDefinitio
             "Its handler reads no chain state, so every check would act, including the extra checks while executions "
             "overlap. Read the need from the contract. For a call at fixed times, return it from an `immediate` phase, "
             "and start that with `every`."
+        )
+
+
+def _warn_slow_watch(phase: PhaseDefinition) -> Iterator[str]:
+    """Warn about a `watch` whose calls expire long before its next check."""
+    if sends_calls(phase) and (interval_s := interval_of(phase)) > SLOW_WATCH_S:
+        yield (
+            "Its calls expire within 10 minutes, so a longer outage or gas spike at a check delays the action by "
+            f'{interval_s:,} s. Checks cost the operators\' fees, but no gas: consider `every="10m"`.'
         )
 
 

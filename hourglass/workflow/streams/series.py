@@ -25,7 +25,12 @@ from hourglass.workflow.identifiers import ChainTime, StakeWeight, Tick
 from hourglass.workflow.phases import PLANS, PhaseType
 from hourglass.workflow.reducers.basic import Weighed, stake_weighted_median
 from hourglass.workflow.reducers.tolerance import split_key_tolerance, split_tolerance
-from hourglass.workflow.streams.alarms import ALARM_LIFETIME_S, MAX_BLIND_TICKS, is_alarm
+from hourglass.workflow.streams.alarms import (
+    ALARM_LIFETIME_S,
+    DEFAULT_MAX_BACKOFF_S,
+    MAX_BLIND_TICKS,
+    is_alarm,
+)
 from hourglass.workflow.streams.decimals import without_decimals
 from hourglass.workflow.streams.feed_updates import UpdateRule
 from hourglass.workflow.streams.latest import (
@@ -73,7 +78,8 @@ nothing.
 """
 CALLS_REDUCER = "calls"
 CALLS_PATTERN = re.compile(
-    f"{STREAM_PREFIX}sign=definition tolerance=exact {DEPTH_PATTERN.pattern}{CALLS_REDUCER}"
+    f"{STREAM_PREFIX}sign=definition tolerance=exact {DEPTH_PATTERN.pattern}"
+    f"(max_backoff=(?P<backoff>[0-9]{{1,6}}) )?{CALLS_REDUCER}"
     "( release=[0-9a-f]{64})?"
 )
 """Matches the whole name in the metadata of `Workflow.watch`. Without its tolerance and its depth, a phase is an
@@ -81,6 +87,8 @@ ordinary stream. Earlier releases allow no depth here, so they read an unknown r
 """
 CALLS_FEATURE = "calls"
 """The entry in an aggregator's `features` that shows that it sends the calls of `Workflow.watch`."""
+BACKOFF_FEATURE = "call_backoff"
+"""The entry that shows that it knows the `max_backoff` of a `watch`, which the metadata omits if it is the default."""
 
 
 @dataclass(frozen=True)  # without slots, so that authors may write Series[int](…)
@@ -242,7 +250,7 @@ class ContinuousPlan:
     until: bool = False
     """True for a stream that ends at an alarm."""
     max_backoff_s: int = 0
-    """The longest wait before an alarm that has not cleared ends another execution."""
+    """The longest wait before an alarm that has not cleared ends another execution, or a call is repeated."""
     tolerance: str | None = None
     """The text of the phase's tolerance, or None."""
     depth: int = 0
@@ -301,7 +309,10 @@ def decode_continuous_metadata(metadata: bytes) -> ContinuousPlan:
     prefixes: list[bytes] = []
     key_marker = ""
     if is_stream_metadata(metadata):
-        plan = replace(plan, sends_calls=bool(CALLS_PATTERN.fullmatch(plan.reducer)))
+        if calls := CALLS_PATTERN.fullmatch(plan.reducer):
+            plan = replace(
+                plan, sends_calls=True, max_backoff_s=int(calls["backoff"] or DEFAULT_MAX_BACKOFF_S)
+            )
         rule, reducer = split_rule(plan.reducer.removeprefix(STREAM_PREFIX))
         if split_key_tolerance(reducer)[1].startswith(FORMAT_MARKERS[StreamFormat.KEYED]):
             key_marker, reducer = split_key_tolerance(reducer)

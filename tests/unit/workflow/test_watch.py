@@ -106,6 +106,26 @@ def test_a_released_watch_still_sends_calls_at_its_depth() -> None:
     assert decode_continuous_metadata(phase.metadata).depth == 3
 
 
+@pytest.mark.parametrize(("given", "seconds"), [(None, 3_600), ("1h", 3_600), (0, 0), ("7d", 604_800)])
+def test_only_another_max_backoff_than_the_default_changes_the_definition(given: Any, seconds: int) -> None:
+    watch(workflow=(workflow := new_workflow()), max_backoff=given)
+    (phase,) = with_release(workflow.compile(), bytes(32)).phases
+    plan = decode_continuous_metadata(phase.metadata)
+    assert (plan.sends_calls, plan.tolerance, plan.depth, plan.max_backoff_s) == (True, "exact", 3, seconds)
+    assert (b"tolerance=exact block_depth=3 calls release=" in phase.metadata) == (seconds == 3_600)
+
+
+@pytest.mark.parametrize(("every", "rules"), [("1h", []), ("6h", ["slow_watch"])])
+def test_a_very_slow_watch_gets_a_warning(every: str, rules: list[str]) -> None:
+    workflow = new_workflow()
+
+    @workflow.watch(every=every, deliver_to=FORWARDER)
+    async def upkeep(ctx: Context) -> Call | None:
+        return None if await ctx.chain.balance(TARGET) else TARGET.performUpkeep(b"")
+
+    assert [each.rule for each in find_definition_warnings(workflow, workflow.compile())] == rules
+
+
 def test_two_watches_share_one_schedule_but_not_one_forwarder() -> None:
     watch(workflow=(workflow := new_workflow()))
     watch(workflow=workflow, name="second", deliver_to="0x" + "f1" * 20)
@@ -119,6 +139,7 @@ def test_two_watches_share_one_schedule_but_not_one_forwarder() -> None:
     [
         ({"depth": 0}, "at least 1"),
         ({"depth": 17}, "0 to 16"),
+        ({"max_backoff": "8d"}, "max_backoff"),
         ({"threshold": "none"}, "one operator"),
         ({"deliver_to": None}, "one forwarder"),
         ({"deliver_to": [FORWARDER, Consumer(FORWARDER, chain_id=BASE)]}, "one forwarder"),

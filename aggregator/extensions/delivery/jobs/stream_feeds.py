@@ -8,7 +8,7 @@ A value beyond a guarded feed's bounds is sent once, which halts the feed. The n
 bounds allow.
 
 The forwarder of a `watch` is served like a feed, which is due while the latest tick has calls. Calls that revert in a
-simulation are not sent.
+simulation are not sent, and are retried until they expire.
 
 A single stream can cause an update in every block for days. A node therefore sends an update only if the creator's gas
 deposit reimburses it, or if the node's `feeds_of` allowlist has the creator. It waits for the deposit's interval to
@@ -45,7 +45,11 @@ from hourglass.chain.port import Chain
 from hourglass.chain.transactions.sender import SPENDING_LIMIT_REASONS
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
-from hourglass.extensions.delivery.contracts.forwarder import read_forwarder, update_gas_limit
+from hourglass.extensions.delivery.contracts.forwarder import (
+    STREAM_FORWARDER,
+    read_forwarder,
+    update_gas_limit,
+)
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, LoggedDeliveryEvent
 from hourglass.extensions.delivery.contracts.reimbursement import (
     FORWARDING_GAS,
@@ -58,6 +62,7 @@ from hourglass.extensions.delivery.contracts.reimbursement import (
 )
 from hourglass.extensions.delivery.contracts.reports_port import LoggedRemoteConsumerSet
 from hourglass.extensions.delivery.contracts.stream_feed import (
+    SINGLE,
     FeedPrices,
     build_update_call,
     fit_update,
@@ -66,6 +71,7 @@ from hourglass.extensions.delivery.contracts.stream_feed import (
     read_bound,
     read_prices,
     read_table_limits,
+    reader_at_head,
 )
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import Consumer
@@ -114,7 +120,7 @@ class StreamFeedWork(Work[TrackedFeed]):
             key, kind(key, value, now, RetryState(now, FEED_RETRY_POLICY))
         )
         tracked.advance(value, now)
-        tracked.shorten_backoff()
+        tracked.shorten_backoff(now)
         if tracked.can_halt_early(now):
             tracked.is_due, tracked.paid_from, tracked.progress.since = True, now, now
         elif not tracked.is_due:
@@ -142,11 +148,11 @@ class StreamFeedWork(Work[TrackedFeed]):
 
     def pending_items(self) -> Iterable[TrackedFeed]:
         """Return the feeds that may need their stream's latest value, starting with the one that is due the longest."""
-        fresh = self.now - MAX_VALUE_AGE_S
+        now = self.now
         pending = (
             tracked
             for tracked in self.feeds.values()
-            if tracked.progress.is_in_flight or (tracked.is_due and tracked.certified_at > fresh)
+            if tracked.progress.is_in_flight or (tracked.is_due and now < tracked.pending_until)
         )
         return sorted(pending, key=lambda tracked: tracked.progress.since)
 
@@ -174,19 +180,23 @@ class StreamFeedWork(Work[TrackedFeed]):
                 tracked.paid_from = self.now
         if self.funds is not None and tracked.offer.account is not None and tracked.offer.reserve.size:
             tracked.can_afford_halt = await self.funds.suffice(tracked.value.creator, tracked.offer.account)
-        tracked.declined, tracked.revert_data = declined, b""
+        tracked.declined, tracked.revert_data = declined, tracked.revert_data if tracked.is_expired else b""
         if declined and declined.detail != tracked.progress.error:
             log.warning("a feed is not updated", detail=declined.detail, **self.log_fields(tracked))
         tracked.progress.reset(max(self.now, tracked.paid_from))
         # The remaining keys follow as soon as the deposit pays, because the next tick may be far off.
+        span_s = max(MAX_VALUE_AGE_S, tracked.value.interval_s if tracked.value.sends_calls else 0)
         tracked.is_due = (
             not declined
             and tracked.can_wait_for_deposit(self.now)
-            and self.earliest_start_time(tracked) < tracked.certified_at + MAX_VALUE_AGE_S
+            and self.earliest_start_time(tracked) < tracked.certified_at + span_s
             and bool(tracked.sendable_keys())
         )
         if declined:
             tracked.progress.mark_terminal(WorkState.DECLINED, declined.detail)
+            # A gas spike or an empty deposit may end long before the next tick.
+            if tracked.value.sends_calls and tracked.sendable_keys():
+                tracked.is_due, tracked.progress.since = True, self.now + FEED_REFRESH_INTERVAL_S
         is_stuck = tracked.is_unpaid and not tracked.is_served_by_others
         tracked.unpaid_since = min(tracked.unpaid_since, self.now) if is_stuck else float("inf")
 
@@ -197,7 +207,7 @@ class StreamFeedWork(Work[TrackedFeed]):
         if error.reason in NODE_LIMIT_REASONS:
             # The limits are checked after a successful simulation.
             tracked.limited_at, tracked.revert_data = self.now, b""
-            tracked.shorten_backoff()
+        tracked.shorten_backoff(self.now)
 
     def _awaits_leader(self, tracked: TrackedFeed) -> bool:
         """Return True for a backup whose last attempt reverted or met a limit, and which therefore only simulates.
@@ -293,11 +303,20 @@ class StreamFeedWork(Work[TrackedFeed]):
         # After a failure, the guard may have resumed. The other limits are immutable.
         if tracked.bound_of != feed or tracked.progress.error:
             tracked.limits = await read_table_limits(self.chain, feed)
-        if tracked.value.sends_calls:
-            found = await read_forwarder(self.chain, feed)
+        if isinstance(tracked, TrackedForwarder):
+            found = await self._read_forwarder(tracked, feed)
         else:
             found = await read_prices(self.chain, feed, tracked.prices, can_halt=tracked.bound is not None)
         tracked.bound_of = feed
+        return found
+
+    async def _read_forwarder(self, tracked: TrackedForwarder, forwarder: Address) -> FeedPrices:
+        found = await read_forwarder(self.chain, forwarder)
+        if tracked.bound_of != forwarder:
+            max_age_s = await (await reader_at_head(self.chain, forwarder, STREAM_FORWARDER))("maxAge")
+            tracked.sendable_s = max(max_age_s - self.turns.pace.inclusion_time_s, max_age_s / 2)
+        chain_time = (await self.chain.head()).timestamp if tracked.record.latest.action else 0
+        tracked.record_read(found.stored[SINGLE].time, chain_time, self.now)
         return found
 
     async def _update_feed(self, tracked: TrackedFeed, feed: Consumer) -> Decline | None:

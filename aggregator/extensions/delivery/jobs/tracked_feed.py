@@ -92,6 +92,8 @@ class TrackedFeed:
     """The time from which this node has declined a due update as unpaid, without another relayer sending it."""
     revert_data: bytes = b""
     """The error with which a forwarder rejected the latest calls in a simulation."""
+    is_expired: bool = False
+    """True if a forwarder would reject the latest tick as too old."""
     waiting: WaitingUpdate | None = None
     previous: ProvenStreamValue | None = None
     """The tick before `value`, if it has other keys. A Byzantine aggregator can drop a key from its ticks."""
@@ -131,6 +133,11 @@ class TrackedFeed:
 
     def record_failure(self, error: ChainError) -> None:
         """Do nothing, because `progress` has all that a feed's status needs."""
+
+    @property
+    def pending_until(self) -> float:
+        """The time at which the job stops trying to send the latest value."""
+        return self.certified_at + MAX_VALUE_AGE_S
 
     def expire_previous(self, now: float) -> None:
         """Forget the previous tick if it is too old to send."""
@@ -190,7 +197,7 @@ class TrackedFeed:
         is_waiting = self.offer.wait_s > 0 and now < self.paid_from
         return is_waiting and self.offer.has_second_call and self._has_urgent(self.sendable_keys())
 
-    def shorten_backoff(self) -> None:
+    def shorten_backoff(self, now: float) -> None:
         """Retry an urgent update soon after this node's limits ended an attempt.
 
         Those limits are higher for urgent calls, and transactions in flight release their part within a block or two.

@@ -30,8 +30,9 @@ from hourglass.workflow.definition import MAX_CONSUMER_GAS, WorkflowDefinition
 from hourglass.workflow.identifiers import Address, BlockNumber, OperatorSetId, PhaseIndex
 from hourglass.workflow.streams.actions import ACTION_HEADER, CALL_HEADER, CHAIN_ID
 from hourglass.workflow.streams.latest import MAX_ACTION_BYTES
+from hourglass.workflow.streams.series import interval_of
 
-DEFAULT_MAX_AGE_S = 120
+MIN_MAX_AGE_S, MAX_MAX_AGE_S = 120, 600
 MAX_CLOCK_LEAD_S, KNOWN_HASHES, RESERVED_GAS = 60, 256, 10_000
 CHECKS_GAS = 200_000
 """The gas that an update uses before its first call."""
@@ -48,7 +49,8 @@ def build_forwarder(
         home.chain_id, home.state_machine, creator, definition.name, PhaseIndex(index), b"", operator_set
     )
     trusted = frozenset({definition_hash(definition)})
-    return StoredForwarder(source, phase.consensus_threshold, trusted, BlockNumber(block), DEFAULT_MAX_AGE_S)
+    max_age_s = min(max(interval_of(phase), MIN_MAX_AGE_S), MAX_MAX_AGE_S)
+    return StoredForwarder(source, phase.consensus_threshold, trusted, BlockNumber(block), max_age_s)
 
 
 # ── Views ─────────────────────────────────────────────────────────────────────────────────────────────
@@ -148,6 +150,8 @@ def _update(call: CallState, address: Address, encoded: bytes) -> None:
     except ValueError:
         raise revert_error("unknown") from None
     value = proof.signed.value
+    if not value:
+        _verify(call, forwarder, proof)
     if not ACTION_HEADER.size < len(value) <= MAX_ACTION_BYTES:
         raise _error("NotCalls")
     named, observed, observed_hash, gas_limit = ACTION_HEADER.unpack_from(value)
@@ -176,7 +180,7 @@ def _require_current(
 
 def _verify(call: CallState, forwarder: StoredForwarder, proof: StreamProof) -> None:
     time, operator_set = proof.signed.time, forwarder.source.operator_set
-    if time + forwarder.max_age_s < call.now:
+    if proof.signed.value and time + forwarder.max_age_s < call.now:
         raise _error("CallExpired", time)
     if time > call.now + MAX_CLOCK_LEAD_S:
         raise _error("TooEarly", time)

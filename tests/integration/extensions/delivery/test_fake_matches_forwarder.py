@@ -16,7 +16,12 @@ from hourglass.chain.port import Block
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts import feed_events
+from hourglass.extensions.delivery.contracts.reimbursement import Offer
 from hourglass.extensions.delivery.contracts.stream_feed import build_update_call
+from hourglass.extensions.services.facts import Receiver
+from hourglass.extensions.services.probes import probe_idle_tick
+from hourglass.extensions.services.recent_logs import RecentLogs
+from hourglass.extensions.services.sources import Window
 from hourglass.operations.project.templates import write_project
 from hourglass.project.contract_addresses import read_addresses
 from hourglass.testing.chain_under_test import MAIN_SET_ID, THIRD_PARTY
@@ -143,6 +148,9 @@ async def test_the_fake_and_the_contract_respond_alike_to_valid_and_invalid_tick
         (None, changed(calls=(replace(both.perform(), chain_id=both.home.chain_id),))),
         (None, prove(valid, head.timestamp + 60)),
         ("NotCalls", prove(b"", time)),
+        ("NotCalls", prove(b"", head.timestamp - max_age_s - 1)),
+        ("DefinitionNotTrusted", prove(b"", time, definition=b"\1" * 32)),
+        ("TooLittleStake", prove(b"", time, signers=slice(1))),
         ("NotCalls", prove(valid[:72], time)),
         ("NotCalls", prove(valid[:-1], time)),
         ("NotCalls", prove(valid + b"\0", time)),
@@ -163,6 +171,14 @@ async def test_the_fake_and_the_contract_respond_alike_to_valid_and_invalid_tick
         ("TooLittleGas", changed(gas_limit=AMPLE_GAS)),
     ]
     assert [await both.simulate(proof) for _, proof in cases] == [error for error, _ in cases]
+
+    window = await Window.open(RecentLogs(service.world.chain), 0)
+    receiver, accounts = Receiver(both.home.chain_id, both.address, 0), (both.home.admin, THIRD_PARTY.address)
+    good, bad = [
+        await probe_idle_tick(window, receiver, proof.encode(), *accounts, Offer("no deposit"))
+        for proof in (prove(b"", time), prove(b"", time, signers=slice(1)))
+    ]
+    assert (good, "TooLittleStake" in bad.detail) == (None, True)
 
     await both.send(changed())
     acted = await service.world.chain.head()

@@ -15,7 +15,7 @@ from unit.extensions.services.test_service_verdict import (
 
 from hourglass import Call, Context, Workflow
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.extensions.services.facts import FeedFacts, Receiver
+from hourglass.extensions.services.facts import FeedFacts, Receiver, Retirement
 from hourglass.extensions.services.health import ServiceEffect
 from hourglass.extensions.services.verdict import judge_service
 from hourglass.reasons import Reason
@@ -43,6 +43,26 @@ def due(age_s: int, *reasons: Reason, revert_data: str = "", **options):
     progress["phases"][0] |= {"calls_since": NOW - age_s} | (
         {"revert_data": revert_data} if revert_data else {}
     )
+    assert parse_progress(progress) == progress
+    return progress
+
+
+def recorded(missed_s_ago: int | None = None, lasted_s: int = 0, *, run: int = 1, of=None, **fields):
+    """Return the report of an aggregator with a record of attempts."""
+    missed_at = 0 if missed_s_ago is None else NOW - missed_s_ago
+    record = {
+        "execution": run_of(run, PhaseStatus.ACTIVE).label,
+        "phase": 0,
+        "checked_at": NOW,
+        "actions": 0,
+        "backoff_s": 0,
+        "missed_needs": int(bool(missed_at)),
+        "missed_since": missed_at - lasted_s,
+        "missed_at": missed_at,
+        "missed_error": NOT_ALLOWED if missed_at else "0x",
+        "idle_proof": "0x",
+    }
+    progress = (of or report()) | {"forwarders": [record | fields]}
     assert parse_progress(progress) == progress
     return progress
 
@@ -105,6 +125,42 @@ CASES = {
         ("unhealthy", "stream_stalled"),
     ),
     "a call of another execution": (facts_of(report(), due(HOUR, run=9)), OK),
+    "a race lost after a success": (facts_of(recorded(HOUR), acted_s_ago=2 * HOUR), FAILS_ONCE),
+    "a race lost yesterday": (facts_of(recorded(25 * HOUR), acted_s_ago=30 * HOUR), OK),
+    "the only call ever failed yesterday": (facts_of(recorded(25 * HOUR)), FAILS_ONCE),
+    "two needs failed": (
+        facts_of(recorded(99 * HOUR, missed_needs=2), acted_s_ago=100 * HOUR),
+        KEEPS_FAILING,
+    ),
+    "one need failed for long": (facts_of(recorded(25 * HOUR, 181), acted_s_ago=30 * HOUR), KEEPS_FAILING),
+    "a call expired": (facts_of(recorded(HOUR, missed_error="0x")), ("at_risk", "call_expired")),
+    "the chain shows a later action": (facts_of(recorded(HOUR, missed_needs=9), acted_s_ago=HOUR - 12), OK),
+    "the chain shows an action between two misses": (
+        facts_of(recorded(HOUR, 9 * HOUR, missed_needs=2), acted_s_ago=2 * HOUR),
+        FAILS_ONCE,
+    ),
+    "a restart does not hide misses": (facts_of(recorded(), recorded(HOUR, missed_needs=2)), KEEPS_FAILING),
+    "an aggregator of 0.8.0 does not hide misses": (facts_of(report(), recorded(HOUR)), FAILS_ONCE),
+    "only one aggregator knows the cause": (
+        facts_of(recorded(HOUR, missed_error="0x"), recorded(HOUR)),
+        FAILS_ONCE,
+    ),
+    "the next need does not soften the verdict": (
+        facts_of(recorded(HOUR, missed_needs=2, of=due(5, revert_data=NOT_ALLOWED))),
+        KEEPS_FAILING,
+    ),
+    "misses of another service": (facts_of(recorded(HOUR, run=9)), OK),
+    "a backoff is not overdue": (
+        facts_of(due(HOUR), recorded(backoff_s=960, of=due(HOUR)), acted_s_ago=900),
+        ("unhealthy", "call_ineffective"),
+    ),
+    "a cut-off aggregator remembers a backoff": (
+        facts_of(recorded(), recorded(backoff_s=960, checked_at=NOW - HOUR)),
+        OK,
+    ),
+    "a long backlog": (facts_of(recorded(actions=59)), OK),
+    "changing calls without an end": (facts_of(recorded(actions=60)), ("at_risk", "call_ineffective")),
+    "an hourly harvest": (facts_of(recorded(actions=999), every=HOUR), OK),
 }
 
 
@@ -119,6 +175,42 @@ def test_calls_of_the_version_that_is_being_replaced_are_judged_too() -> None:
     earlier = run_of(2, PhaseStatus.ACTIVE, version=version_of(60, 1))
     (problem,) = judge_service(replace(facts, runs=(*facts.runs, earlier))).problems
     assert problem.reason is Reason.CALL_OVERDUE
+
+
+def test_a_miss_outlasts_its_execution() -> None:
+    facts = facts_of(recorded(HOUR, run=2))
+    ended = run_of(2, PhaseStatus.COMPLETED, version=facts.latest)
+    (problem,) = judge_service(replace(facts, runs=(*facts.runs, ended))).problems
+    assert (problem.reason, "CallNotAllowed" in problem.detail) == (Reason.CALL_FAILS, True)
+
+
+@pytest.mark.parametrize(
+    ("changes", "every", "state", "note_count"),
+    [
+        ({}, 60, "healthy", 0),
+        ({"earlier_build": "StreamForwarder"}, HOUR, "healthy", 1),
+        ({"earlier_build": "ResultForwarder"}, 60, "healthy", 1),
+        ({"unlisted": (CONSUMER,)}, 60, "at_risk", 0),
+        ({"retirement": Retirement(CONSUMER, NOW + HOUR, NOW + 200 * HOUR)}, 60, "healthy", 1),
+        ({"retirement": Retirement(CONSUMER, NOW, NOW + 200 * HOUR)}, 60, "at_risk", 0),
+        ({"retirement": Retirement(CONSUMER, NOW + HOUR, NOW + 2 * HOUR)}, 60, "at_risk", 0),
+    ],
+    ids=[
+        "nothing",
+        "ticks on 0.8.0",
+        "results on 0.8.0",
+        "stale list",
+        "pending upgrade",
+        "unfinished upgrade",
+        "short overlap",
+    ],
+)
+def test_what_does_not_stop_a_keeper_yet_is_a_risk_or_a_note(
+    changes, every: int, state: str, note_count: int
+) -> None:
+    facts = facts_of(report(), every=every)
+    health = judge_service(replace(facts, receivers=(replace(facts.receivers[0], **changes),))).to_json()
+    assert (health["state"], len(health["notes"])) == (state, note_count)
 
 
 def test_a_failing_call_is_explained_by_its_decoded_error() -> None:

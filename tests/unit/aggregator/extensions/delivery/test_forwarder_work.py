@@ -70,6 +70,7 @@ class Scene:
     ledger: Ledger
     epoch: int
     gas_limit: int = GAS_LIMIT
+    interval_s: int = 12
     new_forwarders: dict[int, Address] = field(default_factory=dict)
     """The versions that act through another forwarder."""
     works: list[StreamFeedWork] = field(default_factory=list)
@@ -119,7 +120,7 @@ class Scene:
         action = encode_action(Action(calls, forwarder, read.header.number, read.header.hash, self.gas_limit))
         terms = state.forwarders[FORWARDER].source, state.tables[MAIN_SET_ID][-1], definition_of(version)
         proof = prove_tick(*terms, self.epoch + at, action, version=version, number=execution[0])
-        value = ProvenStreamValue(execution, "serve", proof, CREATOR, 12, None, sends_calls=True)
+        value = ProvenStreamValue(execution, "serve", proof, CREATOR, self.interval_s, None, sends_calls=True)
         for work in self.works:
             work.on_value_certified((definition_of(version), 0, keccak(b"")), value)
 
@@ -435,3 +436,103 @@ def test_an_action_that_a_reorg_removes_is_made_again_once() -> None:
         await scene.ticks(132, 180)
 
     assert play([24], story).served == [0]
+
+
+# ── Slow ticks, and calls that change nothing ─────────────────────────────────────────────────────────
+
+
+def attempts_of(scene: Scene, aggregator: int = 0) -> dict[str, Any]:
+    (tracked,) = scene.works[aggregator].feeds.values()
+    return dict(tracked.report_attempts())
+
+
+async def tick_hourly(scene: Scene, max_age_s: int) -> None:
+    scene.interval_s = 3_600
+    scene.change_forwarder(max_age_s=max_age_s)
+    await scene.tick(0)
+    await scene.tick(60)
+
+
+def obstruct(scene: Scene, obstacle: str, is_on: bool) -> None:
+    if obstacle == "target":
+        scene.change_target(reverts_during=range(2**32 * is_on))
+    for work, limits in zip(scene.works, scene.limits, strict=True):
+        work.chain.is_down = is_on and obstacle == "endpoint"
+        limits.max_fee_gwei = 0.001 if is_on and obstacle == "own fee limit" else 500
+    if obstacle == "deposit":
+        forwarder_rules.DEPOSIT_WEI = 1 if is_on else 10 * ETHER
+
+
+@pytest.mark.parametrize("obstacle", ["endpoint", "target", "own fee limit", "deposit"])
+@pytest.mark.parametrize(("max_age_s", "obstacle_s"), [(120, 55), (600, 480), (600, 590)])
+def test_an_hourly_call_is_retried_until_it_expires_and_is_then_reported(
+    monkeypatch: pytest.MonkeyPatch, obstacle: str, max_age_s: int, obstacle_s: int
+) -> None:
+    monkeypatch.setattr(forwarder_rules, "DEPOSIT_WEI", forwarder_rules.DEPOSIT_WEI)
+    is_lost = obstacle_s > max_age_s - 2 * BLOCK_S
+
+    async def story(scene: Scene) -> None:
+        await tick_hourly(scene, max_age_s)
+        obstruct(scene, obstacle, True)
+        await asyncio.sleep(obstacle_s)
+        obstruct(scene, obstacle, False)
+        await asyncio.sleep(90)
+        assert [attempts_of(scene, each)["missed_needs"] for each in (0, 1)] == [is_lost] * 2
+
+    scene = play([24], story)
+    assert len(scene.sent) == (not is_lost)
+    assert [state for state, _ in scene.final_reports] == ["failing" if is_lost else "up to date"] * 2
+    assert ("paused" in scene.final_reports[0][1]) == (is_lost and obstacle == "target")
+
+
+def test_an_aggregator_that_was_cut_off_learns_that_the_call_has_acted() -> None:
+    async def story(scene: Scene) -> None:
+        await tick_hourly(scene, 120)
+        scene.works[1].chain.is_down = True
+        await asyncio.sleep(300)
+        scene.works[1].chain.is_down = False
+        await asyncio.sleep(60)
+
+    assert play([24], story).final_reports == UP_TO_DATE
+
+
+class DeafQueue(WorkQueue):
+    """A target that accepts each call, and ignores it."""
+
+    def transact(self, *_: object) -> dict:
+        return {}
+
+
+async def tick_at_a_deaf_target(scene: Scene, first: int, last: int, **options: Any) -> None:
+    scene.interval_s = 60
+    scene.ledger.change_state(models={TARGET: DeafQueue((Need(scene.epoch + 24),))})
+    for at in range(first, last, 60):
+        await scene.tick(at, **options)
+
+
+def test_a_useless_call_backs_off_on_both_aggregators_and_across_executions() -> None:
+    async def story(scene: Scene) -> None:
+        await tick_at_a_deaf_target(scene, 60, 900)
+        await tick_at_a_deaf_target(scene, 900, 1_400, execution=LED_BY_BACKUP)
+        assert [attempts_of(scene, each)["backoff_s"] for each in (0, 1)] == [960, 960]
+        (status,) = scene.works[0].status(LED_BY_BACKUP)
+        assert (status["state"], "call_ineffective" in status["error"]) == ("failing", True)
+        scene.change_target(needs=())
+        await scene.ticks(1_500, 1_500)
+
+    scene = play([], story)
+    by_leader = [(at + BLOCK_S, LEADER) for at in (*range(60, 480, 60), 540, 780)]
+    assert scene.sent == [*by_leader, (1_260 + BLOCK_S, BACKUP)]
+    assert scene.final_reports == UP_TO_DATE
+
+
+def test_a_restart_repeats_the_first_actions_once_but_does_not_end_the_report() -> None:
+    async def story(scene: Scene) -> None:
+        await tick_at_a_deaf_target(scene, 60, 600)
+        scene.works[1].feeds.clear()
+        for at in range(600, 2_100, 60):
+            await scene.tick(at)
+            assert attempts_of(scene)["backoff_s"]
+        assert attempts_of(scene, 1)["backoff_s"]
+
+    assert len(play([], story).sent) <= 8 + 9

@@ -1,0 +1,40 @@
+"""The rules for what does not stop a receiver yet."""
+
+from collections.abc import Iterator
+
+from hourglass.extensions.schedules.contracts.status import format_time
+from hourglass.extensions.services.facts import Receiver, ServiceFacts
+from hourglass.extensions.services.health import ServiceProblem, ServiceState
+from hourglass.extensions.services.rules.common import AT_RISK, build_problem
+from hourglass.reasons import Reason
+from hourglass.workflow.schedules.terms import DAY_S
+
+NOTE = ServiceState.HEALTHY
+RETIREMENT_NOTICE_S = 3 * DAY_S
+LACKS = {
+    "StreamForwarder": "It cannot be simulated between needs, and by default its calls outlast no outage of 2 minutes.",
+    "ResultForwarder": "It accepts a call whose need another call has served, and rejects `calls_expire`.",
+}
+
+
+def judge_outlook(facts: ServiceFacts, receiver: Receiver) -> Iterator[ServiceProblem]:
+    """Yield risks, and with the state `NOTE` what needs no action yet."""
+    assert facts.latest is not None
+    if receiver.unlisted:
+        unlisted = ", ".join(map(str, receiver.unlisted))
+        detail = f"The gas deposit on chain {receiver.chain_id} has a stale list of aggregators, without {unlisted}."
+        yield build_problem(AT_RISK, Reason.DELIVERY_UNPAID, detail, "Run `hourglass release publish` again.")
+    if receiver.retirement is not None:
+        policy, admitted_at, retired_at = receiver.retirement
+        detail = f"The policy {policy} retires version {facts.latest.version} at {format_time(retired_at)}."
+        advice = (
+            f"Finish the upgrade with `hourglass release publish`, from {format_time(admitted_at)}. To keep this "
+            "version, publish its code again, at least the policy's delay before it retires."
+        )
+        is_early = facts.now < min(admitted_at, retired_at - RETIREMENT_NOTICE_S)
+        yield build_problem(NOTE if is_early else AT_RISK, Reason.VERSION_NOT_TRUSTED, detail, advice)
+    if receiver.earlier_build:
+        detail = (
+            f"{receiver.address} is release 0.8.0's {receiver.earlier_build}. {LACKS[receiver.earlier_build]}"
+        )
+        yield build_problem(NOTE, Reason.CALL_EXPIRED, detail, "See docs/upgrade.md#replace-a-forwarder.")
