@@ -105,6 +105,15 @@ UNCAPPED_TIP = Flaw(
     "The vault reimburses any priority fee up to `maxGasPrice`, which an aggregator that builds blocks can keep.",
     MOVE_VAULT,
 )
+REPLACE_VAULT = (
+    "The AVS's owner replaces the vault: docs/reference/earlier/vaults.md#replace-the-first-at-cost-vault."
+)
+NO_OVERDRAFT = Flaw(
+    "Once one service has spent an account's daily budget, the starts and deliveries of its other services wait for "
+    "midnight UTC. A second project adds neither its deposit nor its budget.",
+    REPLACE_VAULT,
+)
+REBATES_AS_CASH = Flaw("A recount refunds as cash the fees that forfeited shares had paid.", REPLACE_VAULT)
 MOMENTARY_LOAD = Flaw(
     "Anyone can raise all prices by starting executions and cancelling them at once.",
     "Replace the fee vault, then run `hourglass deploy load-pricer`: docs/upgrade.md#move-to-a-new-vault.",
@@ -157,6 +166,7 @@ OLD_PRICE = "After a move beyond its bounds, the feed serves the price from befo
 OLD_PRICE_AND_TABLE = f"{OLD_PRICE} After a guard's resume, ejected operators can set any price."
 
 REPLACED_BUILDS: dict[Build, tuple[Flaw, ...]] = {
+    Build("AtCostVault", "4362441f"): (NO_OVERDRAFT, REBATES_AS_CASH),
     Build("Deliveries", "babd88a9"): (UNCHECKED_STARTERS,),
     Build("Deliveries", "f1ac5e8d"): (),
     Build("EquivocationJudge", "570094b"): (ONE_ROUND_JUDGE,),
@@ -219,6 +229,9 @@ REPLACED_BUILDS: dict[Build, tuple[Flaw, ...]] = {
     Build("TriggerConditions", "babd88a9"): (),
     Build("TrustPolicy", "dbc3f360"): (),
     Build("TrustPolicy", "2766dd98"): (),
+    # A module is replaced with its vault, under which its flaws are listed.
+    Build("VaultRecounts", "4362441f"): (),
+    Build("VaultStarts", "4362441f"): (),
     Build("WorkflowRegistry", "570094b"): (OLD_STATE_MACHINE,),
     Build("WorkflowRegistry", "babd88a9"): (OLD_STATE_MACHINE,),
     Build("WorkflowRegistry", "f1ac5e8d"): (OLD_STATE_MACHINE,),

@@ -21,6 +21,9 @@ contract AtCostVault is VaultBalances {
     /// @notice The gas for which the aggregators are paid as a group, for each result and at the base fee. It makes up
     /// for the gas that no contract can measure. No sender can raise it.
     uint256 public constant MARGIN_GAS = 200_000;
+    /// @notice The most that a day can cost an account, in daily budgets. Beyond the first, the balance pays only to
+    /// finish and deliver what has started, and for the starts of schedules that have spent little.
+    uint256 public constant MAX_BUDGETS_PER_DAY = DAY_BUDGETS;
 
     /// @dev The state machine adds intrinsic gas and calldata to every result, but a transaction pays them once.
     uint256 private constant REPEATED_GAS = 32_000;
@@ -112,7 +115,7 @@ contract AtCostVault is VaultBalances {
         (amount, maxGasPrice) = (escrow.gas, _terms[escrow.termsId].maxGasPrice);
         if (escrow.payerId == 0) return (amount, maxGasPrice);
         address payer = _payers[escrow.payerId];
-        amount += Math.min(_accounts[payer].balance, Math.saturatingSub(_budgetLeft(payer), amount));
+        amount += Math.min(_accounts[payer].balance, Math.saturatingSub(_limitToFinish(payer), amount));
     }
 
     /// @notice Returns what an execution has locked, in the form that all fee vaults share. All fields are zero if the
@@ -121,7 +124,7 @@ contract AtCostVault is VaultBalances {
         Escrow storage escrow = _escrows[executionId];
         if (escrow.termsId == 0) return found;
         (found.payer, found.scheduleId) = (_payerOf(executionId), escrow.termsId);
-        (found.perPhase, found.amount) = (Math.max(_phaseFee(executionId), 1), uint256(escrow.fees) + escrow.gas);
+        (found.perPhase, found.amount) = (Math.max(_phaseFee(executionId), 1), _feesIn(escrow) + escrow.gas);
         (bool isRunning, uint256 phaseCount, uint256 resolved) = MachineViews.executionSummary(machine, executionId);
         for (uint256 i = 0; isRunning && i < phaseCount; ++i) {
             if (resolved >> i & 1 == 0) ++found.remaining;
@@ -243,11 +246,6 @@ contract AtCostVault is VaultBalances {
         uint256 price = _tickPrice(_terms[escrow.termsId], stream.interval);
         amount = price * _dueTicks(phase.startedAt, phase.deadline, stream.interval, block.timestamp);
         earlier = price * _dueTicks(phase.startedAt, phase.deadline, stream.interval, _lastSecondOfYesterday());
-    }
-
-    function _phaseFee(bytes32 executionId) private view returns (uint256) {
-        Escrow storage escrow = _escrows[executionId];
-        return escrow.flags & PRICED != 0 ? _purchases[executionId].perPhase : _terms[escrow.termsId].phaseFee;
     }
 
     function _lowerLoad(bytes32 executionId, uint256 phases) private {

@@ -2,6 +2,7 @@
 pragma solidity ^0.8.30;
 
 import {Math} from "@openzeppelin/contracts/utils/math/Math.sol";
+import {SafeCast} from "@openzeppelin/contracts/utils/math/SafeCast.sol";
 
 import {ISponsoredStarts} from "../interfaces/IAtCostVault.sol";
 import {IFeeCredits} from "../interfaces/IFeeCredits.sol";
@@ -12,6 +13,9 @@ import {VaultLedger} from "./VaultLedger.sol";
 /// @notice An account's balance pays for its own starts and for the contracts that it sponsors. Only money that is spent
 /// counts against its budget, and what an execution locks does not.
 abstract contract VaultBalances is VaultLedger, IFeeCredits, ISponsoredStarts {
+    /// @dev An upper bound on the gas that `payGas` adds to a measured call.
+    uint256 private constant MOST_PAYMENT_GAS = 200_000;
+
     // ── Payers ───────────────────────────────────────────────────────────────────────────────────────
 
     /// @inheritdoc IFeeCredits
@@ -27,19 +31,35 @@ abstract contract VaultBalances is VaultLedger, IFeeCredits, ISponsoredStarts {
 
     /// @notice Sets the caller's daily budget, and adds the ether sent to its balance. The budget applies per UTC day.
     /// Zero stops the caller's sponsored contracts, and its starts that send no ether.
-    function setBudget(uint80 perDay) external payable {
+    function setBudget(uint80 perDay) public payable {
         Account storage account = _accounts[msg.sender];
         if (account.id == 0) _payers[account.id = ++_shared.lastPayerId] = msg.sender;
-        _budgets[msg.sender] = perDay;
+        _budgets[msg.sender].perDay = perDay;
         emit BudgetSet(msg.sender, perDay);
         _deposit(msg.sender);
+    }
+
+    /// @notice Records one project's part of the caller's daily budget, and then does what `setBudget` does. The parts
+    /// limit nothing. They let each project add its budget and its deposit once, and give up its budget when it closes.
+    /// @param keys The keys that identify the project. The part is stored under the first, and the others are cleared.
+    function setPart(bytes32[] calldata keys, uint80 part, uint80 perDay) external payable {
+        uint256 total = _budgets[msg.sender].parts;
+        for (uint256 i = 0; i < keys.length; ++i) {
+            total -= _parts[msg.sender][keys[i]];
+            delete _parts[msg.sender][keys[i]];
+        }
+        if (keys.length != 0) total += _parts[msg.sender][keys[0]] = part;
+        _budgets[msg.sender].parts = SafeCast.toUint96(total);
+        setBudget(perDay);
     }
 
     /// @notice Lets contracts spend the caller's balance within its budget. `allow` replaces or ends the sponsorship.
     /// @dev WARNING: a spender alone decides what the ether is spent on. Sponsor only contracts that you have reviewed.
     function sponsor(address[] calldata spenders) external {
         for (uint256 i = 0; i < spenders.length; ++i) {
-            _allowances[msg.sender][spenders[i]].isSponsored = true;
+            Allowance storage allowance = _allowances[msg.sender][spenders[i]];
+            if (!allowance.isSponsored) ++_budgets[msg.sender].sponsored;
+            allowance.isSponsored = true;
             emit Sponsored(msg.sender, spenders[i]);
         }
     }
@@ -48,6 +68,10 @@ abstract contract VaultBalances is VaultLedger, IFeeCredits, ISponsoredStarts {
     /// @dev The account's budget, if it has one, limits the spender too.
     function allow(address spender, uint96 perDay) external {
         Allowance storage allowance = _allowances[msg.sender][spender];
+        if (allowance.isSponsored) {
+            --_budgets[msg.sender].sponsored;
+            allowance.spent = 0;
+        }
         (allowance.perDay, allowance.isSponsored) = (perDay, false);
         emit SpenderAllowed(msg.sender, spender, perDay);
     }
@@ -78,6 +102,9 @@ abstract contract VaultBalances is VaultLedger, IFeeCredits, ISponsoredStarts {
         uint256 balance = _accounts[payer].balance;
         if (amount > balance) revert BalanceTooLow(amount, balance);
         uint256 available = _available(payer, msg.sender);
+        if (_overdrawer == msg.sender && _allowances[payer][msg.sender].isSponsored) {
+            (available, _overdrawer) = (_limitToFinish(payer), address(0));
+        }
         if (amount > available) revert BudgetSpent(amount, available);
         _spendAllowance(payer, amount);
         emit Spent(payer, msg.sender, recipient, amount);
@@ -86,16 +113,23 @@ abstract contract VaultBalances is VaultLedger, IFeeCredits, ISponsoredStarts {
 
     /// @inheritdoc IFeeCredits
     /// @dev The measured call ran a consumer's code, which may have earned storage refunds. The recipient therefore gets
-    /// four fifths. If it is an aggregator, the last fifth goes to the aggregators as a group.
+    /// four fifths. If it is an aggregator, the last fifth goes to the aggregators as a group. Only a listed
+    /// aggregator is paid from the overdraft, and only through a sponsored spender.
     function payGas(address payer, address recipient, uint256 gasUsed, uint256 paidBefore)
         external
         returns (uint256 amount)
     {
         uint256 gasAtEntry = gasleft();
-        uint256 available = _available(payer, msg.sender);
-        if (available == 0 || recipient == payer || recipient == address(0)) return 0;
+        if (recipient == payer || recipient == address(0)) return 0;
         gasUsed = Math.saturatingSub(Math.min(gasUsed, type(uint64).max), Math.saturatingSub(_gasPaidBack, paidBefore));
         uint256 price = GasPrices.refunded(_current().maxGasPrice);
+        uint256 available = _available(payer, msg.sender);
+        bool mayOverdraw =
+            available <= (gasUsed + MOST_PAYMENT_GAS) * price && _allowances[payer][msg.sender].isSponsored;
+        if (mayOverdraw && _positionOf(recipient) != 0) {
+            available = Math.min(_accounts[payer].balance, _limitToFinish(payer));
+        }
+        if (available == 0) return 0;
         // The first write of a slot is the expensive one, so it must precede the measurement.
         _spendAllowance(payer, 1);
         bool isAggregator = _activeOn[recipient] != 0;
@@ -135,7 +169,15 @@ abstract contract VaultBalances is VaultLedger, IFeeCredits, ISponsoredStarts {
         returns (uint256 balance, uint256 budget, uint256 spent, uint256 running)
     {
         Account storage found = _accounts[account];
-        return (found.balance, _budgets[account], _spentToday(found), found.running * RUNNING_UNIT);
+        return (found.balance, _budgets[account].perDay, _spentToday(found), found.running * RUNNING_UNIT);
+    }
+
+    /// @notice Returns the part of an account's budget that is recorded under these distinct keys, and all its parts.
+    function partOf(address account, bytes32[] calldata keys) external view returns (uint256 own, uint256 total) {
+        for (uint256 i = 0; i < keys.length; ++i) {
+            own += _parts[account][keys[i]];
+        }
+        return (own, _budgets[account].parts);
     }
 
     /// @notice Returns true if the account sponsors the spender.
@@ -144,10 +186,10 @@ abstract contract VaultBalances is VaultLedger, IFeeCredits, ISponsoredStarts {
     }
 
     /// @inheritdoc IFeeCredits
-    /// @dev The daily limit of a sponsored spender is the account's budget.
+    /// @dev The daily limit of a sponsored spender is the account's budget. `available` excludes the overdraft.
     function allowanceOf(address account, address spender) external view returns (uint256 perDay, uint256 available) {
         Allowance storage allowance = _allowances[account][spender];
-        return (allowance.isSponsored ? _budgets[account] : allowance.perDay, _available(account, spender));
+        return (allowance.isSponsored ? _budgets[account].perDay : allowance.perDay, _available(account, spender));
     }
 
     /// @inheritdoc IFeeCredits
@@ -175,18 +217,15 @@ abstract contract VaultBalances is VaultLedger, IFeeCredits, ISponsoredStarts {
     function _available(address payer, address spender) private view returns (uint256 available) {
         Allowance storage allowance = _allowances[payer][spender];
         available = _accounts[payer].balance;
-        if (allowance.isSponsored || _budgets[payer] != 0) available = Math.min(available, _budgetLeft(payer));
+        if (allowance.isSponsored || _budgets[payer].perDay != 0) available = Math.min(available, _budgetLeft(payer));
         if (allowance.isSponsored) return available;
-        return
-            Math.min(available, Math.saturatingSub(allowance.perDay, allowance.day == _today() ? allowance.spent : 0));
+        return Math.min(available, Math.saturatingSub(allowance.perDay, _spentTodayBy(allowance)));
     }
 
-    /// @dev `amount` must not exceed `_available`.
+    /// @dev `amount` must not exceed what the caller may spend.
     function _spendAllowance(address payer, uint256 amount) private {
         _spend(payer, amount);
         Allowance storage allowance = _allowances[payer][msg.sender];
-        if (allowance.isSponsored) return;
-        uint96 spent = allowance.day == _today() ? allowance.spent : 0;
-        (allowance.spent, allowance.day) = (spent + uint96(amount), _today());
+        if (!allowance.isSponsored) _countSpendingBy(allowance, amount);
     }
 }

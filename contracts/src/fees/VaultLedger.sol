@@ -28,6 +28,15 @@ abstract contract VaultLedger is IAtCostVault, ReentrancyGuardTransient {
         uint32 id;
     }
 
+    /// @param parts The sum of the account's entries in `_parts`.
+    /// @param sponsored The number of contracts that the account sponsors.
+    struct Budget {
+        uint80 perDay;
+        uint96 parts;
+        uint32 sponsored;
+    }
+
+    /// @param spent What the spender took on `day`. For a sponsored spender, the estimated cost of its starts.
     /// @param isSponsored True if only the account's budget limits the spender.
     struct Allowance {
         uint96 perDay;
@@ -37,6 +46,7 @@ abstract contract VaultLedger is IAtCostVault, ReentrancyGuardTransient {
     }
 
     /// @dev Fees and gas are kept apart, so that expensive gas cannot take the operators' pay.
+    /// @param fees With the flag RETURNED, the fees that have returned. Read the rest of the lock with `_feesIn`.
     /// @param running This execution's part of `Account.running`.
     /// @param payerId Zero if the initiator sent the ether with the start.
     /// @param termsId Zero if the execution paid nothing here.
@@ -126,6 +136,11 @@ abstract contract VaultLedger is IAtCostVault, ReentrancyGuardTransient {
     uint8 internal constant HELD = 2;
     uint8 internal constant PRICED = 4;
     uint8 internal constant RENEWAL = 8;
+    uint8 internal constant REBATED = 16;
+    uint8 internal constant RETURNED = 32;
+    /// @dev The budgets that a day can cost: the budget itself, one for the executions that run when it is spent, and
+    /// one for the overdraft.
+    uint256 internal constant DAY_BUDGETS = 3;
 
     address internal constant ETHER = address(0);
     uint256 internal constant BPS = 10_000;
@@ -144,7 +159,7 @@ abstract contract VaultLedger is IAtCostVault, ReentrancyGuardTransient {
     Load internal _load;
     mapping(uint16 termsId => Terms) internal _terms;
     mapping(address account => Account) internal _accounts;
-    mapping(address account => uint256 perDay) internal _budgets;
+    mapping(address account => Budget) internal _budgets;
     mapping(uint32 id => address) internal _payers;
     mapping(address account => mapping(address spender => Allowance)) internal _allowances;
     mapping(bytes32 workflowId => Plan) internal _plans;
@@ -160,6 +175,9 @@ abstract contract VaultLedger is IAtCostVault, ReentrancyGuardTransient {
     mapping(bytes32 reportId => mapping(uint256 position => uint256 bps)) internal _excused;
     /// @dev The day of an aggregator's latest result, to within a week.
     mapping(address aggregator => uint256 day) internal _activeOn;
+    mapping(address account => mapping(bytes32 project => uint256 perDay)) internal _parts;
+    /// @dev The fees that had returned before a recount. Written only if the rebate paid some of the execution's fees.
+    mapping(bytes32 executionId => uint256) internal _returnedFees;
 
     uint256 internal transient _gasPaidBack;
     address internal transient _nextInitiator;
@@ -168,6 +186,8 @@ abstract contract VaultLedger is IAtCostVault, ReentrancyGuardTransient {
     bytes32 internal transient _timingOut;
     /// @dev The gas of this transaction's payouts that may have come back as storage refunds.
     uint256 internal transient _refundableGas;
+    /// @dev The spender that has just started, and whose next `pay` may use the overdraft for the start's gas.
+    address internal transient _overdrawer;
 
     modifier onlyMachine() {
         if (msg.sender != address(machine)) revert OnlyMachine(address(machine), msg.sender);
@@ -195,7 +215,28 @@ abstract contract VaultLedger is IAtCostVault, ReentrancyGuardTransient {
     }
 
     function _budgetLeft(address payer) internal view returns (uint256) {
-        return Math.saturatingSub(_budgets[payer], _spentToday(_accounts[payer]));
+        return Math.saturatingSub(_budgets[payer].perDay, _spentToday(_accounts[payer]));
+    }
+
+    /// @dev Returns what the account can spend today beyond its budget and the locks of its running executions.
+    function _overdraftLeft(address payer) internal view returns (uint256) {
+        (uint256 budget, Account storage account) = (_budgets[payer].perDay, _accounts[payer]);
+        uint256 committed = Math.max(_spentToday(account), budget) + account.running * RUNNING_UNIT;
+        return Math.saturatingSub(DAY_BUDGETS * budget, committed);
+    }
+
+    /// @dev Returns what the account can spend today on work that has started, so that such work does not wait for
+    /// midnight. The budget alone decides what starts, except for a quiet schedule: see `VaultStarts._check`.
+    function _limitToFinish(address payer) internal view returns (uint256) {
+        return _budgetLeft(payer) + _overdraftLeft(payer);
+    }
+
+    function _spentTodayBy(Allowance storage allowance) internal view returns (uint256) {
+        return allowance.day == _today() ? allowance.spent : 0;
+    }
+
+    function _countSpendingBy(Allowance storage allowance, uint256 amount) internal {
+        (allowance.spent, allowance.day) = ((_spentTodayBy(allowance) + amount).toUint96(), _today());
     }
 
     function _countSpending(Account storage account, uint256 amount) internal {
@@ -240,7 +281,16 @@ abstract contract VaultLedger is IAtCostVault, ReentrancyGuardTransient {
         return id == 0 ? _purchases[executionId].initiator : _payers[id];
     }
 
-    /// @dev Takes up to `amount` from the escrow's gas, and then from the payer's balance within its budget.
+    function _feesIn(Escrow storage escrow) internal view returns (uint256) {
+        return escrow.flags & RETURNED != 0 ? 0 : escrow.fees;
+    }
+
+    function _phaseFee(bytes32 executionId) internal view returns (uint256) {
+        Escrow storage escrow = _escrows[executionId];
+        return escrow.flags & PRICED != 0 ? _purchases[executionId].perPhase : _terms[escrow.termsId].phaseFee;
+    }
+
+    /// @dev Takes up to `amount` from the escrow's gas, and then from the payer's balance within `_limitToFinish`.
     function _takeGas(Escrow storage escrow, uint256 amount) internal returns (uint256 taken) {
         taken = Math.min(amount, escrow.gas);
         escrow.gas -= uint64(taken);
@@ -248,7 +298,7 @@ abstract contract VaultLedger is IAtCostVault, ReentrancyGuardTransient {
         address payer = _payers[escrow.payerId];
         _countSpending(_accounts[payer], taken);
         if (taken == amount) return taken;
-        uint256 more = Math.min(amount - taken, Math.min(_accounts[payer].balance, _budgetLeft(payer)));
+        uint256 more = Math.min(amount - taken, Math.min(_accounts[payer].balance, _limitToFinish(payer)));
         _spend(payer, more);
         return taken + more;
     }
@@ -260,10 +310,11 @@ abstract contract VaultLedger is IAtCostVault, ReentrancyGuardTransient {
         returns (uint256 fees)
     {
         Escrow storage escrow = _escrows[executionId];
-        fees = Math.min(Math.min(wanted, escrow.fees), _roomIn(pool));
+        fees = Math.min(Math.min(wanted, _feesIn(escrow)), _roomIn(pool));
         uint256 rebate = Math.min(fees, _shared.rebate);
         if (rebate != 0) {
             _shared.rebate -= uint96(rebate);
+            escrow.flags |= REBATED;
             emit Rebated(executionId, rebate);
         }
         escrow.fees -= uint72(fees - rebate);
@@ -293,8 +344,8 @@ abstract contract VaultLedger is IAtCostVault, ReentrancyGuardTransient {
 
     function _returnEscrow(bytes32 executionId) internal {
         Escrow storage escrow = _escrows[executionId];
-        uint256 amount = uint256(escrow.fees) + escrow.gas;
-        (escrow.fees, escrow.gas) = (0, 0);
+        uint256 amount = _feesIn(escrow) + escrow.gas;
+        (escrow.gas, escrow.flags) = (0, escrow.flags | RETURNED);
         address payer = _payerOf(executionId);
         emit EscrowReturned(executionId, payer, amount);
         if (escrow.payerId == 0) _give(payer, amount);

@@ -7,6 +7,7 @@ import {ICertificateVerifier} from "../interfaces/ICertificateVerifier.sol";
 import {IStreamMeter} from "../interfaces/IStreamMeter.sol";
 import {IWorkflowStateMachineTypes as Types} from "../interfaces/IWorkflowStateMachine.sol";
 import {Certificates} from "../libraries/Certificates.sol";
+import {MachineViews} from "../libraries/MachineViews.sol";
 import {MinimalProofs} from "../libraries/MinimalProofs.sol";
 import {TickCertificates} from "../libraries/TickCertificates.sol";
 import {VaultLedger} from "./VaultLedger.sol";
@@ -79,7 +80,7 @@ contract VaultRecounts is VaultLedger {
     }
 
     /// @notice Returns the rest of an execution's lock to its payer, after the time for recounts. A listed aggregator is
-    /// reimbursed from the amount.
+    /// reimbursed from the amount. Recounted fees that the rebate had paid return to the rebate.
     /// Requirements: a refund is pending and due (RefundNotDue).
     function refund(bytes32 executionId) external nonReentrant {
         uint256 gasAtStart = _startMeasuring(0);
@@ -95,6 +96,12 @@ contract VaultRecounts is VaultLedger {
         }
         if (_positionOf(msg.sender) != 0) {
             _payFromRefund(executionId, msg.sender, _costSince(gasAtStart, _terms[escrow.termsId]));
+        }
+        uint256 rebate = Math.saturatingSub(escrow.fees, _refundableFees(executionId));
+        if (rebate != 0) {
+            escrow.fees -= uint72(rebate);
+            _shared.rebate += uint96(rebate);
+            emit RebateReturned(executionId, rebate);
         }
         _returnEscrow(executionId);
     }
@@ -226,12 +233,36 @@ contract VaultRecounts is VaultLedger {
         }
         if (!_takeTurn(id)) revert NotAnAggregator(msg.sender);
         Escrow storage escrow = _escrows[id.executionId];
+        _reopen(id.executionId);
+        // Only the fees for today's ticks that the payer itself has paid count against today's budget.
+        uint256 paid = Math.saturatingSub(_refundableFees(id.executionId), escrow.fees);
+        paid = Math.min(paid, charge.ticks * charge.tickPrice);
         uint256 moved = _takeBack(escrow, _keyOf(table), (charge.ticks - counted) * charge.tickPrice);
-        _uncountSpending(escrow, Math.min(moved, (charge.ticks - charge.earlierTicks) * charge.tickPrice));
+        _uncountSpending(escrow, Math.min(moved, Math.saturatingSub(paid, charge.earlierTicks * charge.tickPrice)));
         emit Recounted(id.executionId, id.phaseIndex, id.attempt, uint32(counted), -int256(moved));
         _hold(id.executionId);
         // The transfer is part of the refund, whose sender is reimbursed for it.
         _owe(_holds[id.executionId], Math.min(moved, _costSince(gasAtStart - PAYMENT_GAS, _terms[escrow.termsId])));
+    }
+
+    /// @dev Lets an escrow that has returned hold fees again.
+    function _reopen(bytes32 executionId) private {
+        Escrow storage escrow = _escrows[executionId];
+        if (escrow.flags & RETURNED == 0) return;
+        if (escrow.flags & REBATED != 0) _returnedFees[executionId] += escrow.fees;
+        (escrow.fees, escrow.flags) = (0, escrow.flags & ~RETURNED);
+    }
+
+    /// @dev Returns the most fees that can still return to the payer: those that it locked, less those that have returned.
+    /// Without a rebate, recounts take back only what the payer has paid, so no limit is needed.
+    function _refundableFees(bytes32 executionId) private view returns (uint256) {
+        Escrow storage escrow = _escrows[executionId];
+        if (escrow.flags & REBATED == 0) return type(uint256).max;
+        bytes32 workflowId = machine.getPhase(executionId, 0).workflowId;
+        (Plan storage plan, Terms storage terms) = (_plans[workflowId], _terms[escrow.termsId]);
+        uint256 locked = _phaseFee(executionId) * MachineViews.phaseCount(machine, workflowId);
+        locked += uint256(plan.ticks) * terms.tickFee + uint256(plan.duration) * terms.secondFee;
+        return Math.saturatingSub(locked, _returnedFees[executionId]);
     }
 
     /// @dev One recounter is owed for each execution.

@@ -29,6 +29,17 @@ contract VaultStarts is VaultTerms {
         uint256 dayFees;
     }
 
+    /// @param gas The wei to lock for gas.
+    /// @param running The most that the execution can cost in a day, in RUNNING_UNIT.
+    /// @param estimate The execution's cost for a day at today's gas price, with its start.
+    /// @param mayOverdraw True if the overdraft can admit the start, and pay for its gas.
+    struct Admission {
+        uint256 gas;
+        uint256 running;
+        uint256 estimate;
+        bool mayOverdraw;
+    }
+
     /// @dev The gas locked for a phase. It covers a result and its margin after the Amsterdam fork.
     uint256 private constant RESULT_GAS = 1_000_000;
     /// @dev The gas for the start itself, which a schedule asks for afterwards.
@@ -84,7 +95,8 @@ contract VaultStarts is VaultTerms {
 
     /// @notice Returns what a start would lock from the payer's balance at this base fee, or reverts as the start would.
     /// Requirements: the balance covers the lock and the start's gas (BalanceTooLow); the rest of today's budget covers
-    /// the execution's gas (BudgetSpent); the budget covers a day of all running executions (TooManyRunning).
+    /// the execution's gas (BudgetSpent); the budget covers a day of all running executions (TooManyRunning). The
+    /// overdraft waives the last two for a sponsored initiator whose starts of today are below its share of the budget.
     /// @param baseFee A parameter, because simulations may run at a base fee of zero.
     function checkStart(
         address payer,
@@ -96,8 +108,7 @@ contract VaultStarts is VaultTerms {
     ) external view returns (uint256 locked) {
         uint256 perPhase = _perPhase(workflowId, initiator, payload, phaseCount);
         Price memory price = _priceOf(_planOf(workflowId), perPhase, phaseCount);
-        (locked,) = _check(payer, price, phaseCount, baseFee);
-        locked += price.fees;
+        return price.fees + _check(payer, initiator, price, phaseCount, baseFee).gas;
     }
 
     // ── Internals ────────────────────────────────────────────────────────────────────────────────────
@@ -106,11 +117,13 @@ contract VaultStarts is VaultTerms {
         address payer = _nextInitiator == initiator ? _nextPayer : initiator;
         _nextInitiator = address(0);
         Account storage account = _accounts[msg.value == 0 ? payer : initiator];
-        if (msg.value == 0 && (payer != initiator || _budgets[payer] != 0)) {
-            (uint256 gas, uint256 running) = _check(payer, price, phaseCount, block.basefee);
-            account.balance -= uint88(price.fees + gas);
-            account.running += uint32(running);
-            (escrow.gas, escrow.running, escrow.payerId) = (gas.toUint64(), running.toUint24(), account.id);
+        if (msg.value == 0 && (payer != initiator || _budgets[payer].perDay != 0)) {
+            Admission memory start = _check(payer, initiator, price, phaseCount, block.basefee);
+            account.balance -= uint88(price.fees + start.gas);
+            account.running += uint32(start.running);
+            (escrow.gas, escrow.running, escrow.payerId) = (start.gas.toUint64(), start.running.toUint24(), account.id);
+            if (payer != initiator) _countSpendingBy(_allowances[payer][initiator], start.estimate);
+            _overdrawer = start.mayOverdraw ? initiator : address(0);
             return escrow;
         }
         uint256 due = price.fees + _current().gasDeposit * phaseCount;
@@ -122,24 +135,38 @@ contract VaultStarts is VaultTerms {
     }
 
     /// @dev A lock is not spending. The budget bounds concurrent locks separately, because running executions are paid
-    /// for even when the budget is spent.
-    function _check(address payer, Price memory price, uint256 phaseCount, uint256 baseFee)
+    /// for even when the budget is spent. Other spenders cannot use up the budget of a quiet initiator, which may
+    /// start from the overdraft.
+    function _check(address payer, address initiator, Price memory price, uint256 phaseCount, uint256 baseFee)
         private
         view
-        returns (uint256 gas, uint256 running)
+        returns (Admission memory start)
     {
         Account storage account = _accounts[payer];
         uint256 gasPrice = Math.min(2 * baseFee + LOWEST_TIP, _current().maxGasPrice);
-        gas = phaseCount * RESULT_GAS * gasPrice;
-        uint256 needed = price.fees + gas + START_GAS * gasPrice;
+        start.gas = phaseCount * RESULT_GAS * gasPrice;
+        start.running = Math.ceilDiv(price.dayFees + start.gas, RUNNING_UNIT);
+        uint256 needed = price.fees + start.gas + START_GAS * gasPrice;
         if (needed > account.balance) revert BalanceTooLow(needed, account.balance);
         // The doubled base fee allows for a later rise. Today's budget must cover only today's price.
         gasPrice = Math.min(gasPrice, baseFee + Math.min(baseFee, 2 gwei) + LOWEST_TIP);
         needed = (phaseCount * RESULT_GAS + START_GAS) * gasPrice;
+        start.estimate = needed + price.dayFees;
+        start.mayOverdraw = _isQuiet(payer, initiator) && start.estimate <= _budgets[payer].perDay
+            && start.running * RUNNING_UNIT + START_GAS * gasPrice <= _overdraftLeft(payer);
+        if (start.mayOverdraw) return start;
         if (needed > _budgetLeft(payer)) revert BudgetSpent(needed, _budgetLeft(payer));
-        running = Math.ceilDiv(price.dayFees + gas, RUNNING_UNIT);
-        needed = account.running == 0 ? price.dayFees : (account.running + running) * RUNNING_UNIT;
-        if (needed > _budgets[payer]) revert TooManyRunning(_budgets[payer], needed);
+        needed = account.running == 0 ? price.dayFees : (account.running + start.running) * RUNNING_UNIT;
+        if (needed > _budgets[payer].perDay) revert TooManyRunning(_budgets[payer].perDay, needed);
+    }
+
+    /// @dev Returns true for a sponsored initiator that cannot have spent the budget itself. The sponsored contracts have
+    /// equal shares, so all of them together stay near one budget. A share is at most half, so that an account's only
+    /// schedule stops at the budget.
+    function _isQuiet(address payer, address initiator) private view returns (bool) {
+        (Allowance storage allowance, Budget storage budget) = (_allowances[payer][initiator], _budgets[payer]);
+        uint256 share = budget.perDay / Math.max(budget.sponsored, 2);
+        return payer != initiator && allowance.isSponsored && _spentTodayBy(allowance) < share;
     }
 
     /// @dev Any contract can answer the probe, but only an aggregator's own transaction makes the answer count.

@@ -113,6 +113,8 @@ interface IAtCostVault is IFeeVaultEvents, IFeeVaultErrors {
     event GasPaid(bytes32 indexed executionId, address indexed sender, uint256 amount);
     /// @notice Emitted when part of a fee is paid from forfeited shares instead of by the payer.
     event Rebated(bytes32 indexed executionId, uint256 amount);
+    /// @notice Emitted with a refund if a recount took back fees that forfeited shares had paid. They pay fees again.
+    event RebateReturned(bytes32 indexed executionId, uint256 amount);
     /// @notice Emitted when a stream's charge changes to `ticks` ticks.
     /// @param change The wei that went into the pool. It is negative if they came out.
     event Recounted(bytes32 indexed executionId, uint32 phaseIndex, uint32 attempt, uint32 ticks, int256 change);

@@ -5,11 +5,12 @@ import {Math} from "@openzeppelin/contracts/utils/math/Math.sol";
 
 import {VaultRecounts} from "../../src/fees/VaultRecounts.sol";
 import {IAtCostVault as AtCost} from "../../src/interfaces/IAtCostVault.sol";
-import {IFeeVaultTypes as Fees} from "../../src/interfaces/IFeeVault.sol";
+import {IFeeVaultEvents as Events, IFeeVaultTypes as Fees} from "../../src/interfaces/IFeeVault.sol";
 import {IStreamMeter as Meter} from "../../src/interfaces/IStreamMeter.sol";
 import {IWorkflowStateMachineTypes as Types} from "../../src/interfaces/IWorkflowStateMachine.sol";
 import {AtCostVaults} from "../support/AtCostVaults.sol";
 import {RefusingReceiver} from "../support/Receivers.sol";
+import {Vm} from "../support/Test.sol";
 
 /// @notice Random use of an AtCostVault by an honest and a Byzantine aggregator. The honest one reacts as late as it can.
 /// @dev The contract is its own handler. Results, cancellations, timeouts and refunds are sent without `try`, so
@@ -45,6 +46,8 @@ contract AtCostInvariant is AtCostVaults {
     int256 private dayCost;
     uint256 private day;
     uint256 private largestGasLock;
+    /// @dev What each execution has locked, less what it has returned.
+    mapping(bytes32 executionId => int256) private unreturned;
 
     /// @dev Forge does not keep the block's fields between the calls of a run.
     modifier step() {
@@ -68,6 +71,11 @@ contract AtCostInvariant is AtCostVaults {
         vm.prank(payer);
         atCost.setBudget(DAILY);
         (clock, baseFee) = (START, BASE_FEE);
+        // Begin with a rebate, which few runs would be long enough to earn.
+        this.rush();
+        _pass(8 days);
+        _payOut(false);
+        _pass(3 days);
     }
 
     function targetSenders() external pure returns (address[] memory senders) {
@@ -107,7 +115,15 @@ contract AtCostInvariant is AtCostVaults {
     /// forge-config: default.invariant.runs = 16
     function invariant_theVaultIsSolventAndADaysCostIsBounded() external view {
         assertSolvent();
-        vm.assertTrue(dayCost <= int256(2 * DAILY + largestGasLock), "two budgets and one execution's gas");
+        vm.assertTrue(dayCost <= int256(3 * DAILY + largestGasLock), "three budgets and one execution's gas");
+    }
+
+    /// @dev `afterInvariant` repeats this check in the other invariant's runs.
+    /// forge-config: default.invariant.runs = 4
+    function invariant_noExecutionReturnsMoreThanItLocked() public view {
+        for (uint256 i = 0; i < executions.length; ++i) {
+            vm.assertTrue(unreturned[executions[i]] >= 0, "returned more than it locked");
+        }
     }
 
     /// @dev Ends and pays everything. The operators must then have the fees of exactly the certified work.
@@ -120,9 +136,10 @@ contract AtCostInvariant is AtCostVaults {
         _pass(8 days);
         vm.assertEq(atCost.lastingEscrow(ETHER), 0, "no load");
         for (uint256 i = 0; i < executions.length; ++i) {
-            if (recounts.refundDueAt(executions[i]) != 0) recounts.refund(executions[i]);
+            if (recounts.refundDueAt(executions[i]) != 0) _refund(caller, executions[i]);
             vm.assertEq(lockOf(executions[i]), 0, "nothing is locked");
         }
+        invariant_noExecutionReturnsMoreThanItLocked();
         setGas(0, 0);
         // One payout for sealed earnings, and one for the rest.
         _payOut(true);
@@ -141,23 +158,9 @@ contract AtCostInvariant is AtCostVaults {
     // ── Actions ──────────────────────────────────────────────────────────────────────────────────────
 
     function start(uint8 which, uint8 how) public step {
-        bytes32 workflow = workflows[which % 3];
-        uint32 phases = which % 3 == 2 ? 2 : 1;
-        if (how % 4 == 0) {
-            withEther(workflow);
-            return;
-        }
-        try starts.checkStart(payer, workflow, payer, "", phases, baseFee) {}
-        catch {
-            return;
-        }
-        largestGasLock = Math.max(largestGasLock, phases * 1_000_000 * (2 * baseFee + 0.1 gwei));
-        if (how % 4 == 1) {
-            fromBalance(workflow);
-            return;
-        }
-        atCost.chargeTo(payer);
-        executions.push(machine.executeWorkflow(workflow, ""));
+        vm.recordLogs();
+        _start(which, how);
+        _bookLocks();
     }
 
     /// @dev Lets some ticks pass, and then ends a phase of the first running execution from `which` on.
@@ -236,12 +239,31 @@ contract AtCostInvariant is AtCostVaults {
         for (uint256 i = 0; i < executions.length; ++i) {
             uint256 dueAt = recounts.refundDueAt(executions[i]);
             if (dueAt == 0 || dueAt > block.timestamp) continue;
-            sendAs(byAggregator ? listed[1] : caller);
-            recounts.refund(executions[i]);
+            _refund(byAggregator ? listed[1] : caller, executions[i]);
         }
     }
 
     // ── Internals ────────────────────────────────────────────────────────────────────────────────────
+
+    function _start(uint8 which, uint8 how) private {
+        bytes32 workflow = workflows[which % 3];
+        uint32 phases = which % 3 == 2 ? 2 : 1;
+        if (how % 4 == 0) {
+            withEther(workflow);
+            return;
+        }
+        try starts.checkStart(payer, workflow, how % 4 == 1 ? payer : address(this), "", phases, baseFee) {}
+        catch {
+            return;
+        }
+        largestGasLock = Math.max(largestGasLock, phases * 1_000_000 * (2 * baseFee + 0.1 gwei));
+        if (how % 4 == 1) {
+            fromBalance(workflow);
+            return;
+        }
+        atCost.chargeTo(payer);
+        executions.push(machine.executeWorkflow(workflow, ""));
+    }
 
     /// @param how 0 to 2 for a result by an aggregator or a third party, and 3 for a cancellation. A phase whose deadline
     /// has passed is timed out instead of completed.
@@ -249,6 +271,7 @@ contract AtCostInvariant is AtCostVaults {
     function _advance(bytes32 id, uint256 how, uint256 quarters) private {
         uint32 index = statusOf(id, 0) == Types.PhaseStatus.COMPLETED ? 1 : 0;
         Types.PhaseView memory phase = machine.getPhase(id, index);
+        vm.recordLogs();
         if (how == 3) {
             cancel(id);
         } else if (block.timestamp > phase.deadline) {
@@ -258,12 +281,30 @@ contract AtCostInvariant is AtCostVaults {
             earned += atCost.escrowOf(id).perPhase;
             resultBy(how == 2 ? caller : listed[how], id, index);
         }
+        _bookLocks();
         if (phase.phaseType != Types.PhaseType.CONTINUOUS) return;
         Meter.StreamId memory ended = Meter.StreamId(id, 0, 1);
         VaultRecounts.Charge memory charge = recounts.chargeOf(ended);
         uint32 certified = uint32(charge.dueTicks * quarters / 4);
         awaitingRecount.push(EndedStream(ended, certified));
         earned += certified * charge.tickPrice;
+    }
+
+    function _refund(address sender, bytes32 id) private {
+        vm.recordLogs();
+        sendAs(sender);
+        recounts.refund(id);
+        _bookLocks();
+    }
+
+    function _bookLocks() private {
+        Vm.Log[] memory logs = vm.getRecordedLogs();
+        for (uint256 i = 0; i < logs.length; ++i) {
+            bool isLock = logs[i].topics[0] == AtCost.Locked.selector;
+            if (!isLock && logs[i].topics[0] != Events.EscrowReturned.selector) continue;
+            int256 amount = abi.decode(logs[i].data, (int256));
+            unreturned[logs[i].topics[1]] += isLock ? amount : -amount;
+        }
     }
 
     function _payOut(bool isByzantine) private {

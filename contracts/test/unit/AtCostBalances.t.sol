@@ -177,10 +177,10 @@ contract AtCostBalancesTest is AtCostVaults {
         vm.assertEq(totalOf(openPool()), FEE + MARGIN, "fee and margin");
     }
 
-    function test_aGasSpikeIsPaidFromTheBalanceWithinTheBudget() external solvent {
+    function test_aGasSpikeIsPaidFromTheBalanceWithinThreeBudgets() external solvent {
         bytes32 id = fromBalance(action);
         (uint256 cover, uint256 maxGasPrice) = atCost.coverOf(id);
-        vm.assertEq(cover, BUDGET, "cover");
+        vm.assertEq(cover, 3 * BUDGET - running(), "cover");
         vm.assertEq(maxGasPrice, 200 gwei, "highest price");
         setGas(100 gwei, 100 gwei);
         uint256 gas = resultBy(listed[0], id, 0);
@@ -189,12 +189,12 @@ contract AtCostBalancesTest is AtCostVaults {
     }
 
     function test_gasAboveTheCoverFallsOnTheSenderAndNotOnTheOperators() external solvent {
-        _setBudget(10 * FEE);
+        _setBudget(4 * FEE);
         bytes32[2] memory ids = [fromBalance(action), withEther(action)];
         setGas(100 gwei, 100 gwei);
         for (uint256 i = 0; i < ids.length; ++i) {
             (uint256 cover,) = atCost.coverOf(ids[i]);
-            vm.assertEq(cover, i == 0 ? 10 * FEE : GAS_DEPOSIT, "cover");
+            vm.assertEq(cover, i == 0 ? 12 * FEE - running() : GAS_DEPOSIT, "cover");
             vm.assertEq(resultBy(listed[0], ids[i], 0), cover, "the sender gets the cover");
         }
         vm.assertEq(totalOf(openPool()), 2 * FEE, "fees in full, and no margin");
@@ -267,8 +267,53 @@ contract AtCostBalancesTest is AtCostVaults {
         paid = atCost.payGas(payer, listed[0], 1_000_000, atCost.gasPaidBack());
         (uint256 shared,) = payouts.sharedFunds();
         vm.assertEq(shared, paid / 4, "an aggregator's last fifth goes to the group");
+        atCost.payGas(payer, caller, type(uint256).max, atCost.gasPaidBack());
+        vm.assertEq(spentToday(), BUDGET, "a third party is paid within the budget");
+    }
+
+    function test_onlyASponsoredPaymentToAListedAggregatorUsesTheOverdraft() external solvent {
+        _sponsor();
+        atCost.pay(payer, caller, BUDGET);
+        vm.assertEq(atCost.payGas(payer, caller, 100_000, 0), 0, "a third party");
+        vm.expectPartialRevert(AtCost.BudgetSpent.selector);
+        atCost.pay(payer, listed[0], 1);
+        vm.expectPartialRevert(Errors.AllowanceExceeded.selector);
+        atCost.draw(payer, 1);
+        vm.assertTrue(atCost.payGas(payer, listed[0], 100_000, 0) > 80_000 * GAS_PRICE, "an aggregator");
+        sendAs(payer);
+        atCost.allow(address(this), 1 ether);
+        vm.assertEq(atCost.payGas(payer, listed[0], 100_000, atCost.gasPaidBack()), 0, "a limit of the owner's");
+        _sponsor();
         atCost.payGas(payer, listed[0], type(uint256).max, atCost.gasPaidBack());
-        vm.assertEq(spentToday(), BUDGET, "within the budget");
+        vm.assertEq(spentToday(), atCost.MAX_BUDGETS_PER_DAY() * BUDGET, "three budgets in all");
+        vm.warp(nextMidnight());
+        _setBudget(0);
+        vm.assertEq(atCost.payGas(payer, listed[0], 100_000, atCost.gasPaidBack()), 0, "no budget, no overdraft");
+    }
+
+    function test_aResultInAGasSpikeIsPaidAlthoughAnotherSpenderHasSpentTheBudget() external solvent {
+        bytes32 id = fromBalance(action);
+        _sponsor();
+        atCost.pay(payer, caller, BUDGET);
+        setGas(100 gwei, 100 gwei);
+        vm.assertTrue(resultBy(listed[0], id, 0) > 200_000 * 100 gwei, "paid in full");
+    }
+
+    function test_eachProjectsPartIsRecordedOnceUnderAnyOfItsKeys() external solvent {
+        (bytes32[] memory first, bytes32[] memory renamed) = (new bytes32[](1), new bytes32[](2));
+        (first[0], renamed[0], renamed[1]) = ("a", "b", "a");
+        bytes32[] memory second = new bytes32[](1);
+        second[0] = "c";
+        money.deal(address(this), 7);
+        atCost.setPart{value: 7}(first, 3, 3);
+        atCost.setPart(second, 5, 8);
+        atCost.setPart(renamed, 4, 9);
+        (uint256 own, uint256 total) = atCost.partOf(address(this), renamed);
+        (uint256 balance, uint256 budget,,) = atCost.accountOf(address(this));
+        vm.assertTrue(own == 4 && total == 9 && balance == 7 && budget == 9, "moved to the first key");
+        (own,) = atCost.partOf(address(this), first);
+        (, total) = atCost.partOf(payer, second);
+        vm.assertEq(own + total, 0, "neither the old key nor another account has it");
     }
 
     function test_aWithdrawalTakesTheBalanceButNotTheLocks() external solvent {

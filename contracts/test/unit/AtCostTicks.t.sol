@@ -62,6 +62,68 @@ contract AtCostTicksTest is AtCostVaults {
         vm.assertEq(pooledFees(), (10 + NOTICE / INTERVAL) * TICK, "until the notice ended");
     }
 
+    function test_aRecountReturnsRebatedFeesToTheRebate() external solvent {
+        (uint256 rebate, uint256 balance) = (_earnRebate(), balanceOf(payer));
+        vm.assertTrue(rebate > FEE + 30 * TICK, "the rebate pays all fees");
+        Meter.StreamId memory id = _resultAfterThirtyTicks();
+        uint256 spent = spentToday();
+        recountBy(listed[0], id, 0, 0);
+        vm.assertEq(spentToday(), spent, "the budget had not paid those fees");
+        recounts.refund(_afterWindow(id));
+        vm.assertEq(balanceOf(payer), balance - spent, "the payer gets nothing");
+        vm.assertEq(_rebate(), rebate - FEE, "the rebate has paid only the phase");
+    }
+
+    function test_aRecountReturnsToThePayerWhatThePayerPaid() external solvent {
+        uint256 rebate = _earnRebate();
+        for (; rebate > FEE + 10 * TICK; rebate = _rebate()) {
+            resultBy(caller, fromBalance(action), 0);
+        }
+        uint256 balance = balanceOf(payer);
+        Meter.StreamId memory id = _resultAfterThirtyTicks();
+        vm.assertEq(balanceOf(payer), balance - (FEE + 30 * TICK - rebate), "the rebate pays a part");
+        recountBy(listed[0], id, 30, 20);
+        recounts.refund(_afterWindow(id));
+        vm.assertEq(balanceOf(payer), balance - (FEE + 20 * TICK - rebate), "as if 20 ticks had been charged");
+        vm.assertEq(_rebate(), 0, "the rebate is used up");
+    }
+
+    function test_aFalseRecountAndItsCorrectionLeaveTheRebateAndThePayerAsTheyWere() external solvent {
+        (uint256 rebate, uint256 balance) = (_earnRebate(), balanceOf(payer));
+        Meter.StreamId memory id = _resultAfterThirtyTicks();
+        recountBy(listed[1], id, 0, 0);
+        recountBy(caller, id, 30, 30);
+        recounts.refund(_afterWindow(id));
+        vm.assertEq(balanceOf(payer), balance, "balance");
+        vm.assertEq(_rebate(), rebate - FEE - 30 * TICK, "rebate");
+    }
+
+    function test_aCancellationAfterARecountOfRebatedFeesReturnsOnlyTheLock() external solvent {
+        uint256 rebate = _earnRebate();
+        Types.PhaseDefinition[] memory phases = two();
+        phases[0] = stream(INTERVAL);
+        Meter.StreamId memory id = Meter.StreamId(withEther(registered(phases)), 0, 1);
+        uint256 locked = lockOf(id.executionId);
+        skip(295);
+        resultBy(operatorAt(0), id.executionId, 0);
+        recountBy(listed[0], id, 0, 0);
+        cancel(id.executionId);
+        recounts.refund(_afterWindow(id));
+        vm.assertEq(caller.balance, locked, "the lock");
+        vm.assertEq(_rebate(), rebate - FEE, "rebate");
+    }
+
+    function test_theRebateThatARecountTakesBackPaysForTheRecount() external solvent {
+        (uint256 rebate, uint256 balance) = (_earnRebate(), balanceOf(payer));
+        Meter.StreamId memory id = _resultAfterThirtyTicks();
+        setGas(BASE_FEE, GAS_PRICE);
+        uint256 before = listed[0].balance;
+        recountBy(listed[0], id, 0, 0);
+        _refundBy(listed[0], id);
+        vm.assertTrue(listed[0].balance > before && balanceOf(payer) == balance, "the aggregator is reimbursed");
+        vm.assertEq(_rebate(), rebate - FEE - (listed[0].balance - before), "rebate");
+    }
+
     function test_aRefundIsDueOnceAndOnlyAfterTheWindow() external solvent {
         bytes32 id = fromBalance(watch);
         vm.expectRevert(abi.encodeWithSelector(AtCost.RefundNotDue.selector, 0));
@@ -338,5 +400,39 @@ contract AtCostTicksTest is AtCostVaults {
         sendAs(sender);
         vm.expectPartialRevert(error_);
         recounts.recount(id, ticks);
+    }
+
+    /// @dev Forfeits all operators' shares of two streams. Gas is free afterwards, so that amounts are exact.
+    function _earnRebate() private returns (uint256) {
+        setGas(0, 0);
+        bytes32[2] memory ids = [fromBalance(watch), fromBalance(watch)];
+        skip(TIMEOUT);
+        resultBy(caller, ids[0], 0);
+        resultBy(caller, ids[1], 0);
+        skip(8 days);
+        AtCost.Page memory page = pageOf(tables[0]);
+        page.missedBps = new uint16[](MEMBERS);
+        for (uint256 i = 0; i < MEMBERS; ++i) {
+            page.missedBps[i] = 10_000;
+        }
+        AtCost.AbsenceReport memory report = payOutBy(listed[0], tables[0], page);
+        skip(3 days);
+        payouts.forfeit(report);
+        return _rebate();
+    }
+
+    function _rebate() private view returns (uint256 amount) {
+        (, amount) = payouts.sharedFunds();
+    }
+
+    function _resultAfterThirtyTicks() private returns (Meter.StreamId memory id) {
+        id = Meter.StreamId(fromBalance(watch), 0, 1);
+        skip(295);
+        resultBy(caller, id.executionId, 0);
+    }
+
+    function _afterWindow(Meter.StreamId memory id) private returns (bytes32) {
+        skip(WINDOW);
+        return id.executionId;
     }
 }

@@ -112,6 +112,47 @@ contract SponsoredSchedulesTest is Scheduling {
         _start(timed);
     }
 
+    /// @dev Starts events until the vault rejects one, and returns their number.
+    function _flood() private returns (uint32 count) {
+        for (;; ++count) {
+            EventSchedule.Log memory log = transferOf(1, count);
+            vm.prank(aggregator, aggregator);
+            try onEvent.start(log) {}
+            catch {
+                return count;
+            }
+        }
+    }
+
+    function test_aQuietScheduleStartsAlthoughANoisyOneRunsAllThatTheBudgetAllows() external {
+        vault.setBudget(0.05 ether);
+        vm.assertTrue(_flood() > 1, "the noisy schedule has started");
+        (,,, uint256 running) = vault.accountOf(address(this));
+        vm.assertTrue(running <= 0.05 ether, "and stops at the budget");
+        vm.assertTrue(_start(timed) != 0, "the quiet schedule starts");
+    }
+
+    function test_aQuietScheduleStartsFromTheOverdraftUntilItHasUsedItsShare() external {
+        vault.setBudget(0.05 ether);
+        _sponsored(address(this));
+        vault.pay(address(this), stranger, 0.05 ether);
+        uint256 count = _flood();
+        (,, uint256 spent, uint256 running) = vault.accountOf(address(this));
+        vm.assertTrue(count > 0 && aggregator.balance > count * 100_000 * PRICE, "started and reimbursed");
+        vm.assertTrue(spent + running < 0.1 ether, "its share is a part of one budget");
+        vm.assertTrue(_start(timed) != 0, "each schedule has its own share");
+        vm.expectPartialRevert(AtCost.BudgetSpent.selector);
+        vault.pay(address(this), stranger, 1);
+    }
+
+    function test_noScheduleStartsOnceTheOverdraftIsSpent() external {
+        vault.setBudget(0.05 ether);
+        _sponsored(address(this));
+        vault.payGas(address(this), aggregator, type(uint64).max, 0);
+        vm.expectPartialRevert(AtCost.BudgetSpent.selector);
+        _start(timed);
+    }
+
     function test_withoutSponsorshipTheDepositPays() external {
         vault.allow(address(timed), 0);
         vm.expectPartialRevert(ScheduleAccount.DepositTooSmall.selector);

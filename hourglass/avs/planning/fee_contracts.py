@@ -1,5 +1,7 @@
 """Finds an AVS's fee vault, or plans a new one if the AVS has none of the kind that its file asks for."""
 
+from dataclasses import replace
+
 from hourglass.avs.config import FeesConfig
 from hourglass.avs.deployment import MACHINE, AvsSite
 from hourglass.chain.encoding.codec import load_contract
@@ -24,13 +26,24 @@ async def place_fee_vault(site: AvsSite, fees: FeesConfig) -> None:
         elif meter := await site.chain.view_or_none(load_contract("StreamFeeVault"), vault, "meter"):
             site.addresses["stream_meter"] = meter
     elif fees.at_cost:
-        starts = site.place("vault_starts", "VaultStarts", machine)
-        recounts = site.place("vault_recounts", "VaultRecounts", machine)
-        payouts = site.place("vault_payouts", "VaultPayouts", machine, keys)
-        site.place("fee_vault", "AtCostVault", machine, starts, recounts, payouts)
+        _place_at_cost_vault(site)
     else:
         meter = site.place("stream_meter", "StreamMeter", machine, keys)
         site.place("fee_vault", "StreamFeeVault", machine, keys, meter)
+
+
+def current_vault_address(site: AvsSite) -> Address:
+    """Return the address of this release's `AtCostVault`. Naming it in `contracts.fee_vault` deploys it."""
+    known = {"state_machine": site.addresses["state_machine"]}
+    return Address.parse(_place_at_cost_vault(replace(site, addresses=known, creations={})))
+
+
+def _place_at_cost_vault(site: AvsSite) -> str:
+    machine, keys = str(site.addresses["state_machine"]), str(site.eigenlayer("key_registrar"))
+    starts = site.place("vault_starts", "VaultStarts", machine)
+    recounts = site.place("vault_recounts", "VaultRecounts", machine)
+    payouts = site.place("vault_payouts", "VaultPayouts", machine, keys)
+    return site.place("fee_vault", "AtCostVault", machine, starts, recounts, payouts)
 
 
 def list_modules(site: AvsSite) -> dict[str, str]:
@@ -52,7 +65,10 @@ async def _find_vault(site: AvsSite, fees: FeesConfig) -> Address | None:
             continue
         # The preflight check explains an address without code.
         if not await site.chain.has_code(vault):
-            return vault
+            is_wanted = (
+                fees.at_cost and site.config.contracts.fee_vault and vault == current_vault_address(site)
+            )
+            return None if is_wanted else vault
         if (await AtCostVault.at(site.chain, vault) is not None) == fees.at_cost:
             return vault
         if site.config.contracts.fee_vault:

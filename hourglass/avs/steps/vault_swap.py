@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator
 from hourglass.avs.config import FeesConfig
 from hourglass.avs.default_fees import DEFAULT_FEES
 from hourglass.avs.deployment import AvsDeployment, AvsSite
+from hourglass.avs.planning.fee_contracts import current_vault_address
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.terms import Terms
@@ -26,9 +27,17 @@ SPONSORED_SCHEDULES_NOTE = (
 )
 
 
-def describe_cheaper_vault(deployment: AvsDeployment) -> str | None:
-    """Return how to move to the at-cost vault, unless the file chooses a kind of vault or needs the earlier one."""
-    fees = deployment.config.fees
+async def describe_newer_vault(deployment: AvsDeployment) -> str | None:
+    """Return how to move to this release's vault, unless the AVS has it, or chooses or needs the earlier kind."""
+    fees, site = deployment.config.fees, deployment.source
+    if fees is not None and fees.at_cost and await site.chain.has_code(site.addresses["fee_vault"]):
+        vault = await AtCostVault.at(site.chain, site.addresses["fee_vault"])
+        if vault is not None and not vault.has_overdraft:
+            return (
+                "This AVS uses the fee vault of release 0.8.0, in which one service can spend the budget that another "
+                f'needs. To replace it, set `chain.contracts.fee_vault: "{current_vault_address(site)}"`: '
+                "docs/reference/earlier/vaults.md#replace-the-first-at-cost-vault."
+            )
     if fees is None or fees.token or "at_cost" in fees.model_fields_set:
         return None
     prices = ", ".join(f"{name}: {value}" for name, value in DEFAULT_FEES.items() if name != "at_cost")

@@ -7,7 +7,7 @@ from functools import partial
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import Contract, load_contract
-from hourglass.chain.fees.terms import Terms
+from hourglass.chain.fees.terms import Terms, overdraft_left
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, WorkflowId
 
@@ -27,11 +27,19 @@ class PayerAccount:
     spent_today: int
     running: int
     """The most that the account's running executions can cost in a day."""
+    has_overdraft: bool = True
+    """False in the vault of release 0.8.0."""
 
     @property
     def available(self) -> int:
         """The amount that the account can still spend today."""
         return min(self.balance, max(self.budget - self.spent_today, 0))
+
+    @property
+    def available_to_finish(self) -> int:
+        """The amount that the account can still spend today on the results and deliveries of its executions."""
+        overdraft = overdraft_left(self.budget, self.spent_today, self.running) if self.has_overdraft else 0
+        return min(self.balance, self.available + overdraft)
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,12 +55,16 @@ class AtCostVault(FeeVault):
     """A client for one deployed `AtCostVault`. It has no claims: see `pools.py`."""
 
     contract: Contract = field(default_factory=partial(load_contract, CONTRACT), init=False)
+    has_overdraft: bool = field(default=True, kw_only=True)
+    """False for the build of release 0.8.0, which also records no projects' parts."""
 
     @classmethod
     async def at(cls, chain: EvmChain, address: Address) -> "AtCostVault | None":
         """Return the vault at this address, or None if it is of an earlier kind."""
-        is_at_cost = await chain.view_or_none(load_contract(CONTRACT), address, "MARGIN_GAS") is not None
-        return cls(chain, address) if is_at_cost else None
+        read = partial(chain.view_or_none, load_contract(CONTRACT), address)
+        if await read("MAX_BUDGETS_PER_DAY") is not None:
+            return cls(chain, address)
+        return None if await read("MARGIN_GAS") is None else cls(chain, address, has_overdraft=False)
 
     @classmethod
     async def current(cls, chain: EvmChain) -> "AtCostVault | None":
@@ -87,7 +99,13 @@ class AtCostVault(FeeVault):
 
     async def account(self, account: Address) -> PayerAccount:
         """Return an account's balance and budget."""
-        return PayerAccount(*await self.read("accountOf", account))
+        balance, budget, spent, running = await self.read("accountOf", account)
+        return PayerAccount(balance, budget, spent, running, self.has_overdraft)
+
+    async def part_of(self, account: Address, keys: Sequence[bytes]) -> tuple[int, int]:
+        """Return the daily budget that is recorded for one project, and for all of the account's projects."""
+        own, total = await self.read("partOf", account, list(keys)) if self.has_overdraft else (0, 0)
+        return own, total
 
     async def sponsors(self, account: Address, spender: Address) -> bool:
         """Return True if only the account's budget limits what the spender takes from its balance."""
@@ -116,6 +134,14 @@ class AtCostVault(FeeVault):
     def build_set_budget_call(self, wei_per_day: int, deposit_wei: int = 0) -> CallContract:
         """Build a call that sets the sender's daily budget, and adds to its balance."""
         return self.build_call("setBudget", wei_per_day, value_wei=deposit_wei)
+
+    def build_set_part_call(
+        self, keys: Sequence[bytes], part_wei: int, wei_per_day: int, deposit_wei: int = 0
+    ) -> CallContract:
+        """Build `build_set_budget_call`'s call, which also records a project's part if the vault can."""
+        if not self.has_overdraft:
+            return self.build_set_budget_call(wei_per_day, deposit_wei)
+        return self.build_call("setPart", list(keys), part_wei, wei_per_day, value_wei=deposit_wei)
 
     def build_sponsor_call(self, spenders: Sequence[Address]) -> CallContract:
         """Build a call that lets contracts spend the sender's balance within its budget."""

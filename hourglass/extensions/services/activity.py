@@ -19,6 +19,7 @@ CHARGES = {
     "GasPaid": {"amount": 1},
     "Recounted": {"change": 1},
     "Rebated": {"amount": -1},
+    "RebateReturned": {"amount": 1},
 }
 """The events of an `AtCostVault` that change an execution's cost, with the sign of each amount."""
 

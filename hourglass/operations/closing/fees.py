@@ -5,7 +5,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from hourglass.chain.fees.at_cost import AtCostVault
-from hourglass.chain.fees.tokens import read_currency
+from hourglass.chain.fees.tokens import ETHER, read_currency
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.extensions.insurance.contract import build_account_call
 from hourglass.operations.cancelling import cancel_if_running, find_running
@@ -13,6 +13,7 @@ from hourglass.operations.closing.insurance import is_insured
 from hourglass.operations.closing.outcome import ClosePlan, Money, format_total
 from hourglass.operations.closing.scope import Scope, WorkflowKey
 from hourglass.operations.closing.stopping import close_account
+from hourglass.operations.declared.parts import Part, part_keys
 from hourglass.operations.declared.plan import Step
 from hourglass.operations.pay.contract_events import search_events
 from hourglass.operations.pay.locks import Lock, send_refund
@@ -241,13 +242,21 @@ class FeePlanner:
             text = f"Stop {spender} from spending the balance in the fee vault {vault.address}."
             self._add(text, partial(payer.send, vault.build_allow_call(spender, 0)))
         what = "the balance in the fee vault" if is_current else "the credit in a replaced fee vault"
+        # The last service also clears the parts of projects that were stopped in another way.
+        keys = part_keys(payer.chain, scope.closed_projects if reason else scope.registered)
+        part = Part(*await vault.part_of(payer.address, keys)) if isinstance(vault, AtCostVault) else Part()
+        if isinstance(vault, AtCostVault) and is_current and (part.own or (budget and not reason)):
+            left = part.limit_without(budget) if reason else 0
+            text = f"Set the daily budget in the fee vault {vault.address} to " + (
+                f"{ETHER.format_amount(left)}, without this project's part."
+                if left
+                else "0, so that the balance pays for nothing."
+            )
+            self._add(text, partial(payer.send, vault.build_set_part_call(keys, 0, left)))
         if reason:
             kept = await self._price(vault.address, what, await _read_credit(vault, payer.address))
             self.plan.kept += [replace(money, reason=reason) for money in kept]
             return
-        if isinstance(vault, AtCostVault) and budget and is_current:
-            text = f"Set the daily budget in the fee vault {vault.address} to 0, so that the balance pays for nothing."
-            self._add(text, partial(payer.send, vault.build_set_budget_call(0)))
         await self._plan_withdrawal(vault, payer.address, what)
 
     async def _plan_withdrawal(self, vault: FeeVault, account: Address, what: str) -> None:

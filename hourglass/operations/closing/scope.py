@@ -19,6 +19,7 @@ from hourglass.operations.schedules.owned import OwnedAccount, find_owned_accoun
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution.events import WorkflowExecutionStarted, WorkflowRegistered
 from hourglass.workflow.identifiers import WORD_BYTES, Address, ChainTime
+from hourglass.workflow.release import release_of
 from hourglass.workflow.schedules.terms import DAY_S
 
 IN_USE_DAYS = 30
@@ -63,6 +64,14 @@ class Scope:
         return [
             name for name in self.registered if name not in self.names and (owner, name) not in self.others
         ]
+
+    @property
+    def closed_projects(self) -> list[str]:
+        """The workflows of the projects that end entirely. A project's workflows have the same release."""
+        project = {name: release_of(each.definition) or name for name, each in self.registered.items()}
+        ending = {project[name] for name in self.names if name in project}
+        ending -= {project[each.definition.name] for each in self.own_others}
+        return [name for name in project if project[name] in ending]
 
     def closes(self, workflow: WorkflowKey) -> bool:
         """Return True for one of the workflows to close."""

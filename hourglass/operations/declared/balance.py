@@ -8,6 +8,7 @@ from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.extensions.schedules.contracts.budget import DEFAULT_DEPOSIT_DAYS
+from hourglass.operations.declared.parts import Part
 from hourglass.operations.declared.plan import Plan, Step
 from hourglass.operations.pay.credit import find_reachable_vaults
 from hourglass.operations.payer import Payer
@@ -29,6 +30,8 @@ class BalancePlanner:
     payer: Payer
     vault: AtCostVault
     budget: Budget
+    keys: list[bytes]
+    """The keys under which the vault records the project's part of the budget."""
     later: list[Step] = field(default_factory=list)
     """The steps that need the sponsorship."""
     event_limits: list[int] = field(default_factory=list)
@@ -87,16 +90,19 @@ class BalancePlanner:
             or (self._spenders and await self.vault.sponsors(owner, deliveries))
         ):
             self._spenders.append((f"the deliveries of results by {deliveries}", lambda: deliveries))
+        part = Part(*await self.vault.part_of(owner, self.keys))
+        joins_others = bool(part.others and not part.own)
         # A sponsored schedule records that this project's deposit was paid. Until then the project spends nothing,
-        # so the balance shows what an interrupted run has paid.
+        # so its part, or else the balance, shows what an interrupted run has paid.
         if self._has_schedules:
             is_new = self._adds_a_schedule and not self._sponsors_a_schedule
         else:
-            is_new = not account.budget and not await has_emitted(self.vault, "BudgetSet", owner)
-        wei = max(0, self.budget.deposit - account.balance) if is_new else 0
-        per_day = self._choose_budget(account.budget, review.forecast.advised_budget, is_new)
-        if wei or per_day != account.budget:
-            plan.steps.insert(self._first_step, self._payment_step(wei, per_day, account.budget))
+            is_new = joins_others or not (account.budget or await has_emitted(self.vault, "BudgetSet", owner))
+        adds = is_new and joins_others
+        wei = max(0, self.budget.deposit - (0 if adds else account.balance)) if is_new else 0
+        own, per_day = self._choose_budget(account.budget, part, review.forecast.advised_budget, is_new)
+        if wei or per_day != account.budget or (per_day and not await self._is_recorded(own)):
+            plan.steps.insert(self._first_step, self._payment_step(wei, own, per_day, account.budget, adds))
         if is_new and not account.budget:
             await self._note_earlier_credits()
         if self._spenders:
@@ -108,35 +114,48 @@ class BalancePlanner:
             found = replace(review.forecast, event_limits=tuple(self.event_limits))
             plan.funding = replace(review, forecast=found, balance=account.balance + wei, budget=per_day)
 
-    def _choose_budget(self, current: int, advised: int, is_new: bool) -> int:
-        """Return the budget. It is never lowered, because the account's other projects may need it."""
+    def _choose_budget(self, current: int, part: Part, advised: int, is_new: bool) -> tuple[int, int]:
+        """Return the project's part, and the account's budget, which other projects may need and is never lowered."""
         declared = self.budget.per_day
         if not current and not is_new:
             self.plan.notes.append(
                 "! The balance has no daily budget, so it pays for nothing. To continue, run `hourglass fees deposit 0 "
                 "--per-day ETHER`."
             )
-            return 0
-        if declared is None:
-            return max(current, advised) if is_new else current
-        if declared < current:
+            return 0, 0
+        if declared is None and not is_new:
+            return part.own or min(advised, max(0, current - part.others)), current
+        own = (part.own or advised) if declared is None else declared
+        if declared is not None and part.others + declared < current and (part.own or not part.others):
             self.plan.notes.append(
                 f"The balance keeps its daily budget of {ETHER.format_amount(current)}, although this project needs "
                 f"only {ETHER.format_amount(declared)}, because all projects of {self.payer.address} share it. To "
                 "lower it, run `hourglass fees deposit 0 --per-day ETHER`."
             )
-        return max(current, declared)
+        return own, part.limit(current, own, is_new and bool(part.others and not part.own))
 
-    def _payment_step(self, wei: int, per_day: int, current: int) -> Step:
+    async def _is_recorded(self, own: int) -> bool:
+        """Return True if the vault cannot record a part, or has it under the project's first workflow alone."""
+        read = partial(self.vault.part_of, self.payer.address)
+        return (
+            not self.vault.has_overdraft
+            or (await read(self.keys[:1]))[0] == (await read(self.keys))[0] == own
+        )
+
+    def _payment_step(self, wei: int, own: int, per_day: int, current: int, adds: bool) -> Step:
+        """With `adds`, the whole deposit comes on top of the balance of the account's other projects."""
         payer, vault = self.payer, self.vault
 
         async def pay() -> None:
             # The plan did not see a payment that an interrupted run left pending.
             await payer.sender.finish_previous_run()
-            account = await vault.account(payer.address)
-            unpaid_wei = min(wei, max(0, self.budget.deposit - account.balance))
-            if unpaid_wei or account.budget < per_day:
-                await payer.send(vault.build_set_budget_call(max(per_day, account.budget), unpaid_wei))
+            account, is_recorded = await vault.account(payer.address), await self._is_recorded(own)
+            paid_wei = 0 if adds and not is_recorded else account.balance
+            unpaid_wei = min(wei, max(0, self.budget.deposit - paid_wei))
+            if unpaid_wei or account.budget < per_day or not is_recorded:
+                await payer.send(
+                    vault.build_set_part_call(self.keys, own, max(per_day, account.budget), unpaid_wei)
+                )
 
         parts = []
         if wei:
@@ -149,7 +168,8 @@ class BalancePlanner:
         if per_day != current:
             before = f", instead of {ETHER.format_amount(current)}" if current else ""
             parts.append(f"Let the balance pay {ETHER.format_amount(per_day)} a day{before}.")
-        return Step(payer.chain.chain_id, " ".join(parts), pay, wei)
+        text = " ".join(parts) or "Record this project's part of the balance's daily budget."
+        return Step(payer.chain.chain_id, text, pay, wei, is_routine=not parts)
 
     async def _sponsor(self) -> None:
         await sponsor(self.payer, self.vault, [each for _, find in self._spenders if (each := find())])

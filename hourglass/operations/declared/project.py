@@ -23,6 +23,7 @@ from hourglass.operations.declared.feed import DeclaredFeed, with_feeds
 from hourglass.operations.declared.feeds import PolicyPlanner
 from hourglass.operations.declared.gas import find_covered, note_uncovered, plan_gas
 from hourglass.operations.declared.needs import find_deliveries, read_needs
+from hourglass.operations.declared.parts import part_keys
 from hourglass.operations.declared.plan import DailyLimits, Plan, Step
 from hourglass.operations.declared.replacing import ReplacementPlanner
 from hourglass.operations.declared.requested import RequestedDeposits, plan_requested_schedules
@@ -334,7 +335,8 @@ class Declarations:
         advised_wei = 0 if review is None else review.advised_gas_per_day
         await self._plan_gas(plan, project, split, feeds, sites, advised_wei)
         if split.balance is not None and vault is not None and review is not None:
-            balance = BalancePlanner(plan, payer, vault, split.balance)
+            keys = part_keys(payer.chain, (*(each.name for each in self.definitions), *self.removed))
+            balance = BalancePlanner(plan, payer, vault, split.balance, keys)
             for schedule in plan.ending:
                 await balance.add_ending(schedule)
             await self._plan_schedules(plan, split, feeds, versions, balance)

@@ -83,6 +83,8 @@ class ExecutionBill:
             return sum(int(fields[field]) for fields in events[event])
 
         fees = total("ResultPaid", "fees") + total("Recounted", "change") - total("Rebated", "amount")
+        # Until the refund, the deposit holds what a recount took back from the rebate's part.
+        fees = max(0, fees) if self.escrow.amount else fees + total("RebateReturned", "amount")
         gas, margin = total("ResultPaid", "gas") + total("GasPaid", "amount"), total("ResultPaid", "margin")
         fields: dict[str, object] = {
             "state": "running" if self.is_running else "settling" if self.refund_due_at else "refunded",
@@ -154,7 +156,7 @@ class ExecutionBill:
         names = "Locked", "ResultPaid", "Recounted", "Rebated", "GasPaid", "RefundPending", "EscrowReturned"
         return {
             name: [event async for event in self.vault.events(name, first, last, self.execution)]
-            for name in names
+            for name in (*names, "RebateReturned")
         }
 
     async def operator_rows(self, *, with_earlier_fields: bool = False) -> list[dict[str, object]]:

@@ -1,17 +1,21 @@
 """`hourglass avs apply` replaces an AVS's fee vault with one of the other kind."""
 
+import re
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 import yaml
+from support.chain.fee_vaults import RELEASE_0_8_0
 from support.chain.real_safe import RealSafe
 from support.guides.avs_launch import EARLIER_FEES, Launch, changes, waits
 from support.guides.saved_launches import SavedLaunches
 
 from hourglass.avs.default_fees import DEFAULT_FEES
 from hourglass.avs.deployment import MACHINE
+from hourglass.chain.contracts.builds import Build
+from hourglass.chain.encoding.codec import Contract
 from hourglass.errors import ConfigError
 
 pytestmark = pytest.mark.processes
@@ -108,3 +112,28 @@ async def test_the_plan_warns_of_what_a_swap_would_break_and_the_owner_can_aband
     launch.edit(fees=EARLIER_FEES)
     abandoned = await launch.plan()
     assert (changes(abandoned), contracts(abandoned)["fee_vault"]) == ([], earlier)
+
+
+async def test_the_vault_of_0_8_0_stays_until_the_file_names_its_replacement(
+    launch: Launch, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def load_released(name: str) -> Contract:
+        return Build(name, RELEASE_0_8_0 if "Vault" in name else None).contract
+
+    launch.edit(fees=DEFAULT_FEES)
+    with monkeypatch.context() as patched:
+        patched.setattr("hourglass.avs.deployment.load_contract", load_released)
+        await launch.settle()
+    earlier, plan = await connected_vault(launch), await launch.plan()
+    assert (changes(plan), contracts(plan)["fee_vault"]) == ([], earlier)
+    network = "--network", str(launch.file.with_name("network.yaml"))
+    assert "cash" in str(await launch.command("doctor", "contracts", *network))
+
+    (named,) = re.findall(r'`chain.contracts.fee_vault: "(0x\w+)"`', notes(plan))
+    launch.edit(chain=launch.settings()["chain"] | {"contracts": {"fee_vault": named}})
+    assert "until the author runs `hourglass release publish` again" in notes(await launch.plan())
+    await launch.settle()
+    done = await launch.plan()
+    assert (changes(done), await connected_vault(launch)) == ([], named)
+    assert "vault" not in notes(done)
+    assert "cash" not in str(await launch.command("doctor", "contracts", *network))

@@ -5,7 +5,7 @@ from typing import Any
 from unittest.mock import AsyncMock
 
 import pytest
-from support.chain.fee_vaults import open_at_cost_vault, open_vault
+from support.chain.fee_vaults import RELEASE_0_8_0, open_at_cost_vault, open_vault
 from support.chain.released_schedules import deploy_schedules_build
 from support.chain.safe_commands import functions
 from support.projects.declared_projects import SOURCE, Author, Interrupted
@@ -48,10 +48,10 @@ def connect(author: Author) -> AbstractAsyncContextManager[Payer]:
     return open_silent_payer(load_network(author.user.folder / "network.yaml"))
 
 
-async def install_vault(author: Author) -> None:
+async def install_vault(author: Author, release: str | None = None) -> None:
     async with connect(author) as payer:
         (verifier,) = await payer.chain.view(payer.chain.machine, payer.chain.state_machine, "verifier")
-        await open_at_cost_vault(payer.chain, author.account, verifier)
+        await open_at_cost_vault(payer.chain, author.account, verifier, release)
 
 
 async def standing(author: Author, owner: Address, *spenders: str) -> tuple[PayerAccount, list[bool]]:
@@ -91,7 +91,7 @@ async def test_two_numbers_per_chain_fund_an_oracle_and_one_command_tops_it_up(a
     declare_oracle(author)
     owner, user = author.account.address, author.user
     author.write()
-    author.stops_after, switch = ("setBudget", "create", "sponsor", "deposit"), None
+    author.stops_after, switch = ("setPart", "create", "sponsor", "deposit"), None
     async with connect(author) as payer:
         while switch is None:
             assert len(author.sent) < 40, author.sent
@@ -99,7 +99,7 @@ async def test_two_numbers_per_chain_fund_an_oracle_and_one_command_tops_it_up(a
                 options = SwitchOptions(force=True)
                 switch = await publish_project(payer, author.folder, options, mirrors=[author.mirror])
     author.stops_after = ()
-    paying = "setBudget", "deposit", "create", "sponsor", "startNow"
+    paying = "setPart", "deposit", "create", "sponsor", "startNow"
     assert [author.sent.count(function) for function in paying] == [1, 2, 2, 1, 1]
 
     answer = await user.run_json(*author.write())
@@ -129,14 +129,14 @@ async def test_two_numbers_per_chain_fund_an_oracle_and_one_command_tops_it_up(a
     assert "startNow" in author.sent
     await user.run_json("release", "rollback", "--force", "--no-wait", "--skip-policies")
     assert author.sent.count("startNow") == 2
-    assert not {"setBudget", "sponsor", "allow"}.intersection(author.sent)
+    assert not {"setPart", "sponsor", "allow"}.intersection(author.sent)
 
 
 async def test_a_keeper_gets_the_advised_budget_and_only_ended_schedules_lose_it(author: Author) -> None:
     await install_vault(author)
     deliveries, owner, user = declare_keeper(author), author.account.address, author.user
     first = await author.publish()
-    assert author.sent[-4:] == ["setBudget", "create", "setStarter", "sponsor"]
+    assert author.sent[-4:] == ["setPart", "create", "setStarter", "sponsor"]
     old, advised = first["schedules"][0]["schedule"], int(first["forecast"]["advised per day"])
     assert await standing(author, owner, old, deliveries) == (
         PayerAccount(ETHER, advised, 0, 0),
@@ -149,7 +149,7 @@ async def test_a_keeper_gets_the_advised_budget_and_only_ended_schedules_lose_it
     await user.run_json("schedule", "run-now", old)
     author.source = author.source.replace('every("1m")', 'every("2m")')
     new = (await author.publish(2))["schedules"][0]["schedule"]
-    assert "setBudget" not in author.sent
+    assert "setPart" not in author.sent
     assert (await standing(author, owner, old, new))[1] == [False, True]
     await said(author, "schedule", "limit", new, "--runs", "0")
     await author.publish(2)
@@ -168,18 +168,68 @@ async def test_a_keeper_gets_the_advised_budget_and_only_ended_schedules_lose_it
     assert author.sent == []
 
 
-async def test_a_second_project_shares_the_balance_and_keeps_the_higher_budget(author: Author) -> None:
+def declare_second_project(author: Author, **funding: Any) -> None:
+    declare_keeper(author, **funding)
+    author.source = author.source.replace('Workflow("ticker")', 'Workflow("other")')
+
+
+async def test_a_second_project_adds_its_deposit_and_budget_once_and_gives_up_its_budget(
+    author: Author,
+) -> None:
     await install_vault(author)
+    owner = author.account.address
     declare_keeper(author, per_day="3 ether")
     await author.publish()
-    declare_keeper(author, deposit="1.5 ether", per_day="0.001 ether")
-    author.source = author.source.replace('Workflow("ticker")', 'Workflow("other")')
+    declare_second_project(author, deposit="1.5 ether", per_day="0.5 ether")
+    author.write()
+    author.stops_after = ("setPart",)
+    async with connect(author) as payer:
+        with pytest.raises(Interrupted):
+            await publish_project(payer, author.folder, SwitchOptions(force=True), mirrors=[author.mirror])
+    author.stops_after = ()
+    await author.publish()
+    assert "setPart" not in author.sent
+    assert (await standing(author, owner))[0] == PayerAccount(5 * ETHER // 2, 7 * ETHER // 2, 0, 0)
+
+    declare_second_project(author, deposit="1.5 ether", per_day="1 ether")
+    await author.publish()
+    assert (await standing(author, owner))[0] == PayerAccount(5 * ETHER // 2, 4 * ETHER, 0, 0)
+    await author.user.run_json("release", "close", "other", "--yes")
+    assert (await standing(author, owner))[0] == PayerAccount(5 * ETHER // 2, 3 * ETHER, 0, 0)
+
+
+async def test_a_project_keeps_its_part_until_its_last_workflow_is_closed(author: Author) -> None:
+    await install_vault(author)
+    declare_second_project(author, per_day="3 ether")
+    await author.publish()
+    declare_keeper(author, per_day="1 ether")
+    author.source += author.source.replace("ticker", "sibling")
+    author.project["workflows"].append("w.py:sibling")
+    await author.publish()
+    for name, budget in (("ticker", 4 * ETHER), ("sibling", 3 * ETHER)):
+        await author.user.run_json("release", "close", name, "--yes")
+        assert (await standing(author, author.account.address))[0].budget == budget
+
+
+async def test_two_projects_share_the_budget_in_the_vault_of_0_8_0_until_the_avs_replaces_it(
+    author: Author,
+) -> None:
+    await install_vault(author, RELEASE_0_8_0)
+    owner = author.account.address
+    declare_keeper(author, per_day="3 ether")
+    first = (await author.publish())["schedules"][0]["schedule"]
+    declare_second_project(author, deposit="1.5 ether", per_day="0.001 ether")
     shown = await said(author, *author.write(), "--yes")
     assert "Pay 0.5 ETH into the balance" in shown
     assert "keeps its daily budget of 3 ETH" in shown
-    assert (await standing(author, author.account.address))[0] == PayerAccount(
-        3 * ETHER // 2, 3 * ETHER, 0, 0
-    )
+    assert (await standing(author, owner))[0] == PayerAccount(3 * ETHER // 2, 3 * ETHER, 0, 0, False)
+
+    await install_vault(author)
+    second = (await author.publish())["schedules"][0]["schedule"]
+    declare_keeper(author, per_day="3 ether")
+    await author.publish()
+    expected = PayerAccount(5 * ETHER // 2, 3_001 * ETHER // 1_000, 0, 0), [True, True]
+    assert await standing(author, owner, first, second) == expected
 
 
 async def test_the_numbers_fund_separate_accounts_until_the_avs_moves_to_the_new_vault(
@@ -205,7 +255,7 @@ async def test_the_numbers_fund_separate_accounts_until_the_avs_moves_to_the_new
 
     await install_vault(author)
     assert f"fees withdraw --vault {earlier.address}" in await said(author, *author.write(), "--yes")
-    assert author.sent == ["sponsor", "setBudget", "setLimits", "sponsor", "withdraw"]
+    assert author.sent == ["sponsor", "setPart", "setLimits", "sponsor", "withdraw"]
     expected = PayerAccount(9 * ETHER // 10, 45 * ETHER // 100, 0, 0), [True, True]
     assert await standing(author, owner, schedule, deliveries) == expected
     assert await ether_of(author, schedule) == 0

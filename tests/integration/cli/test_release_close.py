@@ -146,7 +146,7 @@ async def test_a_close_that_is_interrupted_after_every_transaction_empties_a_rep
     assert all(await ether_in(author, earlier, current, schedule, renewals))
 
     author.sent.clear()
-    author.stops_after = "setLimits", "cancel", "withdraw", "collect", "setBudget", "setTarget", "setTerms"
+    author.stops_after = "setLimits", "cancel", "withdraw", "collect", "setPart", "setTarget", "setTerms"
     closing = None
     async with connect(author) as payer:
         while closing is None:
@@ -183,7 +183,8 @@ async def test_another_service_keeps_running_and_keeps_the_shared_money(author: 
     ]
     assert all("other (schedule 0x" in row["why"] for row in closing["kept"])
     assert (closing["returned"], await ether_in(author, vault)) == ([], before)
-    assert (await user.run_json("fees", "show"))["daily budget"] == standing["daily budget"]
+    budgets = standing["daily budget"], (await user.run_json("fees", "show"))["daily budget"]
+    assert budgets == ("2 ETH", "1 ETH"), "only the closed project's part is given up"
     for chain_id, feed in feeds_of(other).items():
         assert (await author.gas(owner, chain_id))[2] == [feed] != [closed_feeds[chain_id]]
     (row,) = await user.run_json("schedule", "list")

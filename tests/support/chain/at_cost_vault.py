@@ -5,8 +5,8 @@ from dataclasses import dataclass
 from support.chain.shared_chain import evm
 
 from hourglass.chain.calls import CallContract
+from hourglass.chain.contracts.builds import Build
 from hourglass.chain.contracts.create2 import compute_create2_address, deploy_if_missing
-from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.localnet.deployment import LOCAL_FEES
@@ -22,11 +22,11 @@ class AtCost:
     vault: AtCostVault
 
     @classmethod
-    async def install(cls, world: ChainUnderTest) -> "AtCost":
+    async def install(cls, world: ChainUnderTest, release: str | None = None) -> "AtCost":
         chain, sender = evm(world), TransactionSender(world.chain, world.admin)
 
         async def deploy(name: str, *arguments: Address) -> Address:
-            code = load_contract(name).encode_creation_code(chain.state_machine, *arguments)
+            code = Build(name, release).contract.encode_creation_code(chain.state_machine, *arguments)
             await deploy_if_missing(chain, sender, code)
             return compute_create2_address(code)
 
@@ -36,7 +36,7 @@ class AtCost:
             await deploy("VaultRecounts"),
             await deploy("VaultPayouts", verifier),
         )
-        vault = AtCostVault(chain, await deploy("AtCostVault", *modules))
+        vault = await AtCostVault.at(chain, await deploy("AtCostVault", *modules))
         await world.send(vault.build_set_terms_call(LOCAL_FEES.terms(world.admin.address)))
         fees = cls(world, vault)
         await fees.make_current()

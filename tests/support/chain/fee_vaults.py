@@ -8,6 +8,7 @@ from hourglass.avs.config import FeesConfig
 from hourglass.avs.default_fees import DEFAULT_FEES
 from hourglass.chain.calls import CallContract, SigningAccount
 from hourglass.chain.client import EvmChain
+from hourglass.chain.contracts.builds import Build
 from hourglass.chain.contracts.create2 import compute_create2_address, deploy_if_missing
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.at_cost import AtCostVault
@@ -33,6 +34,7 @@ PRICES = FeeSchedule(
 )
 """The protocol gets a tenth of a phase's fee, and the operators get the rest."""
 TERMS = FeesConfig.model_validate(DEFAULT_FEES).terms(RECIPIENT)
+RELEASE_0_8_0 = "4362441f"
 DEPLOY_GAS = 5_000_000
 BASE_FEE_WEI = 15 * 10**9
 
@@ -54,12 +56,14 @@ async def open_vault(chain: EvmChain, admin: SigningAccount, schedule: FeeSchedu
     return vault
 
 
-async def open_at_cost_vault(chain: EvmChain, admin: SigningAccount, key_registrar: Address) -> AtCostVault:
+async def open_at_cost_vault(
+    chain: EvmChain, admin: SigningAccount, key_registrar: Address, release: str | None = None
+) -> AtCostVault:
     """Deploy a vault with a new AVS's prices, and make it the state machine's."""
     sender, machine = TransactionSender(chain, admin), chain.state_machine
 
     async def deploy(name: str, *arguments: Address) -> Address:
-        code = load_contract(name).encode_creation_code(machine, *arguments)
+        code = Build(name, release).contract.encode_creation_code(machine, *arguments)
         await deploy_if_missing(chain, sender, code)
         return compute_create2_address(code)
 
@@ -68,7 +72,7 @@ async def open_at_cost_vault(chain: EvmChain, admin: SigningAccount, key_registr
         await deploy("VaultRecounts"),
         await deploy("VaultPayouts", key_registrar),
     )
-    vault = AtCostVault(chain, await deploy("AtCostVault", *modules))
+    vault = await AtCostVault.at(chain, await deploy("AtCostVault", *modules))
     await sender.send(vault.build_set_terms_call(TERMS))
     await sender.send(CallContract(machine, chain.machine.encode_call("setFeeVault", vault.address)))
     return vault

@@ -122,6 +122,8 @@ class VaultBooks:
                 self._charge(entry, gas=fields["amount"])
             case "Rebated":
                 self._charge(entry, fees=-fields["amount"])
+            case "RebateReturned":
+                self._charge(entry, fees=fields["amount"])
             case "ResultPaid" | "Recounted":
                 self._add_fees(entry)
             case _:

@@ -25,6 +25,8 @@ GRACE_DAYS = 14
 """Days after a move to an at-cost vault in which older workflows get unpaid deliveries, while their creators move
 their funds.
 """
+OVERDRAFT_S = 3_600
+"""Seconds after a phase's deadline in which its delivery may use the overdraft. A backlog waits for the budget."""
 MAX_CACHED_WORKFLOWS = 1_000
 
 
@@ -67,6 +69,8 @@ class DeliveryPayments:
             self.chain.estimate_gas(call, sender, after_pool),
         )
         price, available = reimbursable_price(quote), 0 if allowance is None else allowance.available
+        if at_cost is not None and price * gas > available:
+            available = max(available, await self._read_overdraft(at_cost, workflow, call, arguments, sender))
         if price <= cap_wei and price * gas <= available:
             cover = DeliveryCover(workflow.creator, price * gas, available)
             return replace(call, is_paid_at_cost=at_cost is not None, cover=cover)
@@ -82,6 +86,29 @@ class DeliveryPayments:
         ):
             return replace(call, subsidy=detail)
         raise ChainError(Reason.DELIVERY_UNPAID, detail)
+
+    async def _read_overdraft(
+        self,
+        vault: AtCostVault,
+        workflow: RegisteredWorkflow,
+        call: DeliverResult,
+        arguments: DeliveryArguments,
+        sender: Address,
+    ) -> int:
+        """Return what the creator pays for this delivery with its overdraft, or 0 if only the budget pays.
+
+        The vault cannot tell deliveries apart. Keeping the overdraft for recent executions that the creator's balance
+        paid for stops a backlog, and the executions of third parties, from using it up.
+        """
+        if not vault.has_overdraft or not await vault.sponsors(workflow.creator, call.to):
+            return 0
+        escrow = await vault.escrow(arguments.execution_id)
+        if escrow is None or escrow.payer != workflow.creator:
+            return 0
+        phase = await self.chain.phase(arguments.execution_id, arguments.phase_index)
+        if phase is None or sender not in phase.aggregators or phase.as_of > phase.deadline + OVERDRAFT_S:
+            return 0
+        return (await vault.account(workflow.creator)).available_to_finish
 
     async def _find_workflow(self, arguments: DeliveryArguments) -> RegisteredWorkflow | None:
         if arguments.workflow_id is not None:

@@ -91,7 +91,7 @@ class MemorySchedules(LogBasedSchedules):
             return funding
         vault = Executions(CallState(self.chain.ledger.home, state, head.header, address))
         try:
-            vault.check_start(stored.owner, definition, self.chain.ledger.base_fee_wei)
+            vault.check_start(stored.owner, address, definition, self.chain.ledger.base_fee_wei)
         except RevertedError as error:
             return replace(funding, sponsor=sponsor, obstacle=error.detail)
         return replace(funding, sponsor=sponsor)

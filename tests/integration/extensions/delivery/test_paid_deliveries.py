@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 import pytest
 from support.chain.at_cost_vault import ETHER, AtCost
 from support.chain.consumer_contracts import deploy, set_consumer
-from support.chain.fee_vaults import MILLI_ETHER, PRICES, open_vault, raise_base_fee
+from support.chain.fee_vaults import MILLI_ETHER, PRICES, RELEASE_0_8_0, open_vault, raise_base_fee
 from support.chain.shared_chain import SharedChain
 from support.waiting import TIMEOUT_S
 
@@ -20,7 +20,7 @@ from hourglass.chain.transactions.spending import Budget, SpendingLimits
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts import payment
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
-from hourglass.extensions.delivery.contracts.payment import GRACE_DAYS
+from hourglass.extensions.delivery.contracts.payment import GRACE_DAYS, OVERDRAFT_S
 from hourglass.extensions.delivery.contracts.port import DeliverResult, DeliveryArguments
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (
@@ -30,7 +30,7 @@ from hourglass.testing.chain_under_test import (
     ChainUnderTest,
     open_anvil_chain,
 )
-from hourglass.workflow.identifiers import WorkflowId
+from hourglass.workflow.identifiers import Address, WorkflowId
 
 PRICE = (5_008).to_bytes(32, "big")
 FREE = replace(
@@ -199,3 +199,55 @@ async def test_the_margin_of_an_execution_that_another_account_paid_for_covers_a
     monkeypatch.setattr(payment, "MARGIN_GAS", MARGIN_GAS // 2)  # as for a consumer that needs twice the gas
     with pytest.raises(ChainError, match="currently reimburses"):
         await prepare(THIRD_PARTY)
+
+
+async def fund_two_services(scene: Scene, fees: AtCost) -> None:
+    """Sponsor another spender too, on a new day after the time in which deliveries are subsidized."""
+    world = scene.world
+    await world.advance(GRACE_DAYS * 86_400 + 86_400 - (await scene.chain.head()).timestamp % 86_400)
+    await fees.fund(ETHER, ETHER // 4)
+    await fees.sponsor(scene.deliveries.address, THIRD_PARTY.address)
+
+
+async def complete_after_the_budget_is_spent(scene: Scene, fees: AtCost) -> DeliveryArguments:
+    arguments, creator = await scene.completed(), scene.world.admin.address
+    rest = (await fees.vault.account(creator)).available
+    await scene.world.send(fees.vault.build_call("pay", creator, THIRD_PARTY.address, rest), THIRD_PARTY)
+    return arguments
+
+
+async def test_a_delivery_is_paid_although_another_service_has_spent_the_budget(scene: Scene) -> None:
+    world, fees = scene.world, await AtCost.install(scene.world)
+    await fund_two_services(scene, fees)
+    arguments = await complete_after_the_budget_is_spent(scene, fees)
+    deliveries = replace(scene.deliveries, only_paid=None)
+    with pytest.raises(ChainError, match="currently reimburses up to 0"):
+        await deliveries.prepare_delivery(arguments, Address(b"\x99" * 20))
+    receipt = await world.send(await deliveries.prepare_delivery(arguments, THIRD_PARTY.address), THIRD_PARTY)
+    assert receipt.is_reimbursed_at_cost
+    account = await fees.vault.account(world.admin.address)
+    assert account.spent_today >= account.budget + receipt.credited_wei > account.budget
+
+
+@pytest.mark.parametrize("case", ["a backlog", "a third party's execution", "an empty balance", "0.8.0"])
+async def test_some_deliveries_get_no_overdraft(
+    scene: Scene, case: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    world, fees = scene.world, await AtCost.install(scene.world, RELEASE_0_8_0 if case == "0.8.0" else None)
+    await fund_two_services(scene, fees)
+    arguments = await complete_after_the_budget_is_spent(scene, fees)
+    if case == "a backlog":
+        await world.advance(ONE_PHASE.phases[0].timeout_s + OVERDRAFT_S + 60)
+    elif case == "an empty balance":
+        await fees.withdraw()
+    elif case == "a third party's execution":
+        monkeypatch.setattr(payment, "MARGIN_GAS", 0)  # as for a consumer that no margin pays for
+        await world.send(scene.deliveries.build_call("setStarter", THIRD_PARTY.address, True))
+        price = await fees.vault.quote(scene.workflow, THIRD_PARTY.address, b"", 1)
+        receipt = await world.send(ExecuteWorkflow(scene.workflow, b"", price.amount), THIRD_PARTY)
+        execution = receipt.events[0].event.execution_id
+        await world.send(await world.build_result_submission(execution, FIRST, PRICE))
+        number = await scene.deliveries.get_execution_number(execution)
+        arguments = DeliveryArguments(execution, FIRST, number, PRICE)
+    with pytest.raises(ChainError, match="currently reimburses up to 0"):
+        await replace(scene.deliveries, only_paid=None).prepare_delivery(arguments, THIRD_PARTY.address)

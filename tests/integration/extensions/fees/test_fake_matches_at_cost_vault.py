@@ -169,10 +169,9 @@ def stream_of(receipt: Any) -> StreamId:
     return StreamId(ExecutionId(receipt.events[0].event.execution_id), FIRST, 1)
 
 
-async def a_sponsored_keeper_is_paid_out_with_absences(scene: Scene) -> None:
-    world, pools = scene.world, Pools(scene.vault)
-    workflow = await world.register_workflow(KEEPER)
-    await set_consumer(world.chain, scene.deliveries, world.admin, workflow, SECOND, scene.consumer)
+async def create_schedule(scene: Scene) -> CallContract:
+    """Create a schedule of the keeper, and return its start, which is due."""
+    world = scene.world
     now, limits = (await world.chain.head()).timestamp, SpendingLimits(ETHER, PRICE)
     timing = Schedule("1m", 60, None, overlap=Overlap.WAIT)
     created = await scene.send(
@@ -182,6 +181,15 @@ async def a_sponsored_keeper_is_paid_out_with_absences(scene: Scene) -> None:
     schedule = Address(next(log for log in logs if log.emitter == scene.schedules).topics[1][-20:])
     start = CallContract(schedule, load_contract("TimedSchedule").encode_call("start"))
     await world.advance(90)
+    return start
+
+
+async def a_sponsored_keeper_is_paid_out_with_absences(scene: Scene) -> None:
+    world, pools = scene.world, Pools(scene.vault)
+    workflow = await world.register_workflow(KEEPER)
+    await set_consumer(world.chain, scene.deliveries, world.admin, workflow, SECOND, scene.consumer)
+    start = await create_schedule(scene)
+    schedule = start.to
     await scene.reverts("DepositTooSmall", start, AGGREGATOR)
     await scene.send(scene.call("sponsor", [schedule, scene.deliveries]))
     await scene.reverts("BalanceTooLow", start, AGGREGATOR)
@@ -269,8 +277,67 @@ async def streams_are_recounted_and_refunded(scene: Scene) -> None:
         await scene.read("refundDueAt", ended.execution)
 
 
+async def a_recount_returns_rebated_fees_to_the_rebate(scene: Scene) -> None:
+    world, pools = scene.world, Pools(scene.vault)
+    workflow = await world.register_workflow(WorkflowDefinition("watch", (WATCH,)))
+    await scene.send(scene.call("setBudget", 5 * ETHER, value=5 * ETHER))
+    earning = await scene.start(workflow)
+    await world.advance(7 * INTERVAL_S + 100)
+    await scene.submit(earning, FIRST)
+    view = await world.view(earning.execution, FIRST)
+    members = await world.chain.operator_table(view.operator_set, view.reference_timestamp)
+    table = PoolTable(
+        view.operator_set.avs, view.operator_set.number, view.reference_timestamp, members.curve
+    )
+    await world.advance(7 * DAY)
+    absent = dict.fromkeys(range(len(OPERATORS)), 10_000)
+    await scene.send(pools.build_payout_call(table, members, missed_bps=absent), AGGREGATOR)
+    await world.advance(3 * DAY + 100)
+    await scene.send(pools.build_forfeit_call(scene.report), OTHER)
+    stream = await scene.start(workflow)
+    await world.advance(7 * INTERVAL_S + 100)
+    await scene.submit(stream, FIRST)
+    await scene.send(await scene.recount(stream, {}), OTHER)
+    await scene.read("escrowOf", stream.execution)
+    await world.advance(HOUR + 100)
+    await scene.send(Recounts(scene.vault).build_refund_call(stream.execution), OUTSIDER)
+    assert [entry[0] for entry in scene.transcript[-3:]] == ["RebateReturned", "EscrowReturned", "accountOf"]
+    await scene.read("sharedFunds")
+
+
+async def a_quiet_schedule_starts_and_delivers_from_the_overdraft(scene: Scene) -> None:
+    world, deliveries = scene.world, load_contract("Deliveries")
+    workflow = await world.register_workflow(KEEPER)
+    await set_consumer(world.chain, scene.deliveries, world.admin, workflow, SECOND, scene.consumer)
+    start = await create_schedule(scene)
+    await scene.send(scene.call("sponsor", [start.to, scene.deliveries]))
+    await scene.send(CallContract(scene.deliveries, deliveries.encode_call("setStarter", start.to, True)))
+    await scene.send(scene.call("setBudget", 5 * ETHER, value=5 * ETHER))
+    for _ in range(3):
+        noisy = await scene.start(workflow)
+        await scene.submit(noisy, FIRST)
+        await scene.submit(noisy, SECOND)
+    await scene.send(scene.call("setBudget", 6 * ETHER // 10))
+    await scene.reverts("BudgetSpent", ExecuteWorkflow(workflow, b""))
+    await scene.read("checkStart", scene.payer, workflow, start.to, b"", 2, GWEI)
+    stream = stream_of(await scene.send(start, AGGREGATOR))
+    await scene.submit(stream, FIRST)
+    await scene.submit(stream, SECOND)
+    deliver = deliveries.encode_call("deliver", stream.execution, SECOND, 4, b"done")
+    receipt = await scene.send(DeliverResult(scene.deliveries, deliver, min_gas=600_000), AGGREGATOR)
+    assert receipt.credited_wei
+    await world.advance(90)
+    await scene.reverts("BudgetSpent", start, AGGREGATOR)
+
+
 @pytest.mark.parametrize(
-    "script", [a_sponsored_keeper_is_paid_out_with_absences, streams_are_recounted_and_refunded]
+    "script",
+    [
+        a_sponsored_keeper_is_paid_out_with_absences,
+        streams_are_recounted_and_refunded,
+        a_recount_returns_rebated_fees_to_the_rebate,
+        a_quiet_schedule_starts_and_delivers_from_the_overdraft,
+    ],
 )
 async def test_the_fake_and_the_contract_have_the_same_transcript(
     script: Any, shared_chain: SharedChain

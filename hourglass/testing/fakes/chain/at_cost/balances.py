@@ -110,7 +110,11 @@ class Balances:
         """Pay the sender from the payer's balance, as a sponsored schedule does."""
         if amount > (balance := self.vault.account(payer).balance):
             raise revert_error("BalanceTooLow", amount, balance)
-        if amount > (available := self.vault.available(payer, spender, self.today)):
+        available = self.vault.available(payer, spender, self.today)
+        if self.vault.overdrawer == spender:
+            available = self.vault.account(payer).limit_to_finish(self.today)
+            self.change(overdrawer=None)
+        if amount > available:
             raise revert_error("BudgetSpent", amount, available)
         self._spend_allowance(payer, spender, amount)
         self.give(self.call.sender, amount)
@@ -119,6 +123,8 @@ class Balances:
         """Reimburse a delivery, as far as the payer's allowance goes."""
         cost, sender = self.use_gas(DELIVERY_GAS, self.vault.terms[-1]), self.call.sender
         available = self.vault.available(payer, spender, self.today)
+        if self.is_aggregator and self.vault.allowance(payer, spender).is_sponsored:
+            available = self.available_to_finish(payer)
         if not available or sender == payer:
             return
         amount = min(max(cost - cost // REFUND_QUOTIENT, 1), available)
@@ -129,11 +135,20 @@ class Balances:
         self.change(for_aggregators=self.vault.for_aggregators + kept)
         self.give(sender, amount)
 
+    def available_to_finish(self, payer: Address) -> int:
+        """Return what a balance can pay today for work that has started."""
+        return min(self.vault.account(payer).balance, self.vault.account(payer).limit_to_finish(self.today))
+
+    def count_spending_by(self, payer: Address, spender: Address, amount: int) -> None:
+        """Add to a spender's total of today."""
+        allowance = self.vault.allowance(payer, spender)
+        spent = allowance.spent_on(self.today) + amount
+        self.put("allowances", (payer, spender), replace(allowance, spent=spent, day=self.today))
+
     def _spend_allowance(self, payer: Address, spender: Address, amount: int) -> None:
         self.adjust(payer, balance=-amount, spent=amount)
-        if not (allowance := self.vault.allowance(payer, spender)).is_sponsored:
-            spent = amount + (allowance.spent if allowance.day == self.today else 0)
-            self.put("allowances", (payer, spender), replace(allowance, spent=spent, day=self.today))
+        if not self.vault.allowance(payer, spender).is_sponsored:
+            self.count_spending_by(payer, spender, amount)
         self.log("Spent", payer=payer, spender=spender, recipient=self.call.sender, amount=amount)
 
     def use_gas(self, gas: int, terms: Terms) -> int:
@@ -163,15 +178,14 @@ class Balances:
             self.adjust(escrow.payer, spent=amount)
 
     def take_gas(self, execution: ExecutionId, amount: int) -> int:
-        """Take up to `amount` from the escrow's gas, and then from the payer's balance within its budget."""
+        """Take up to `amount` from the escrow's gas, and then from the payer's balance, with its overdraft."""
         escrow = self.escrow(execution)
         taken = min(amount, escrow.gas)
         self.change_escrow(execution, gas=escrow.gas - taken)
         self.count_spending(execution, taken)
         if not escrow.is_from_balance or taken == amount:
             return taken
-        account = self.vault.account(escrow.payer)
-        more = min(amount - taken, account.balance, account.budget_left(self.today))
+        more = min(amount - taken, self.available_to_finish(escrow.payer))
         self.adjust(escrow.payer, balance=-more, spent=more)
         return taken + more
 
@@ -207,7 +221,7 @@ class Balances:
         """Return the rest of an escrow to its payer."""
         escrow = self.escrow(execution)
         amount = escrow.fees + escrow.gas
-        self.change_escrow(execution, fees=0, gas=0)
+        self.change_escrow(execution, fees=0, gas=0, refundable_fees=escrow.refundable_fees - escrow.fees)
         self.log("EscrowReturned", executionId=execution, payer=escrow.payer, amount=amount)
         if escrow.is_from_balance:
             self.adjust(escrow.payer, balance=amount)

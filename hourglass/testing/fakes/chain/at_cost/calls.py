@@ -6,7 +6,7 @@ from typing import Any
 
 from hourglass.chain.calls import CallContract, CheckPhaseTimeout
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.chain.fees.terms import MARGIN_GAS, Terms
+from hourglass.chain.fees.terms import MARGIN_GAS, MAX_BUDGETS_PER_DAY, Terms
 from hourglass.testing.fakes.chain.at_cost.balances import Balances
 from hourglass.testing.fakes.chain.at_cost.executions import Executions
 from hourglass.testing.fakes.chain.at_cost.payouts import AbsenceReport, Page, Payouts
@@ -15,6 +15,7 @@ from hourglass.testing.fakes.chain.at_cost.state import (
     AT_COST_VAULT,
     CONTRACT,
     Absence,
+    Allowance,
     Payout,
     Pool,
     Report,
@@ -93,7 +94,8 @@ def _perform_payer_call(books: Balances, function: str, arguments: tuple[Any, ..
                 )
                 books.log("Sponsored", account=sender, spender=spender)
         case "allow", (spender, per_day):
-            allowance = replace(vault.allowance(sender, spender), per_day=per_day, is_sponsored=False)
+            before = vault.allowance(sender, spender)
+            allowance = Allowance(per_day, 0 if before.is_sponsored else before.spent, before.day)
             books.put("allowances", (sender, spender), allowance)
             books.log("SpenderAllowed", account=sender, spender=spender, perDay=per_day)
         case "withdraw", (token,):
@@ -125,6 +127,8 @@ def _read(books: Executions, function: str, arguments: tuple[Any, ...]) -> tuple
     match function, arguments:
         case "MARGIN_GAS", ():
             return (MARGIN_GAS,)
+        case "MAX_BUDGETS_PER_DAY", ():
+            return (MAX_BUDGETS_PER_DAY,)
         case "machine", ():
             return (books.call.home.state_machine,)
         case "terms", ():
@@ -138,9 +142,11 @@ def _read(books: Executions, function: str, arguments: tuple[Any, ...]) -> tuple
             if workflow not in workflows:
                 return ZERO_ADDRESS, (terms.phase_fee + terms.gas_deposit) * phases
             return ZERO_ADDRESS, terms.quote(workflows[workflow].definition)
-        case "checkStart", (payer, workflow, _, _, _, base_fee):
+        case "checkStart", (payer, workflow, initiator, _, _, base_fee):
             definition = workflows[workflow].definition
-            return (books.check_start(payer, definition, base_fee)[0] + terms.most_fees(definition),)
+            return (
+                books.check_start(payer, initiator, definition, base_fee).gas + terms.most_fees(definition),
+            )
         case "chargeOf", (stream,):
             return (Recounts(books.call).charge_of(Stream(*stream)),)
         case "coverOf" | "escrowOf" | "refundDueAt", (execution,):
@@ -186,7 +192,7 @@ def _read_escrow(books: Balances, function: str, execution_id: ExecutionId) -> t
         return (0, 0) if function == "coverOf" else ((ZERO_ADDRESS, ZERO_ADDRESS, 0, 0, 0, 0),)
     terms, account = books.terms_of(execution_id), books.vault.account(escrow.payer)
     if function == "coverOf":
-        more = min(account.balance, max(account.budget_left(books.today) - escrow.gas, 0))
+        more = min(account.balance, max(account.limit_to_finish(books.today) - escrow.gas, 0))
         return escrow.gas + (more if escrow.is_from_balance else 0), terms.max_gas_price_wei
     execution, workflow = books.call.execution_and_workflow(execution_id, PhaseIndex(0))
     phases = map(PhaseIndex, range(len(workflow.definition.phases)))

@@ -1,11 +1,12 @@
 """The state machine's calls of the fake vault: locking a start's funds, paying for results, and closing. No I/O."""
 
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from hourglass.certificate.certificates import Certificate
 from hourglass.certificate.certification import AnyCertificate, signers_of
 from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
-from hourglass.chain.fees.terms import MARGIN_GAS
+from hourglass.chain.fees.terms import MARGIN_GAS, overdraft_left
 from hourglass.testing.fakes.chain.at_cost.balances import Balances, due_ticks
 from hourglass.testing.fakes.chain.at_cost.state import (
     DAY_S,
@@ -27,6 +28,15 @@ from hourglass.workflow.streams.series import interval_of
 LOCKED_RESULT_GAS, LOCKED_START_GAS = 1_000_000, 750_000
 LOWEST_TIP, HIGHEST_TIP = GWEI // 10, 2 * GWEI
 ACTIVITY_STEP_DAYS = 7
+
+
+class Admission(NamedTuple):
+    """The contract's `Admission`, in wei."""
+
+    gas: int
+    running: int
+    estimate: int
+    may_overdraw: bool
 
 
 @dataclass(slots=True)
@@ -55,7 +65,12 @@ class Executions(Balances):
             return
         fees = terms.most_fees(definition)
         if is_from_balance := not value_wei and (payer != initiator or self.vault.account(payer).budget > 0):
-            gas, running = self.check_start(payer, definition, self.call.base_fee_wei)
+            gas, running, estimate, may_overdraw = self.check_start(
+                payer, initiator, definition, self.call.base_fee_wei
+            )
+            if payer != initiator:
+                self.count_spending_by(payer, initiator, estimate)
+            self.change(overdrawer=initiator if may_overdraw else None)
             self.adjust(payer, balance=-fees - gas, running=running)
         elif value_wei < terms.quote(definition):
             raise revert_error("FeeNotPaid", terms.quote(definition), value_wei)
@@ -64,26 +79,38 @@ class Executions(Balances):
         streams = sum(phase.is_stream for phase in definition.phases)
         is_renewal = initiator in state.renewal_accounts and self.call.origin in state.aggregators
         terms_id = len(self.vault.terms) - 1
-        escrow = Escrow(payer, is_from_balance, terms_id, fees, gas, running, streams, is_renewal)
+        escrow = Escrow(payer, is_from_balance, terms_id, fees, gas, running, streams, fees, is_renewal)
         self.put("escrows", execution, escrow)
         self.log("Locked", executionId=execution, payer=payer, amount=fees + gas)
 
-    def check_start(self, payer: Address, definition: WorkflowDefinition, base_fee: int) -> tuple[int, int]:
-        """Return the gas that a start would lock, and its cost for a day. Raises RevertedError as the start would."""
+    def check_start(
+        self, payer: Address, initiator: Address, definition: WorkflowDefinition, base_fee: int
+    ) -> Admission:
+        """Return what a start would lock and count. Raises RevertedError as the start would."""
         terms, account = self.vault.terms[-1], self.vault.account(payer)
         units = len(definition.phases) * LOCKED_RESULT_GAS
         price = min(2 * base_fee + LOWEST_TIP, terms.max_gas_price_wei)
         gas = units * price
         if (needed := terms.most_fees(definition) + gas + LOCKED_START_GAS * price) > account.balance:
             raise revert_error("BalanceTooLow", needed, account.balance)
-        needed = (units + LOCKED_START_GAS) * min(price, base_fee + min(base_fee, HIGHEST_TIP) + LOWEST_TIP)
+        price = min(price, base_fee + min(base_fee, HIGHEST_TIP) + LOWEST_TIP)
+        needed, day_fees = (units + LOCKED_START_GAS) * price, self._fees_of_a_day(definition)
+        running, estimate = -(-(day_fees + gas) // RUNNING_UNIT) * RUNNING_UNIT, needed + day_fees
+        overdraft = overdraft_left(account.budget, account.spent_on(self.today), account.running)
+        fits = estimate <= account.budget and running + LOCKED_START_GAS * price <= overdraft
+        if fits and self._is_quiet(payer, initiator):
+            return Admission(gas, running, estimate, True)
         if needed > account.budget_left(self.today):
             raise revert_error("BudgetSpent", needed, account.budget_left(self.today))
-        day_fees = self._fees_of_a_day(definition)
-        running = -(-(day_fees + gas) // RUNNING_UNIT) * RUNNING_UNIT
         if (needed := account.running + running if account.running else day_fees) > account.budget:
             raise revert_error("TooManyRunning", account.budget, needed)
-        return gas, running
+        return Admission(gas, running, estimate, False)
+
+    def _is_quiet(self, payer: Address, initiator: Address) -> bool:
+        vault, allowance = self.vault, self.vault.allowance(payer, initiator)
+        sponsored = sum(each.is_sponsored for (owner, _), each in vault.allowances.items() if owner == payer)
+        share = vault.account(payer).budget // max(sponsored, 2)
+        return payer != initiator and allowance.is_sponsored and allowance.spent_on(self.today) < share
 
     def _fees_of_a_day(self, definition: WorkflowDefinition) -> int:
         terms = self.vault.terms[-1]

@@ -92,6 +92,10 @@ class Recounts(Balances):
         cost = self.use_gas(REFUND_GAS, self.terms_of(execution))
         if self.is_aggregator:
             self._pay_from_refund(execution, self.call.sender, cost)
+        if (rebate := self.escrow(execution).fees - escrow.refundable_fees) > 0:
+            self.change_escrow(execution, fees=escrow.refundable_fees)
+            self.change(rebate=self.vault.rebate + rebate)
+            self.log("RebateReturned", executionId=execution, amount=rebate)
         self.return_escrow(execution)
 
     def charge_of(self, stream: Stream) -> Charge:
@@ -175,11 +179,12 @@ class Recounts(Balances):
         pool, wanted = _take_from(self.vault.pools[table], wanted)
         self.put("pools", table, pool)
         moved -= sum(wanted)
-        self.change_escrow(execution, fees=self.escrow(execution).fees + moved)
-        self.count_spending(execution, -min(moved, (charge.ticks - charge.earlier_ticks) * charge.tick_price))
+        escrow = self.escrow(execution)
+        paid = min(escrow.refundable_fees - escrow.fees, charge.ticks * charge.tick_price)
+        self.change_escrow(execution, fees=escrow.fees + moved)
+        self.count_spending(execution, -min(moved, max(paid - charge.earlier_ticks * charge.tick_price, 0)))
         self._log_recount(stream, counted, -moved)
         self.hold(execution)
-        escrow = self.escrow(execution)
         if not escrow.owed or escrow.recounter == self.call.sender:
             owed = escrow.owed + min(moved, cost) // GWEI * GWEI
             self.change_escrow(execution, recounter=self.call.sender, owed=owed)

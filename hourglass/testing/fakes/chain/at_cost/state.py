@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from hourglass.chain.fees.terms import Terms
+from hourglass.chain.fees.terms import Terms, overdraft_left
 from hourglass.common.keccak import keccak
 from hourglass.workflow.encoding import abi
 from hourglass.workflow.identifiers import ADDRESS_BYTES, ZERO_ADDRESS, Address, ExecutionId, PhaseIndex
@@ -44,6 +44,10 @@ class Account:
         """Return the rest of this day's budget."""
         return max(self.budget - self.spent_on(day), 0)
 
+    def limit_to_finish(self, day: int) -> int:
+        """Return the rest of this day's budget and overdraft."""
+        return self.budget_left(day) + overdraft_left(self.budget, self.spent_on(day), self.running)
+
 
 @dataclass(frozen=True, slots=True)
 class Allowance:
@@ -53,6 +57,10 @@ class Allowance:
     spent: int = 0
     day: int = 0
     is_sponsored: bool = False
+
+    def spent_on(self, day: int) -> int:
+        """Return what the spender took on this day, or the estimated cost of its starts if it is sponsored."""
+        return self.spent if self.day == day else 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,6 +75,8 @@ class Escrow:
     running: int
     streams: int
     """The number of streams whose first attempt has no result."""
+    refundable_fees: int
+    """The fees that were locked, less those that have returned."""
     is_renewal: bool = False
     is_ended: bool = False
     is_held: bool = False
@@ -186,6 +196,8 @@ class VaultState:
     """The ether that the vault has transferred to each account. The fake chain keeps no balances."""
     next_payer: Address | None = None
     """The sponsor of the next start. Set only within a transaction."""
+    overdrawer: Address | None = None
+    """The spender whose next payment may use the overdraft. Set only within a transaction."""
     timing_out: ExecutionId | None = None
     """The execution whose escrow must still pay for the running call. Set only within a transaction."""
 
@@ -208,5 +220,5 @@ class VaultState:
         if allowance.is_sponsored or account.budget:
             limits.append(account.budget_left(day))
         if not allowance.is_sponsored:
-            limits.append(max(allowance.per_day - (allowance.spent if allowance.day == day else 0), 0))
+            limits.append(max(allowance.per_day - allowance.spent_on(day), 0))
         return min(limits)
