@@ -216,7 +216,7 @@ async def encode_result(phase: Phase[Any], context: Context, value: Any, stop: b
     if not PLANS[phase.phase_type].observes or phase.value_type is ACTION:
         _reraise_failed_chain_read(context)
     if context.reader is not None and (omitted := context.reader._omitted):
-        DROPPED_KEYS.set(f"Omitted {len(omitted)} of the calls: {'; '.join(omitted[:MAX_REPORTED_KEYS])}")
+        DROPPED_KEYS.set(f"Omitted {len(omitted)} of the calls: {'; '.join(omitted[:MAX_REPORTED_KEYS])}.")
     value = await complete_value(phase, context, value)
     if phase.value_type is KEYED:
         encoded = _encode_keyed(value, phase.decimals)

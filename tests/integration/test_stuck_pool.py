@@ -106,7 +106,7 @@ async def test_two_pools_are_harvested_while_the_third_is_paused(service: Servic
     await keeper.set_pools(paused="B")
     assert await keeper.act() == [1, 0, 1]
     assert keeper.notes == [
-        f"Omitted 1 of the calls: harvest() on {POOLS['B']}: the call reverted with Paused()"
+        f"Omitted 1 of the calls: harvest() on {POOLS['B']}: the call reverted with Paused()."
     ]
 
 

@@ -21,7 +21,7 @@ from hourglass.workflow.identifiers import Address
 
 FORWARDER = Address(b"\x06" * 20)
 POOLS = [contract(Address(bytes([0x70 + n]) * 20), "function harvest(); error Paused();") for n in range(3)]
-NOTE = f"Omitted 1 of the calls: harvest() on {POOLS[1]}: the call reverted with Paused()"
+NOTE = f"Omitted 1 of the calls: harvest() on {POOLS[1]}: the call reverted with Paused()."
 
 
 def paused() -> None:
