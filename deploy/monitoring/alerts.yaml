@@ -280,12 +280,12 @@ groups:
 
       - alert: HourglassGasDepositLow
         expr: >-
-          hourglass_aggregator_gas_deposit_limit_ratio < 1
+          hourglass_aggregator_gas_deposit_dry_timestamp_seconds - time() < 259200 or hourglass_aggregator_gas_deposit_limit_ratio < 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The gas deposit of {{ $labels.creator }} on chain {{ $labels.chain }} holds less than its daily limit."
-          description: "One expensive day could empty it and stop the feeds. The creator can add ether with `hourglass gas deposit`."
+          summary: "The gas deposit of {{ $labels.creator }} on chain {{ $labels.chain }} is low."
+          description: "It runs out within three days, or one day at its daily limit would empty it. The creator can add ether with `hourglass gas deposit`."
 
       - alert: HourglassFeedReserveLow
         expr: >-

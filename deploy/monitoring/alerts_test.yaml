@@ -363,8 +363,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, chain: "8453", creator: "0xc0"}
             exp_annotations:
-              summary: "The gas deposit of 0xc0 on chain 8453 holds less than its daily limit."
-              description: "One expensive day could empty it and stop the feeds. The creator can add ether with `hourglass gas deposit`."
+              summary: "The gas deposit of 0xc0 on chain 8453 is low."
+              description: "It runs out within three days, or one day at its daily limit would empty it. The creator can add ether with `hourglass gas deposit`."
       - {eval_time: 25m, alertname: HourglassGasDepositLow, exp_alerts: []}
 
   - name: an event is given up

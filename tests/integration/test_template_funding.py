@@ -21,8 +21,9 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.workflow.funding_forecast import review_funding
 from hourglass.devtools.bench.template_service import Execution, Step, TemplateService
 from hourglass.errors import RevertedError
+from hourglass.extensions.costs.loads import Service
 from hourglass.extensions.schedules.contracts.status import is_deposit_low
-from hourglass.operations.review.forecast import Forecast, Service
+from hourglass.operations.review.forecast import Forecast
 from hourglass.operations.review.funding_review import forecast_on_network
 from hourglass.workflow.schedules.terms import DAY_S
 

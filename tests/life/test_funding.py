@@ -6,9 +6,9 @@ import pytest
 
 from aggregator.extensions.fees.payouts import PayoutWork
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
-from hourglass.operations.review.action_costs import BUSY_GAP_S
-from hourglass.operations.review.forecast import Service, forecast
-from hourglass.operations.review.monthly_costs import Tariff
+from hourglass.extensions.costs.executions import Tariff
+from hourglass.extensions.costs.loads import BUSY_GAP_S, Service
+from hourglass.operations.review.forecast import forecast
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.chain import PRIORITY_FEE_WEI
 from life import oracle

@@ -58,6 +58,7 @@ MAY_BE_EMPTY = (
     "hourglass_aggregator_feeds_unpaid",
     "hourglass_aggregator_feed_reserves_low",
     "hourglass_aggregator_feed_halts_unaffordable",
+    "hourglass_aggregator_gas_deposit_dry_timestamp_seconds",
     "hourglass_aggregator_gas_deposit_limit_ratio",
     "hourglass_aggregator_stream_problems",
     "hourglass_aggregator_operator_absent_streams",

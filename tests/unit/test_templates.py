@@ -13,11 +13,12 @@ from earlier_templates import write_earlier_project, write_guarded_upkeep_projec
 from support.guides.pages import blocks, uncomment_funding
 
 from hourglass.certificate.digests import definition_hash
-from hourglass.chain.fees.measured_gas import SPONSORED_START
 from hourglass.chain.transactions.storage_costs import AMSTERDAM, STANDARD_PRICES, StoragePrices
 from hourglass.cli.workflow.funding_forecast import review_funding
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
+from hourglass.extensions.costs.executions import ASSUMED_TARIFF
+from hourglass.extensions.costs.loads import Service
 from hourglass.operations.feeds.bounds import BoundOptions
 from hourglass.operations.feeds.stream_feeds import DEFAULT_MAX_AGE_S
 from hourglass.operations.feeds.unguarded import is_unguarded_consumer
@@ -28,8 +29,7 @@ from hourglass.operations.project.policies import policy_code, with_project_refe
 from hourglass.operations.project.resolved import ResolvedProject
 from hourglass.operations.project.settings import load_project
 from hourglass.operations.project.templates import NAME_PLACEHOLDER, TEMPLATES, templates, write_project
-from hourglass.operations.review.forecast import ASSUMED_BASE_FEE_WEI, Service, forecast
-from hourglass.operations.review.monthly_costs import ASSUMED_TARIFF
+from hourglass.operations.review.forecast import ASSUMED_BASE_FEE_WEI, forecast
 from hourglass.project.contract_addresses import LOCAL_CHAIN, placeholder_address
 from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.identifiers import Address
@@ -277,9 +277,8 @@ def test_the_default_limit_for_events_allows_a_busy_day_and_leaves_most_of_the_f
     found = forecast(services, tariff, ASSUMED_BASE_FEE_WEI)
     actions = found.actions_per_day(funding.per_day)
     assert actions == found.events_per_day > 100
-    # An action includes a start without a payload.
-    rest_wei = found.action - SPONSORED_START.gas_at_prices(storage) * ASSUMED_BASE_FEE_WEI
-    assert actions * (found.event_start + rest_wei) < min(funding.deposit, funding.per_day) / 2
+    assert found.action > found.event_start
+    assert actions * found.action < min(funding.deposit, funding.per_day) / 2
 
 
 def test_the_forecast_says_how_long_a_feeds_gas_deposit_lasts(tmp_path: Path) -> None:

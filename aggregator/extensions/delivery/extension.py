@@ -17,6 +17,7 @@ from aggregator.extensions.delivery.audit.witness import Witness
 from aggregator.extensions.delivery.console_notes import describe_deliveries, describe_feeds
 from aggregator.extensions.delivery.jobs.decisions import Decisions
 from aggregator.extensions.delivery.jobs.deliveries import DeliveryWork
+from aggregator.extensions.delivery.jobs.deposit_forecasts import DepositForecasts
 from aggregator.extensions.delivery.jobs.disarmed_streams import DisarmedStreamWork
 from aggregator.extensions.delivery.jobs.halt_funds import HaltFunds
 from aggregator.extensions.delivery.jobs.report_signatures import ReportSignatures
@@ -85,6 +86,7 @@ class DeliveryExtension(Extension):
         self._feeds: list[StreamFeedWork] = []
         self._checks: list[DisarmedStreamWork] = []
         chains = core.chain, *(destination.sender.chain for destination in other_chains)
+        self._deposit_forecasts = DepositForecasts()
         self._audits = _build_audit_jobs(core, chains, self._feeds)
         if self._local is None:
             return
@@ -130,7 +132,7 @@ class DeliveryExtension(Extension):
         """Return the metrics of deliveries and feeds."""
         yield from delivery_metric_families(self._local)
         yield from remote_delivery_metric_families(self._remote)
-        yield from feed_metric_families(self._feeds)
+        yield from feed_metric_families(self._feeds, self._deposit_forecasts)
         yield from audit_metric_families(self._audits)
 
     def routes(self) -> Sequence[web.RouteDef]:

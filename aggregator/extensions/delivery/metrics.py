@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from prometheus_client.metrics_core import Metric as Family
 
 from aggregator.extensions.delivery.jobs.deliveries import DeliveryWork
+from aggregator.extensions.delivery.jobs.deposit_forecasts import DepositForecasts
 from aggregator.extensions.delivery.jobs.reports import ReportWork
 from aggregator.extensions.delivery.jobs.stream_feeds import StreamFeedWork
 from aggregator.extensions.delivery.jobs.tracked_feed import STATES
@@ -78,6 +79,13 @@ GAS_DEPOSIT_DAYS = define_metric(
     "chain",
     "creator",
 )
+GAS_DEPOSIT_END = define_metric(
+    "gas_deposit_dry_timestamp_seconds",
+    GAUGE,
+    "Estimated time at which a gas deposit that pays for a running feed has only its reserves left.",
+    "chain",
+    "creator",
+)
 METRICS = (
     DELIVERIES,
     GIVEN_UP,
@@ -90,6 +98,7 @@ METRICS = (
     LOW_RESERVES,
     UNAFFORDABLE_HALTS,
     GAS_DEPOSIT_DAYS,
+    GAS_DEPOSIT_END,
 )
 MAX_CREATOR_LABELS = 100
 
@@ -125,20 +134,23 @@ def remote_delivery_metric_families(works: Sequence[ReportWork]) -> Iterator[Fam
     yield REMOTE_WAIT.with_samples({(str(work.chain_id),): work.longest_wait_s for work in works})
 
 
-def feed_metric_families(works: Sequence[StreamFeedWork]) -> Iterator[Family]:
+def feed_metric_families(
+    works: Sequence[StreamFeedWork], forecasts: DepositForecasts | None = None
+) -> Iterator[Family]:
     """Yield the stream feed metrics of all chains."""
     counted = {str(work.chain.chain_id): work.count_by_state() for work in works}
     yield FEEDS.with_samples(
         {(chain, state): found[state] for chain, found in counted.items() for state in STATES}
     )
-    yield from _gas_deposit_families(works)
+    yield from _gas_deposit_families(works, forecasts or DepositForecasts())
 
 
-def _gas_deposit_families(works: Sequence[StreamFeedWork]) -> Iterator[Family]:
+def _gas_deposit_families(works: Sequence[StreamFeedWork], forecasts: DepositForecasts) -> Iterator[Family]:
     unpaid: Counter[tuple[str, ...]] = Counter()
     low: Counter[tuple[str, ...]] = Counter()
     unaffordable: Counter[tuple[str, ...]] = Counter()
     days: dict[tuple[str, ...], float] = {}
+    ends: dict[tuple[str, ...], float] = {}
     creators = set[str]()
     for work in works:
         for tracked in work.running_feeds():
@@ -154,7 +166,10 @@ def _gas_deposit_families(works: Sequence[StreamFeedWork]) -> Iterator[Family]:
             if account.per_day:
                 unreserved = max(0, account.balance - tracked.offer.reserve.all_reserves)
                 days[labels] = min(unreserved / account.per_day, days.get(labels, float("inf")))
+            if until := forecasts.update(work, tracked):
+                ends[labels] = min(until, ends.get(labels, until))
     yield UNPAID_FEEDS.with_samples(unpaid)
     yield LOW_RESERVES.with_samples(low)
     yield UNAFFORDABLE_HALTS.with_samples(unaffordable)
     yield GAS_DEPOSIT_DAYS.with_samples(days)
+    yield GAS_DEPOSIT_END.with_samples(ends)

@@ -23,6 +23,8 @@ from hourglass.cli.workflow.feed_review import review_feed_kinds
 from hourglass.cli.workflow.funding_forecast import review_funding
 from hourglass.cli.workflow.serving_operators import check_serving_operators
 from hourglass.errors import ConfigError, DefinitionError
+from hourglass.extensions.costs.executions import ASSUMED_TARIFF, Cost, MonthlyCosts, Tariff, estimate_month
+from hourglass.extensions.costs.loads import Service
 from hourglass.extensions.delivery.contracts.consumers import deliveries_client_or_none
 from hourglass.extensions.delivery.contracts.receivers import UNPROTECTED_CONSUMER_WARNING
 from hourglass.extensions.delivery.contracts.remote_consumers import reports_client_or_none
@@ -34,17 +36,9 @@ from hourglass.operations.project.settings import find_project, load_project
 from hourglass.operations.project.tiny_stakes import review_stakes
 from hourglass.operations.releases.local_source import definition_on_network
 from hourglass.operations.review.deployed_forwarders import review_deployed_forwarders
-from hourglass.operations.review.forecast import ASSUMED_BASE_FEE_WEI, Service, forecast
+from hourglass.operations.review.forecast import ASSUMED_BASE_FEE_WEI, forecast
 from hourglass.operations.review.funding_review import FundingReview
-from hourglass.operations.review.monthly_costs import (
-    ASSUMED_TARIFF,
-    Cost,
-    MonthlyCosts,
-    Tariff,
-    estimate_month,
-    format_gas,
-    warn_about_idle_runs,
-)
+from hourglass.operations.review.idle_runs import format_gas, warn_about_idle_runs
 from hourglass.operations.review.network_checks import Costs, PlannedRegistration, RegistrationReview
 from hourglass.operations.review.offline import offline_findings
 from hourglass.operations.schedules.creating import WorkflowStartRules

@@ -21,7 +21,7 @@ from hourglass.devtools.bench.template_service import (
     TemplateService,
     open_template_service,
 )
-from hourglass.operations.review.monthly_costs import MONTH_DAYS, MONTH_S
+from hourglass.extensions.costs.executions import MONTH_DAYS, MONTH_S
 from hourglass.testing.story import LocalChain
 from hourglass.workflow.authoring.action_streams import OVERLAP_S
 from hourglass.workflow.identifiers import Address

@@ -4,14 +4,18 @@ from collections.abc import AsyncIterator, Sequence
 
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.gas_deposits import GasDeposits
+from hourglass.chain.port import ChainLog
+from hourglass.extensions.costs.gas_deposits import forecast_gas_deposit
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.schedules.contracts.renewals import RenewalAccount
 from hourglass.extensions.services.facts import Run
 from hourglass.extensions.services.health import ServiceFunds
+from hourglass.extensions.services.recent_logs import MAX_LOGS
 from hourglass.extensions.services.runs import MACHINE
 from hourglass.extensions.services.sources import Window, fields_of
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
-from hourglass.workflow.schedules.terms import DAY_S, MAX_FORECAST_DAYS
+from hourglass.workflow.schedules.runway import Runway, SpendingRate, measure_spending
+from hourglass.workflow.schedules.terms import DAY_S, RecentSpending
 
 VAULT = "AtCostVault"
 """Every kind of vault has this ABI's `creditOf` and `escrowOf`."""
@@ -39,10 +43,9 @@ async def read_vault_funds(
     for vault in (vault for vault in vaults if vault not in (None, ZERO_ADDRESS)):
         wei = await window.view(VAULT, vault, "creditOf", ZERO_ADDRESS, creator) or 0
         if vault == current and (wei or sponsored):
-            until = min(
-                (each.lasts_until for each in sponsored if each.lasts_until is not None), default=None
-            )
-            yield ServiceFunds(chain_id, "balance", vault, wei, True, until)
+            until = min((each.lasts_until for each in sponsored if each.lasts_until), default=None)
+            is_too_early = any(each.is_too_early for each in sponsored)
+            yield ServiceFunds(chain_id, "balance", vault, wei, True, until, is_too_early)
         elif wei:
             yield ServiceFunds(chain_id, "earlier vault", vault, wei, True)
         escrows = [await window.view(VAULT, vault, "escrowOf", run.state.execution_id) for run in runs]
@@ -55,8 +58,10 @@ async def read_vault_funds(
             yield ServiceFunds(chain_id, "locked", vault, locked)
     for each in schedules:
         if (wei := each.balance_wei + each.credit_wei) or (each.is_active and each.sponsor is None):
-            until = each.lasts_until if each.is_active and each.sponsor is None else None
-            yield ServiceFunds(chain_id, "schedule deposit", each.schedule, wei, lasts_until=until)
+            runway = (
+                (each.lasts_until, each.is_too_early) if each.is_active and each.sponsor is None else Runway()
+            )
+            yield ServiceFunds(chain_id, "schedule deposit", each.schedule, wei, False, *runway)
     if renewal is not None and renewal.balance_wei:
         yield ServiceFunds(chain_id, "renewal deposit", renewal.address, renewal.balance_wei, True)
 
@@ -67,13 +72,23 @@ async def read_gas_funds(window: Window, creator: Address, feeds: Sequence[Addre
     if not ((account := await deposits.account(creator)).balance or account.has_terms):
         return None
     reserves = [(await deposits.reserve(creator, feed)).all_reserves for feed in feeds[:1]]
-    spare_wei = max(0, account.balance - sum(reserves))
-    # `available` is the rest of the daily limit, unless the balance is less.
-    daily_wei = account.per_day - account.available if account.available < spare_wei else 0
-    if payments := await window.logs("GasDeposits", deposits.address, "Reimbursed", creator):
-        span_s = max(DAY_S, now - await window.time_of(payments[0].block))
-        daily_wei = max(
-            daily_wei, sum(fields_of("GasDeposits", log)["amount"] for log in payments) * DAY_S // span_s
-        )
-    until = now + spare_wei * DAY_S // daily_wei if spare_wei < daily_wei * MAX_FORECAST_DAYS else None
-    return ServiceFunds(window.chain.chain_id, "gas deposit", deposits.address, account.balance, True, until)
+    payments = await window.logs("GasDeposits", deposits.address, "Reimbursed", creator)
+    rate = await _measure_payments(window, payments) if payments else SpendingRate()
+    runway = forecast_gas_deposit(account, sum(reserves), rate, now)
+    return ServiceFunds(
+        window.chain.chain_id, "gas deposit", deposits.address, account.balance, True, *runway
+    )
+
+
+async def _measure_payments(window: Window, payments: Sequence[ChainLog]) -> SpendingRate:
+    """Return the rate of a gas deposit's latest days, or of the whole window if that is higher."""
+    amounts, now = [fields_of("GasDeposits", log)["amount"] for log in payments], window.head.timestamp
+    spent, span_s = RecentSpending(), now - await window.time_of(payments[0].block)
+    if span_s < DAY_S and len(payments) >= MAX_LOGS:
+        return SpendingRate(sum(amounts) * DAY_S / max(span_s, 1))  # Earlier payments were not read.
+    days = await window.cache.days_of([log.block for log in payments], window.head)
+    for day, amount in zip(days, amounts, strict=True):
+        spent = spent.with_day(day, spent.spent_on_day(day * DAY_S) + amount)
+    latest = measure_spending(spent, now, sum(amounts) / len(amounts))
+    average_wei = sum(amounts) * DAY_S / max(DAY_S, span_s)
+    return SpendingRate(max(latest.daily_wei, average_wei), latest.is_too_early or span_s < DAY_S)

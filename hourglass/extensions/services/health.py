@@ -68,6 +68,8 @@ class ServiceFunds:
     """True if the author's other services can spend it too."""
     lasts_until: int | None = None
     """The estimated time at which it runs out, or None if its spending gives no estimate."""
+    is_too_early: bool = False
+    """True if there is no estimate because the spending began or surged too recently."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from hourglass.extensions.schedules.contracts.status import format_ether, format_time
 from hourglass.extensions.services.health import ServiceFunds, ServiceHealth, ServiceProblem, ServiceState
 from hourglass.records.result_text import truncate
+from hourglass.workflow.schedules.runway import is_running_out
 from hourglass.workflow.schedules.terms import DAY_S
 
 IMMINENT_S = 600
@@ -59,17 +60,22 @@ def describe_money(health: ServiceHealth) -> list[str]:
         return parts
     until = min((funds.lasts_until for funds in health.funds if funds.lasts_until is not None), default=None)
     total = format_ether(sum(funds.wei for funds in health.funds))
-    return [f"{total} in all{_describe_duration(until, health.as_of)}", *parts]
+    is_too_early = any(funds.is_too_early for funds in health.funds) and not is_running_out(
+        until, health.as_of
+    )
+    return [f"{total} in all{_describe_duration(until, health.as_of, is_too_early)}", *parts]
 
 
 def _describe_funds(funds: ServiceFunds, now: int) -> str:
     place = "locked for executions" if funds.kind == "locked" else f"in the {funds.kind}"
     shared = " (shared by the account's services)" if funds.is_shared else ""
-    duration = _describe_duration(funds.lasts_until, now)
+    duration = _describe_duration(funds.lasts_until, now, funds.is_too_early)
     return f"{format_ether(funds.wei)} {place} on chain {funds.chain_id}{shared}{duration}"
 
 
-def _describe_duration(until: int | None, now: int) -> str:
+def _describe_duration(until: int | None, now: int, is_too_early: bool) -> str:
+    if is_too_early:
+        return ", with too little history for a forecast"
     if until is None:
         return ""
     return (

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 from hourglass.chain.fees.at_cost import AtCostVault
+from hourglass.extensions.costs.loads import Service
 from hourglass.localnet.project.feeds import apply_locally
 from hourglass.operations.declared.feed import DeclaredFeed, with_feeds
 from hourglass.operations.declared.gas import find_covered, plan_gas
@@ -11,7 +12,6 @@ from hourglass.operations.declared.split import Needs, destination_budget, split
 from hourglass.operations.feeds.site import DeploymentSite, open_site
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.settings import ProjectConfig
-from hourglass.operations.review.forecast import Service
 from hourglass.operations.review.funding_review import forecast_on_network
 from hourglass.workflow.authoring.workflow import Workflow
 

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from enum import Enum
 
 from hourglass.monitoring.alerts.expressions import Expression, Ignoring, Increase, MetricSeries, Now
+from hourglass.workflow.schedules.runway import ALERT_MARGIN_S
 
 
 class AlertSeverity(Enum):
@@ -371,11 +372,13 @@ RULES = (
     ),
     Rule(
         "HourglassGasDepositLow",
-        MetricSeries("hourglass_aggregator_gas_deposit_limit_ratio") < 1,
+        (MetricSeries("hourglass_aggregator_gas_deposit_dry_timestamp_seconds") - Now() < ALERT_MARGIN_S)
+        | (MetricSeries("hourglass_aggregator_gas_deposit_limit_ratio") < 1),
         5 * MINUTE_S,
         AlertSeverity.WARNING,
-        "The gas deposit of {{ $labels.creator }} on chain {{ $labels.chain }} holds less than its daily limit.",
-        "One expensive day could empty it and stop the feeds. The creator can add ether with `hourglass gas deposit`.",
+        "The gas deposit of {{ $labels.creator }} on chain {{ $labels.chain }} is low.",
+        "It runs out within three days, or one day at its daily limit would empty it. The creator can add ether with "
+        "`hourglass gas deposit`.",
     ),
     Rule(
         "HourglassFeedReserveLow",
@@ -452,7 +455,7 @@ RULES = (
     ),
     Rule(
         "HourglassScheduleRunsDry",
-        MetricSeries("hourglass_aggregator_schedule_dry_timestamp_seconds") - Now() < 3 * DAY_S,
+        MetricSeries("hourglass_aggregator_schedule_dry_timestamp_seconds") - Now() < ALERT_MARGIN_S,
         5 * MINUTE_S,
         AlertSeverity.WARNING,
         "The deposit of schedule {{ $labels.schedule }} runs out in {{ $value | humanizeDuration }}.",

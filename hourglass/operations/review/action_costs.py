@@ -11,15 +11,12 @@ from typing import Self
 from hourglass.chain.fees.gas_reserves import COST_MARGIN_PERCENT
 from hourglass.chain.transactions.measured_gas import NON_SIGNER
 from hourglass.chain.transactions.storage_costs import AMSTERDAM
+from hourglass.extensions.costs.loads import BUSY_GAP_S, CONSUMER_GAS
 from hourglass.extensions.delivery.contracts.measured_gas import ACTION
 from hourglass.workflow.definition import Consumer, PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.schedules.terms import DAY_S
 from hourglass.workflow.streams.series import interval_of, sends_calls
 
-BUSY_GAP_S = 300
-"""The time between the alarms, actions or feed updates of a busy day."""
-CONSUMER_GAS = 100_000
-"""The gas that a consumer or a forwarded call is assumed to use."""
 RELAYER_SHARES = 2
 FIRST_TIME_GAS = NON_SIGNER.gas_at_prices(AMSTERDAM) + 2 * AMSTERDAM.slot
 """The storage, after the Amsterdam fork, for one absent operator and for a first action."""

@@ -5,9 +5,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from hourglass.common.amounts import format_gwei
+from hourglass.extensions.costs.executions import MONTH_DAYS
 from hourglass.operations.review.action_costs import RELAYER_SHARES, ActionCosts
 from hourglass.operations.review.figures import format_count, format_wei
-from hourglass.operations.review.monthly_costs import MONTH_DAYS
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,6 +10,8 @@ from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.gas_reserves import default_reserve_wei
 from hourglass.chain.transactions.storage_costs import read_storage_prices_or_default
 from hourglass.common.amounts import ETHER_DECIMALS, format_gwei, format_units
+from hourglass.extensions.costs.executions import MONTH_DAYS, Tariff
+from hourglass.extensions.costs.loads import Service
 from hourglass.operations.project.funding_settings import GasBudget
 from hourglass.operations.review.action_review import ActionReview
 from hourglass.operations.review.figures import format_count, format_wei
@@ -17,12 +19,11 @@ from hourglass.operations.review.forecast import (
     ADVICE_MARGIN,
     SPIKE_BASE_FEE_WEI,
     Forecast,
-    Service,
     forecast,
     round_up,
 )
-from hourglass.operations.review.monthly_costs import MONTH_DAYS, Tariff
 from hourglass.workflow.review.definition_warnings import Finding, Severity
+from hourglass.workflow.schedules.runway import estimate_days
 
 BUDGET_RULE, DEPOSIT_RULE = "low_budget", "low_deposit"
 
@@ -75,7 +76,7 @@ class FundingReview:
             return None
         deposit, reserve = self.gas.deposit, self.gas.reserve
         spendable = deposit - (default_reserve_wei(deposit // 2, 1) if reserve is None else reserve)
-        return max(spendable, 0) // self.forecast.feed_idle_day
+        return int(estimate_days(spendable, self.forecast.feed_idle_day) or 0)
 
     @property
     def _feed_updates_per_day(self) -> int | None:

@@ -17,11 +17,11 @@ from hourglass.chain.transactions.measured_gas import STORE_HASHES, execution_ga
 from hourglass.chain.transactions.simulation import simulate
 from hourglass.chain.transactions.storage_costs import StoragePrices, read_storage_prices_or_default
 from hourglass.errors import ChainError, RevertedError
+from hourglass.extensions.costs.executions import Tariff
 from hourglass.extensions.delivery.contracts.consumers import build_set_consumer_call
 from hourglass.extensions.delivery.contracts.measured_gas import DELIVER, SET_CONSUMER
 from hourglass.extensions.fees.earlier.meter import StreamMeter, StreamRate
 from hourglass.operations.review.approver_checks import check_approvers
-from hourglass.operations.review.monthly_costs import Tariff
 from hourglass.operations.review.timing_checks import check_timeouts
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import WorkflowDefinition

@@ -16,6 +16,7 @@ from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.common.amounts import GWEI_DECIMALS, to_wei
 from hourglass.errors import ConfigError, RevertedError
+from hourglass.extensions.costs.loads import Service
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.schedules.contracts.budget import (
     DEFAULT_DEPOSIT_DAYS,
@@ -31,7 +32,6 @@ from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.causes import AFTER_ADVICE
 from hourglass.operations.policies.starters import allow_in_policies, find_workflow_policies
-from hourglass.operations.review.forecast import Service
 from hourglass.operations.review.funding_review import FundingReview, forecast_on_network
 from hourglass.operations.schedules.account import ScheduleAccount
 from hourglass.operations.schedules.funding import (

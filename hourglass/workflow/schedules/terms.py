@@ -1,4 +1,4 @@
-"""Settings of time-based schedules, and estimates of how long a schedule's deposit lasts.
+"""Settings of time-based schedules, and estimates of how often they start.
 
 Authors create schedules with `Workflow.every`, and `occurrences.py` computes when they are due. All times are block
 timestamps in UTC, without daylight saving time.
@@ -204,13 +204,12 @@ def _to_bit_mask(bits: Iterable[int]) -> int:
 
 DAY_S = 86_400
 DAYS_OF_MONTH = 30.4
-MAX_FORECAST_DAYS = 3_650
 MONTHS, DAYS_OF_WEEK = 12, 7
 
 
 @dataclass(frozen=True, slots=True)
 class RecentSpending:
-    """A schedule's spending on its last two active days. Days are counted from the Unix epoch."""
+    """An account's spending on its last two active days. Days are counted from the Unix epoch."""
 
     day: int = 0
     wei: int = 0
@@ -221,24 +220,11 @@ class RecentSpending:
         """Return the wei spent on the day that contains the timestamp `now`."""
         return self.wei if self.day == now // DAY_S else 0
 
-
-def estimate_depletion_time(
-    balance_wei: int, spent: RecentSpending, limit_wei: int, now: int, expected_wei: float, stream_s: int = 0
-) -> int | None:
-    """Estimate the Unix time at which the deposit runs out. Return None if it lasts more than ten years.
-
-    The estimate uses the recorded daily spending, but at least `expected_wei` per day, because the record may cover
-    only the end of its first day, or include a pause or an outage. `limit_wei` is the daily spending limit.
-    `stream_s` is the time for which a start holds off the next.
-    """
-    if spent.day_before:
-        daily_wei = (spent.wei + spent.wei_before) / (now / DAY_S - spent.day_before)
-    else:
-        daily_wei = spent.wei * DAY_S / max(DAY_S, stream_s, now - spent.day * DAY_S)
-    daily_wei = min(max(daily_wei, expected_wei), limit_wei)
-    if daily_wei <= 0 or balance_wei > daily_wei * MAX_FORECAST_DAYS:
-        return None
-    return now + int(balance_wei / daily_wei * DAY_S)
+    def with_day(self, day: int, wei: int) -> "RecentSpending":
+        """Return the record with the total of its latest day, or of a later one."""
+        if day == self.day:
+            return RecentSpending(day, wei, self.day_before, self.wei_before)
+        return RecentSpending(day, wei, self.day, self.wei) if wei else self
 
 
 def longest_stream_s(definition: WorkflowDefinition) -> int:

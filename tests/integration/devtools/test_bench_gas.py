@@ -17,10 +17,10 @@ from hourglass.devtools.bench.gas_meter import count_new_slots
 from hourglass.devtools.bench.monthly_gas import ACTION_GOAL, SCENARIOS, Scenario, measure_month
 from hourglass.devtools.bench.template_service import GWEI, GasMarket, Step
 from hourglass.errors import ConfigError
+from hourglass.extensions.costs.executions import ASSUMED_TARIFF, MONTH_DAYS, MONTH_S, estimate_month
 from hourglass.extensions.delivery.contracts.measured_gas import ACTION, DELIVER, FEED_UPDATE, SET_CONSUMER
 from hourglass.extensions.schedules.contracts.measured_gas import SCHEDULED_START
 from hourglass.operations.project.templates import TEMPLATES
-from hourglass.operations.review.monthly_costs import ASSUMED_TARIFF, MONTH_DAYS, MONTH_S, estimate_month
 from hourglass.project.workflow_files import load_workflow
 
 

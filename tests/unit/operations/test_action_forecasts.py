@@ -8,12 +8,13 @@ import pytest
 from hourglass import Call, Consumer, Context, Workflow
 from hourglass.chain.transactions.storage_costs import AMSTERDAM, STANDARD_PRICES, StoragePrices
 from hourglass.cli.workflow.funding_forecast import review_funding
+from hourglass.extensions.costs.executions import ASSUMED_TARIFF
+from hourglass.extensions.costs.loads import Service
 from hourglass.extensions.delivery.contracts.measured_gas import ACTION
 from hourglass.operations.declared.split import Needs, split_funding
 from hourglass.operations.project.funding_settings import FundingConfig
-from hourglass.operations.review.forecast import ASSUMED_BASE_FEE_WEI, Service, forecast
+from hourglass.operations.review.forecast import ASSUMED_BASE_FEE_WEI, forecast
 from hourglass.operations.review.funding_review import FundingReview
-from hourglass.operations.review.monthly_costs import ASSUMED_TARIFF
 
 FORWARDER, GWEI = "0x" + "f0" * 20, 10**9
 SHIPPED = "{deposit: 1 ether, per_day: 1 ether}"

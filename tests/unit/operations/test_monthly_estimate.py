@@ -9,16 +9,11 @@ from hourglass import Context, Workflow, found, price_above
 from hourglass.avs.config import FeesConfig
 from hourglass.avs.default_fees import DEFAULT_FEES
 from hourglass.chain.transactions.storage_costs import AMSTERDAM
+from hourglass.extensions.costs.executions import ASSUMED_TARIFF, MonthlyCosts, Tariff, estimate_month
 from hourglass.extensions.fees.earlier.measured_gas import SETTLEMENT
 from hourglass.extensions.fees.earlier.meter import StreamRate
 from hourglass.operations.project.templates import TEMPLATES, templates
-from hourglass.operations.review.monthly_costs import (
-    ASSUMED_TARIFF,
-    MonthlyCosts,
-    Tariff,
-    estimate_month,
-    warn_about_idle_runs,
-)
+from hourglass.operations.review.idle_runs import warn_about_idle_runs
 from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.identifiers import ZERO_ADDRESS
 

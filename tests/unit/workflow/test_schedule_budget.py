@@ -2,17 +2,25 @@
 
 import pytest
 
+from hourglass.workflow.schedules.runway import SpendingRate, forecast_runway, measure_spending
 from hourglass.workflow.schedules.terms import (
     DAY_S,
     RecentSpending,
     build_schedule,
-    estimate_depletion_time,
     least_starts_per_day,
     occurrences_per_day,
 )
 
 NOON = 20_000 * DAY_S + DAY_S // 2
-LIMIT = 10**18
+
+
+def days_left(
+    balance_wei: int, spent: RecentSpending, routine: float = 0, payment_wei: int = 10
+) -> float | None:
+    """Return the forecast at noon for a timer with `routine` payments a day."""
+    further = measure_spending(spent, NOON, payment_wei, routine)
+    until = forecast_runway(balance_wei, SpendingRate(routine * payment_wei + further.daily_wei), NOON).until
+    return until and (until - NOON) / DAY_S
 
 
 @pytest.mark.parametrize(
@@ -49,15 +57,13 @@ def test_a_running_execution_skips_occurrences(when: str, hours: int, starts: fl
 def test_recent_spending_predicts_how_long_the_balance_lasts() -> None:
     # 300 in one and a half days: 200 a day.
     spent = RecentSpending(20_000, 100, 19_999, 200)
-    assert estimate_depletion_time(1_000, spent, LIMIT, NOON, 0) == NOON + 5 * DAY_S
+    assert days_left(1_000, spent) == 5
 
 
 def test_a_new_schedule_is_judged_by_its_rhythm() -> None:
-    assert estimate_depletion_time(1_000, RecentSpending(), LIMIT, NOON, 500) == NOON + 2 * DAY_S
-    assert estimate_depletion_time(1_000, RecentSpending(), LIMIT, NOON, 0) is None, "events have none"
-    assert estimate_depletion_time(10**18, RecentSpending(), LIMIT, NOON, 1) is None, (
-        "not within any year that matters"
-    )
+    assert days_left(1_000, RecentSpending(), 50) == 2
+    assert days_left(1_000, RecentSpending()) is None, "events have none"
+    assert days_left(10**18, RecentSpending(), 1) is None, "not within any year that matters"
 
 
 @pytest.mark.parametrize(
@@ -70,18 +76,14 @@ def test_a_new_schedule_is_judged_by_its_rhythm() -> None:
     ],
 )
 def test_time_without_starts_does_not_lengthen_the_forecast(spent: RecentSpending) -> None:
-    assert estimate_depletion_time(1_000, spent, LIMIT, NOON, 500) == NOON + 2 * DAY_S
+    assert days_left(1_000, spent, 50) == 2
 
 
 def test_the_first_start_of_a_long_stream_is_spread_over_its_days() -> None:
     spent = RecentSpending(20_000, 500)
-    assert estimate_depletion_time(1_000, spent, LIMIT, NOON, 0, 5 * DAY_S) == NOON + 10 * DAY_S
-    assert estimate_depletion_time(1_000, spent, LIMIT, NOON, 0, 3_600) == NOON + 2 * DAY_S
-
-
-def test_it_spends_no_more_than_a_days_limit() -> None:
-    assert estimate_depletion_time(1_000, RecentSpending(), 100, NOON, 500) == NOON + 10 * DAY_S
+    assert days_left(1_000, spent, 1 / 5, payment_wei=500) == 10
+    assert days_left(1_000, spent, payment_wei=500) == 2
 
 
 def test_a_single_busy_day_is_spread_over_the_quiet_days_since() -> None:
-    assert estimate_depletion_time(1_000, RecentSpending(19_990, 1_050), LIMIT, NOON, 0) == NOON + 10 * DAY_S
+    assert days_left(1_000, RecentSpending(19_990, 1_050)) == 10

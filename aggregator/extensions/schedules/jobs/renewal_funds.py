@@ -14,7 +14,6 @@ import structlog
 from aggregator.extensions.schedules.jobs.forecasts import LOW_DEPOSIT_AGE_S, MAX_READS_PER_REFRESH, MIN_AGE_S
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Chain
-from hourglass.chain.transactions.pricing import refunded_tip
 from hourglass.extensions.schedules.contracts.overviews import FORECAST_ERRORS
 from hourglass.extensions.schedules.contracts.renewals import RENEWAL_GAS, RenewalAccounts
 from hourglass.workflow.definition import RegisteredWorkflow
@@ -108,8 +107,9 @@ class RenewalFunds:
         needed_wei = sum(quote.fee_wei + gas_wei for quote in quotes) * len(streams) // len(quotes)
         funds_wei = account.balance_wei + quotes[0].credit_wei
         if (sponsor := quotes[0].sponsor) is not None:
-            price = fees.base_fee_wei + refunded_tip(fees.base_fee_wei)
-            needed_wei = sum(quote.needed_wei(price) for quote in quotes) * len(streams) // len(quotes)
+            needed_wei = (
+                sum(quote.needed_wei(fees.base_fee_wei) for quote in quotes) * len(streams) // len(quotes)
+            )
             # A renewal runs beside its original, so the budget must cover a day of both.
             funds_wei = sponsor.balance if sponsor.budget >= 2 * sponsor.running else 0
         if funds_wei >= needed_wei:

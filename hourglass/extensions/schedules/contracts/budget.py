@@ -1,4 +1,4 @@
-"""Computes a schedule's default daily limit, and how long its deposit lasts. Does no I/O.
+"""Computes a schedule's default daily limit, and how long its funds last. Does no I/O.
 
 A start pays every phase's fee and its streams' whole deposit. All of that counts against the daily limit, although the
 unused part returns later as credit in the fee vault, which the schedule collects when it needs to.
@@ -6,24 +6,35 @@ A sponsored schedule pays from its owner's balance instead, which the owner's ot
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from math import ceil
 from typing import TYPE_CHECKING
 
 from hourglass.chain.fees.at_cost import PayerAccount
-from hourglass.chain.fees.terms import LOCKED_RESULT_GAS, LOCKED_START_GAS, MARGIN_GAS, Terms
+from hourglass.chain.fees.terms import Terms
+from hourglass.chain.transactions.pricing import LOWEST_REFUNDED_TIP_WEI
 from hourglass.chain.transactions.storage_costs import AMSTERDAM, STANDARD_PRICES, StoragePrices
-from hourglass.extensions.schedules.contracts.measured_gas import EVENT_START
+from hourglass.extensions.costs.executions import Cost, Tariff, estimate_execution
+from hourglass.extensions.costs.loads import BUSY_DAY_STARTS, Load, Pricing, Service
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution.watching import is_watcher
 from hourglass.workflow.review.critical_path import max_duration_s
+from hourglass.workflow.schedules.runway import (
+    ROUTINE_TOLERANCE,
+    SPARE_ACTIONS,
+    SURGE_FACTOR,
+    SURGE_PAYMENTS,
+    Runway,
+    SpendingRate,
+    forecast_runway,
+    measure_spending,
+)
 from hourglass.workflow.schedules.terms import (
     DAY_S,
-    MAX_FORECAST_DAYS,
+    UNLIMITED_RUNS,
     Overlap,
     RecentSpending,
     Schedule,
-    estimate_depletion_time,
     estimate_starts_per_day,
     least_starts_per_day,
     longest_stream_s,
@@ -36,22 +47,15 @@ if TYPE_CHECKING:
     from hourglass.extensions.fees.earlier.meter import StreamRate
 
 START_GAS = 400_000
-"""The estimated gas cost of starting an execution."""
+"""The gas that a default daily limit allows for each start."""
 DEFAULT_DEPOSIT_DAYS = 10
 """The default daily limit is at least the deposit divided by this number."""
-BUSY_DAY_STARTS = 24
-"""The starts of a busy day, if alarms or events cause them."""
 LIMIT_MARGIN = 1.25
 """The default limit's room for late starts, renewals and higher prices."""
 SPARE_STARTS = 2
 """The starts in addition to a persistent alarm's actions: the execution that is still waiting, and one renewal."""
 GAS_SPIKE_FACTOR = 100
 """The default limit also covers the gas of one start at this multiple of the current price."""
-RESERVED_STARTS = 6
-"""The starts that a forecast sets aside if alarms or events cause them, so that the alert precedes a burst's end."""
-RESULT_GAS_RATIO = 1.1
-"""The gas of a result, as a multiple of the gas of a start. Both grow alike with the price of storage."""
-DELIVERY_GAS = 250_000
 EVENT_LIMITS = {9 * 10**16 + 1: STANDARD_PRICES, 31 * 10**16 + 1: AMSTERDAM}
 """The default daily limits of a sponsored event schedule. Each pays for one `EVENT_START` at 100 gwei.
 
@@ -76,37 +80,28 @@ class Funding:
     """The owner's account, if it pays for the starts."""
     obstacle: str = ""
     """The error with which the vault would reject a start from `sponsor`, or an empty string."""
+    storage: StoragePrices = STANDARD_PRICES
+    _loads: dict[Schedule | None, Load] = field(default_factory=dict, init=False, repr=False, compare=False)
 
     @property
-    def most_fees_wei(self) -> int:
-        """The fees of an execution that runs until its timeouts, without the deposit for gas."""
-        deposit_wei = 0 if self.terms is None else self.terms.gas_deposit * len(self.definition.phases)
-        return max(0, self.fee_wei - deposit_wei)
+    def tariff(self) -> Tariff:
+        """The prices that the quote implies, which may come from a pricer."""
+        if (terms := self.terms) is None:
+            return Tariff(self.storage, has_vault=bool(self.fee_wei))
+        surcharge = (self.fee_wei - terms.quote(self.definition)) // len(self.definition.phases)
+        return Tariff(self.storage, phase_fee=max(0, terms.phase_fee + surcharge), terms=terms)
 
-    @property
-    def execution_gas(self) -> int:
-        """The gas that a payer is charged at cost for one execution, including its start."""
-        phases = self.definition.phases
-        gas = START_GAS + len(phases) * (int(RESULT_GAS_RATIO * START_GAS) + MARGIN_GAS)
-        # A definition does not name its consumers, so one delivery is assumed if the sponsor could pay for it.
-        is_delivered = self.sponsor is not None and not self.definition.has_only_streams
-        return gas + is_delivered * DELIVERY_GAS
+    def load(self, timing: Schedule | None) -> Load:
+        """Return the load of a timer, or of an event schedule for None. An aggregator needs it at every poll."""
+        if timing not in self._loads:
+            # A month's average would hide that the remaining runs may follow each other quickly.
+            timers = () if timing is None else (replace(timing, runs=UNLIMITED_RUNS),)
+            self._loads[timing] = Load.of(Service(self.definition, timers, int(timing is None)), self.tariff)
+        return self._loads[timing]
 
-    def needed_wei(self, gas_price_wei: int) -> int:
-        """Return the funds without which a start fails."""
-        if self.sponsor is None or self.terms is None:
-            return self.fee_wei + START_GAS * gas_price_wei
-        gas = len(self.definition.phases) * LOCKED_RESULT_GAS + LOCKED_START_GAS
-        return self.most_fees_wei + gas * min(2 * gas_price_wei, self.terms.max_gas_price_wei)
-
-    def kept_wei(self, gas_price_wei: int) -> int:
-        """Return the cost of an execution after its refunds."""
-        gas_wei = START_GAS * gas_price_wei
-        if self.terms is None:
-            # Settling and refunding a stream take about as much gas as its start.
-            return self.fee_wei + gas_wei - max(0, self.allowance_wei - gas_wei)
-        cost_wei = self.most_fees_wei + self.execution_gas * gas_price_wei
-        return cost_wei if self.sponsor is not None else min(cost_wei, self.fee_wei + gas_wei)
+    def needed_wei(self, base_fee_wei: int) -> int:
+        """Return the balance without which one sponsored start fails."""
+        return Pricing(self.tariff, base_fee_wei, 0).balance([self.load(None)])
 
     @property
     def allowance_wei(self) -> int:
@@ -128,15 +123,34 @@ class Usage:
     per_day_wei: int
     gas_price_wei: int
     """The current gas price, up to the schedule's limit."""
+    tip_wei: int = LOWEST_REFUNDED_TIP_WEI
+
+    def pricing(self, tariff: Tariff) -> Pricing:
+        """Return the tariff at the current gas price."""
+        tip_wei = min(self.tip_wei, self.gas_price_wei)
+        return Pricing(tariff, self.gas_price_wei - tip_wei, tip_wei)
 
 
 @dataclass(frozen=True, slots=True)
 class Demand:
     """A sponsored schedule's spending from its owner's balance."""
 
-    daily_wei: int
-    reserve_wei: int
-    """The balance below which a start may fail."""
+    pricing: Pricing
+    load: Load
+    further: SpendingRate
+    """The cost of the recorded starts that its timing does not explain."""
+    start_wei: int
+    """The cost of an execution."""
+
+    @property
+    def idle_wei(self) -> int:
+        """The cost of a day without actions, as `workflow validate` and `release publish` show it."""
+        return self.pricing.charge(self.load, self.load.idle_day)
+
+    @property
+    def daily_wei(self) -> int:
+        """The cost of a day like the recent ones."""
+        return self.idle_wei + int(self.further.daily_wei)
 
 
 def starts_on_demand(definition: WorkflowDefinition, timing: Schedule | None) -> bool:
@@ -189,72 +203,72 @@ def default_event_limit(storage: StoragePrices) -> int:
     return max(EVENT_LIMITS) if storage.is_metered_separately else min(EVENT_LIMITS)
 
 
-def counted_start_wei(usage: Usage) -> int:
-    """Return the estimated amount that a start counts against a sponsored schedule's own limit."""
-    storage = EVENT_LIMITS.get(usage.per_day_wei)
-    return (START_GAS if storage is None else EVENT_START.gas_at_prices(storage)) * usage.gas_price_wei
+def own_start_gas(usage: Usage, funding: Funding) -> int:
+    """Return the gas of a start that a schedule's own deposit pays for."""
+    return Tariff(funding.storage, bool(funding.fee_wei)).start_gas(usage.timing is None)
 
 
-def forecast_depletion(balance_wei: int, next_at: int | None, usage: Usage, funding: Funding) -> int | None:
-    """Return the time from which a start may fail for lack of ether, or None if that is not foreseeable.
+def forecast_depletion(balance_wei: int, next_at: int | None, usage: Usage, funding: Funding) -> Runway:
+    """Return the time from which a start may fail for lack of ether.
 
     The estimate errs early: it assumes that every phase runs, and ignores refunds that are still locked.
     """
-    timing, spent, gas_wei = usage.timing, usage.spent, START_GAS * usage.gas_price_wei
-    start_wei = funding.fee_wei + gas_wei
-    if not start_wei:
-        return None
-    kept_wei = funding.kept_wei(usage.gas_price_wei)
-    reserve_wei = start_wei
-    if starts_on_demand(funding.definition, timing):
-        reserve_wei = max(start_wei, min(RESERVED_STARTS * start_wei, usage.per_day_wei))
-    spare_wei = balance_wei + funding.credit_wei - reserve_wei
-    wait_s = max(0, (next_at or 0) - usage.now)
-    if spare_wei < 0:
-        return usage.now + wait_s
-    idle_s = 0 if timing is None or timing.overlap is Overlap.START else _idle_s(funding.definition)
-    starts = 0 if timing is None else estimate_starts_per_day(timing, idle_s)
+    timing, spent, definition = usage.timing, usage.spent, funding.definition
+    gas_wei = own_start_gas(usage, funding) * usage.gas_price_wei
+    if not (start_wei := funding.fee_wei + gas_wei):
+        return Runway()
+    # Settling and refunding a stream take about as much gas as its start.
+    kept_wei = start_wei - max(0, funding.allowance_wei - gas_wei)
+    if funding.terms is not None:
+        cost = estimate_execution(definition, funding.tariff)
+        cost += Cost(own_start_gas(usage, funding) - funding.tariff.start_gas())
+        kept_wei = min(start_wei, usage.pricing(funding.tariff).charge(funding.load(timing), cost))
+    reserve_wei, is_on_demand = start_wei, starts_on_demand(definition, timing)
+    if is_on_demand:
+        reserve_wei = max(start_wei, min((1 + SPARE_ACTIONS) * start_wei, usage.per_day_wei))
+    starts = 0 if timing is None else estimate_starts_per_day(timing, _idle_s(definition))
     if timing is not None and spent.day_before:
         # A record is overruled only by the starts that no execution can hold off.
-        starts = least_starts_per_day(timing, max_duration_s(funding.definition))
-    # The recorded spending and the limit include refundable amounts, so the balance is scaled to match.
-    gross_wei = spare_wei * start_wei // max(kept_wei, 1)
-    until = estimate_depletion_time(
-        gross_wei, spent, usage.per_day_wei, usage.now, starts * start_wei, idle_s
-    )
-    return None if until is None else until + wait_s
+        starts = least_starts_per_day(timing, max_duration_s(definition))
+    further = measure_spending(spent, usage.now, start_wei, starts)
+    # The recorded spending and the limit include refundable amounts, which the deposit gets back.
+    daily_wei = min(starts * start_wei + further.daily_wei, usage.per_day_wei) * kept_wei / start_wei
+    rate = SpendingRate(daily_wei, is_on_demand and further.is_too_early)
+    return forecast_runway(balance_wei + funding.credit_wei - reserve_wei, rate, max(usage.now, next_at or 0))
 
 
 def estimate_demand(usage: Usage, funding: Funding) -> Demand:
-    """Return a sponsored schedule's demand: that of its timing, or of its recent starts if those cost more."""
-    timing, spent, price, definition = usage.timing, usage.spent, usage.gas_price_wei, funding.definition
-    idle_s = 0 if timing is None or timing.overlap is Overlap.START else _idle_s(definition)
-    starts = 0 if timing is None else estimate_starts_per_day(timing, idle_s)
-    # The schedule records only the gas of its starts, to which an execution's other gas is proportional.
-    days = usage.now / DAY_S - (spent.day_before or spent.day)
-    recorded_wei = (spent.wei + spent.wei_before) / max(days, idle_s / DAY_S, 1)
-    extra_starts = max(0, recorded_wei / (START_GAS * max(price, 1)) - starts)
-    # An alarm ends its stream, so further starts do not add ticks.
-    extra_wei = funding.kept_wei(price)
-    if idle_s and funding.terms is not None:
-        phase_fees_wei = min(funding.most_fees_wei, funding.terms.phase_fee * len(definition.phases))
-        extra_wei -= funding.most_fees_wei - phase_fees_wei
-    reserve_wei = funding.needed_wei(price)
-    if starts_on_demand(definition, timing):
-        reserve_wei += (RESERVED_STARTS - 1) * extra_wei
-    return Demand(int(starts * funding.kept_wei(price) + extra_starts * extra_wei), reserve_wei)
+    """Return a sponsored schedule's demand: that of its timing, and of the recent starts beyond it."""
+    timing, tariff = usage.timing, funding.tariff
+    pricing, load = usage.pricing(tariff), funding.load(timing)
+    # The schedule records only the gas of its starts, to which an execution's other costs are proportional.
+    recorded_wei = max(1, tariff.start_gas(timing is None) * pricing.gas_price)
+    recorded = measure_spending(usage.spent, usage.now, recorded_wei, load.idle_starts)
+    # A timer's further start ends the previous stream, so it adds no ticks.
+    further_wei = pricing.charge(load, load.action if timing is None else load.whole_execution)
+    further = SpendingRate(
+        recorded.daily_wei * further_wei / recorded_wei,
+        recorded.is_too_early and starts_on_demand(funding.definition, timing),
+    )
+    return Demand(pricing, load, further, pricing.charge(load, load.execution))
 
 
-def forecast_balance(sponsor: PayerAccount, demands: Sequence[Demand], now: int) -> int | None:
-    """Return the time from which a balance may fail to pay for a start of these schedules, or None if unforeseeable."""
-    spare_wei = sponsor.balance - max(demand.reserve_wei for demand in demands)
-    if spare_wei < 0:
-        return now
-    # Today's spending also shows what no schedule causes, such as the owner's own starts.
-    daily_wei = max(min(sum(demand.daily_wei for demand in demands), sponsor.budget), sponsor.spent_today)
-    if spare_wei >= daily_wei * MAX_FORECAST_DAYS:
-        return None
-    return now + spare_wei * DAY_S // daily_wei
+def forecast_balance(sponsor: PayerAccount, demands: Sequence[Demand], start: int) -> Runway:
+    """Return the time from which a balance may fail to pay for a start of these schedules."""
+    idle_wei, daily_wei = sum(each.idle_wei for each in demands), sum(each.daily_wei for each in demands)
+    # Today's spending also shows what no schedule's record does, such as the owner's own starts. A long stream pays for
+    # all of its ticks on one day.
+    busiest_wei = sum(each.idle_wei * max(1, 1 / (each.load.idle_starts or 1)) for each in demands)
+    further_wei = max(0, sponsor.spent_today - busiest_wei * ROUTINE_TOLERANCE)
+    is_surge = (
+        further_wei - SURGE_PAYMENTS * max(each.start_wei for each in demands) > SURGE_FACTOR * daily_wei
+    )
+    rate = SpendingRate(
+        max(min(daily_wei, sponsor.budget), further_wei and idle_wei + further_wei),
+        is_surge or any(each.further.is_too_early for each in demands),
+    )
+    reserve_wei = max(each.pricing.reserve([each.load]) for each in demands)
+    return forecast_runway(sponsor.balance - reserve_wei, rate, start)
 
 
 def _idle_s(definition: WorkflowDefinition) -> int:

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, TypeVar
@@ -13,13 +14,14 @@ from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.encoding.decoding import DECODING_ERRORS
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.chain.endpoints.rpc import RpcRefusedError
-from hourglass.chain.endpoints.shared_reads import gather_or_cancel
+from hourglass.chain.endpoints.shared_reads import CachedRead, gather_or_cancel
 from hourglass.chain.endpoints.urls import mask_url
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.port import ChainLog
 from hourglass.chain.tables.operator_sets import require_valid_tables
 from hourglass.chain.transactions.pricing import cap_tip_to_refund, reimbursable_price
+from hourglass.chain.transactions.storage_costs import StoragePrices
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError, ConfigError, RevertedError
@@ -61,7 +63,7 @@ from hourglass.extensions.schedules.contracts.port import SpendingLimits as Spen
 from hourglass.extensions.schedules.contracts.sponsors import Sponsors
 from hourglass.reasons import Reason
 from hourglass.workflow.conditions.trigger_conditions import ChainEvent
-from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.definition import Consumer, RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
     WORD_BYTES,
@@ -70,7 +72,7 @@ from hourglass.workflow.identifiers import (
     ExecutionId,
     TxHash,
 )
-from hourglass.workflow.schedules.terms import UNLIMITED_RUNS, Overlap, Schedule, longest_stream_s
+from hourglass.workflow.schedules.terms import DAY_S, UNLIMITED_RUNS, Overlap, Schedule, longest_stream_s
 from hourglass.workflow.starting_event import ResultEvent
 
 T = TypeVar("T")
@@ -113,7 +115,10 @@ class EvmSchedules(LogBasedSchedules):
 
     chain: EvmChain
     address: Address
+    deliveries: Address | None = None
+    """The `Deliveries` contract, without which forecasts omit the gas of deliveries."""
     sponsors: Sponsors = field(init=False)
+    _slot_gas: CachedRead[int] = field(init=False)
     _lists: ContractLists = field(init=False)
     _listed: dict[bool, ScheduleList] = field(init=False)
     """The lists of known schedules. The key is True for event schedules and False for time-based schedules."""
@@ -127,6 +132,7 @@ class EvmSchedules(LogBasedSchedules):
 
     def __post_init__(self) -> None:
         self.sponsors = Sponsors(self.chain)
+        self._slot_gas = CachedRead(lambda: self.chain.new_storage_slot_gas(), DAY_S)
         self._lists = ContractLists(self.chain, self.address)
         self._listed = {
             for_events: ScheduleList(
@@ -357,14 +363,14 @@ class EvmSchedules(LogBasedSchedules):
         """Read one page of schedules. Raises `ChainError` if the page is too large or a schedule cannot be decoded."""
         if not addresses:
             return ()
-        now, gas_price = (await self.chain.head()).timestamp, reimbursable_price(await self.chain.fees())
+        now, fees = (await self.chain.head()).timestamp, await self.chain.fees()
         (found,) = await self._read_factory(
             "eventOverview" if for_events else "overview", list(map(str, addresses))
         )
         try:
             if for_events:
-                return tuple(decode_event_overview(fields, now, gas_price) for fields in found)
-            return tuple(decode_timed_overview(fields, now, gas_price) for fields in found)
+                return tuple(decode_event_overview(fields, now, fees) for fields in found)
+            return tuple(decode_timed_overview(fields, now, fees) for fields in found)
         except DECODING_ERRORS as error:
             raise ChainError(
                 Reason.CONTRACT_MISSING, f"A schedule's terms cannot be decoded: {error}"
@@ -375,10 +381,34 @@ class EvmSchedules(LogBasedSchedules):
         workflow = await self.chain.latest_workflow(overview.creator, overview.workflow)
         if workflow is None:
             return None
-        return await self.quote_funding(overview.schedule, workflow, b"" if overview.is_for_events else None)
+        payload = b"" if overview.is_for_events else None
+        funding = await self.quote_funding(overview.schedule, workflow, payload, overview.owner)
+        definition = workflow.definition if funding.sponsor is None else await self._add_consumers(workflow)
+        storage = StoragePrices(await self._slot_gas.read(), code_byte=0)
+        return replace(funding, definition=definition, storage=storage)
+
+    async def _add_consumers(self, workflow: RegisteredWorkflow) -> WorkflowDefinition:
+        """Return the definition with the consumers of its results, which a registered definition does not name."""
+        phases, encode = list(workflow.definition.phases), load_contract("Deliveries").encode_call
+        indexes = [index for index, phase in enumerate(phases) if not phase.is_stream]
+        if self.deliveries is not None and indexes:
+            calls = [
+                (self.deliveries, encode("consumerOf", workflow.workflow_id, index)) for index in indexes
+            ]
+            with suppress(ChainError):  # Some endpoints refuse a batch.
+                for index, word in zip(indexes, await self.chain.call_views(calls), strict=True):
+                    if word and any(word):
+                        phases[index] = replace(
+                            phases[index], consumer=Consumer(Address(word[-ADDRESS_BYTES:]))
+                        )
+        return replace(workflow.definition, phases=tuple(phases))
 
     async def quote_funding(
-        self, address: Address, workflow: RegisteredWorkflow, payload: bytes | None
+        self,
+        address: Address,
+        workflow: RegisteredWorkflow,
+        payload: bytes | None,
+        owner: Address | None = None,
     ) -> Funding:
         """Return an account's fee and refunds. If `payload` is None, it is read from the timed schedule's terms."""
         definition = workflow.definition
@@ -395,7 +425,7 @@ class EvmSchedules(LogBasedSchedules):
             return funding
         if (at_cost := await self.sponsors.as_at_cost(vault.address)) is not None:
             funding = replace(funding, fee_wei=price.amount, terms=await at_cost.terms())
-            owner = await self.chain.view_or_none(_timed_schedule_contract(), address, "owner")
+            owner = owner or await self.chain.view_or_none(_timed_schedule_contract(), address, "owner")
             if owner is None or (sponsor := await self.sponsors.read(address, owner)) is None:
                 return funding
             obstacle = await self._check_start(at_cost, owner, address, workflow, payload)
@@ -628,7 +658,10 @@ async def open_schedules(chain: EvmChain, config: ChainConfig) -> EvmSchedules |
     """
     if config.schedules is None:
         return None
-    return EvmSchedules(chain, await chain.require_related_contract("Schedules", config.schedules))
+    address = await chain.require_related_contract("Schedules", config.schedules)
+    return EvmSchedules(
+        chain, address, None if config.deliveries is None else Address.parse(config.deliveries)
+    )
 
 
 async def _read_in_pages(

@@ -4,18 +4,19 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any
 
+from hourglass.chain.calls import FeeQuote
 from hourglass.chain.encoding.decoding import DECODING_ERRORS
 from hourglass.chain.fees.at_cost import PayerAccount
+from hourglass.chain.transactions.pricing import cap_tip_to_refund, reimbursable_price
 from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.budget import (
-    START_GAS,
     Demand,
     Funding,
     Usage,
-    counted_start_wei,
     estimate_demand,
     forecast_balance,
     forecast_depletion,
+    own_start_gas,
 )
 from hourglass.extensions.schedules.contracts.calls import decode_terms
 from hourglass.extensions.schedules.contracts.event_names import describe_trigger
@@ -31,7 +32,7 @@ FORECAST_ERRORS = (ChainError, *DECODING_ERRORS)
 """The failures that an author's definition or terms can cause. They must cost only that author's forecast."""
 
 
-def decode_timed_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int) -> ScheduleOverview:
+def decode_timed_overview(fields: tuple[Any, ...], now: int, fees: FeeQuote) -> ScheduleOverview:
     """Decode the state of a time-based schedule.
 
     The field `due_at` is left unset, and needs a separate contract call.
@@ -39,7 +40,7 @@ def decode_timed_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int)
     schedule, owner, terms, limits, spending, next_at, balance = fields
     (per_day, max_gas_price, runs), spent = limits, decode_spending(spending)
     creator, workflow, found = decode_terms(terms, runs)
-    price = min(gas_price_wei, max_gas_price)
+    price = min(reimbursable_price(fees), max_gas_price)
     return ScheduleOverview(
         schedule=schedule,
         owner=owner,
@@ -51,16 +52,17 @@ def decode_timed_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int)
         starts=found.when,
         limits=SpendingLimits(*limits),
         spent_today_wei=spent.spent_on_day(now),
-        usage=Usage(now, found, spent, per_day, price),
+        usage=Usage(now, found, spent, per_day, price, cap_tip_to_refund(fees).priority_fee_wei),
         can_pay=balance >= MIN_START_GAS * price,
     )
 
 
-def decode_event_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int) -> ScheduleOverview:
+def decode_event_overview(fields: tuple[Any, ...], now: int, fees: FeeQuote) -> ScheduleOverview:
     """Decode an event schedule's overview."""
     schedule, owner, terms, limits, spending, since, balance = fields
     creator, workflow, emitter, topics = terms
     spent, wanted = decode_spending(spending), from_stored_filter(topics)
+    price = min(reimbursable_price(fees), limits[1])
     return ScheduleOverview(
         schedule=schedule,
         owner=owner,
@@ -73,8 +75,8 @@ def decode_event_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int)
         awaits=EventSchedule(schedule, workflow, emitter, wanted, since),
         limits=SpendingLimits(*limits),
         spent_today_wei=spent.spent_on_day(now),
-        usage=Usage(now, None, spent, limits[0], min(gas_price_wei, limits[1])),
-        can_pay=balance >= MIN_START_GAS * min(gas_price_wei, limits[1]),
+        usage=Usage(now, None, spent, limits[0], price, cap_tip_to_refund(fees).priority_fee_wei),
+        can_pay=balance >= MIN_START_GAS * price,
     )
 
 
@@ -91,11 +93,12 @@ def apply_funding(overview: ScheduleOverview, funding: Funding | None) -> Schedu
         return overview
     if overview.sponsor is not None and funding.terms is not None:
         return _apply_sponsored_funding(overview, usage, overview.sponsor, funding)
-    funding = replace(funding, sponsor=None)
-    start_wei = funding.fee_wei + START_GAS * usage.gas_price_wei
+    start_wei = funding.fee_wei + own_start_gas(usage, funding) * usage.gas_price_wei
+    runway = forecast_depletion(overview.balance_wei, overview.next_at, usage, funding)
     return replace(
         overview,
-        lasts_until=forecast_depletion(overview.balance_wei, overview.next_at, usage, funding),
+        lasts_until=runway.until,
+        is_too_early=runway.is_too_early,
         credit_wei=funding.credit_wei,
         start_wei=start_wei,
         starts_per_day=usage.per_day_wei // start_wei if start_wei else None,
@@ -110,12 +113,16 @@ def _apply_sponsored_funding(
     is_current = funding.sponsor == sponsor and not sponsor.running
     is_later = (overview.next_at or 0) // DAY_S > usage.now // DAY_S
     has_ended = is_later and sponsor.spent_today and funding.obstacle.startswith("BudgetSpent")
-    funding = replace(funding, sponsor=sponsor)
-    demand, start_wei = estimate_demand(usage, funding), funding.kept_wei(usage.gas_price_wei)
-    starts = usage.per_day_wei // max(1, counted_start_wei(usage))
+    demand = estimate_demand(usage, funding)
+    start_wei, counted_wei = (
+        demand.start_wei,
+        funding.tariff.start_gas(usage.timing is None) * usage.gas_price_wei,
+    )
+    starts = usage.per_day_wei // max(1, counted_wei)
     overview = replace(
         overview,
         demand=demand,
+        counted_wei=counted_wei,
         obstacle=funding.obstacle if is_current and not has_ended else "",
         credit_wei=funding.credit_wei,
         start_wei=start_wei,
@@ -141,8 +148,9 @@ def share_balances(overviews: Iterable[ScheduleOverview]) -> list[ScheduleOvervi
 def _apply_demands(overview: ScheduleOverview, demands: list[Demand]) -> ScheduleOverview:
     assert overview.sponsor is not None
     assert overview.usage is not None
-    until = forecast_balance(overview.sponsor, demands, overview.usage.now)
-    return replace(overview, lasts_until=None if until is None else max(until, overview.next_at or 0))
+    runway = forecast_balance(overview.sponsor, demands, overview.usage.now)
+    until = runway.until and max(runway.until, overview.next_at or 0)
+    return replace(overview, lasts_until=until, is_too_early=runway.is_too_early)
 
 
 def decode_spending(spending: tuple[Any, ...]) -> RecentSpending:

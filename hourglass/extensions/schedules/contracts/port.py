@@ -118,6 +118,8 @@ class ScheduleOverview:
     spent_today_wei: int = 0
     lasts_until: int | None = None
     """The estimated time at which the funds run out, or None if there is no estimate."""
+    is_too_early: bool = False
+    """True if there is no estimate because the spending is too recent."""
     due_at: int | None = None
     """The timestamp of the occurrence that can be started now, or None if nothing is due."""
     can_pay: bool = True
@@ -136,6 +138,8 @@ class ScheduleOverview:
     """The owner's balance and budget in the fee vault, if they pay for this schedule."""
     demand: Demand | None = None
     """A sponsored schedule's spending from that balance, once its funding has been read."""
+    counted_wei: int = 0
+    """The amount that a start counts against a sponsored schedule's own daily limit, or 0 if it is unknown."""
     obstacle: str = ""
     """The vault's error for the next start of a sponsored schedule, or an empty string if none is foreseen."""
 

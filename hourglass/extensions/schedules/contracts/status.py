@@ -9,16 +9,14 @@ from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.reverts.contract_errors import reason_for_contract_error
 from hourglass.common.amounts import format_gwei
 from hourglass.common.timestamps import MAX_TIMESTAMP
-from hourglass.extensions.schedules.contracts.budget import counted_start_wei
 from hourglass.extensions.schedules.contracts.holds import is_held
 from hourglass.extensions.schedules.contracts.port import OccurrenceOutcome, ScheduleOverview
 from hourglass.reasons import Reason
+from hourglass.workflow.schedules.runway import is_running_out
 from hourglass.workflow.schedules.terms import DAY_S
 
 UNSERVED_GRACE_S = 120
 """Seconds for which an occurrence may be due before the status reports that no aggregator has started it."""
-LOW_DEPOSIT_WARNING_S = 3 * 86_400
-"""Warn if the deposit is estimated to run out within this many seconds."""
 SIGNIFICANT_DIGITS = 4
 RECREATE_ADVICE = (
     "Create the schedule again: current schedules reimburse each start immediately, and are served in order of "
@@ -105,11 +103,7 @@ def describe_schedule(
 
 def is_deposit_low(schedule: ScheduleOverview, now: int) -> bool:
     """Return True if the schedule is active and its deposit is estimated to run out within three days."""
-    return (
-        is_active(schedule)
-        and schedule.lasts_until is not None
-        and schedule.lasts_until <= now + LOW_DEPOSIT_WARNING_S
-    )
+    return is_active(schedule) and is_running_out(schedule.lasts_until, now)
 
 
 def is_active(schedule: ScheduleOverview) -> bool:
@@ -200,7 +194,7 @@ def foresee_obstacle(schedule: ScheduleOverview) -> str:
     if schedule.obstacle or (usage := schedule.usage) is None:
         return schedule.obstacle
     if schedule.sponsor is not None:
-        counted_wei = counted_start_wei(usage) if schedule.is_for_events else 0
+        counted_wei = schedule.counted_wei if schedule.is_for_events else 0
     else:
         counted_wei, funds_wei = schedule.start_wei or 0, schedule.balance_wei + schedule.credit_wei
         if 0 < funds_wei < counted_wei:

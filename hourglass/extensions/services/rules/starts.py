@@ -5,11 +5,11 @@ from dataclasses import replace
 
 from hourglass.certificate.table_rule import judge_table
 from hourglass.common.amounts import format_gwei
-from hourglass.extensions.schedules.contracts.budget import DELIVERY_GAS
+from hourglass.extensions.costs.loads import CONSUMER_GAS
+from hourglass.extensions.delivery.contracts.measured_gas import DELIVER
 from hourglass.extensions.schedules.contracts.status import (
     BALANCE_ADVICE,
     BUDGET_ADVICE,
-    LOW_DEPOSIT_WARNING_S,
     describe_schedule,
     format_ether,
     format_time,
@@ -30,6 +30,7 @@ from hourglass.extensions.services.rules.common import (
     running_runs,
 )
 from hourglass.reasons import Reason
+from hourglass.workflow.schedules.runway import is_running_out
 from hourglass.workflow.schedules.terms import DAY_S, longest_stream_s, occurrences_per_day
 
 SHORT_NOTICE_S = 6 * 3_600
@@ -144,7 +145,9 @@ def judge_funds(facts: ServiceFacts) -> Iterator[ServiceProblem]:
     for schedule in (trigger.schedule for trigger in facts.triggers if owes_delivery):
         if (payer := schedule.sponsor) is None or schedule.usage is None:
             continue
-        if payer.available < (cost_wei := max(1, DELIVERY_GAS * schedule.usage.gas_price_wei)):
+        if payer.available < (
+            cost_wei := max(1, (DELIVER.gas + CONSUMER_GAS) * schedule.usage.gas_price_wei)
+        ):
             is_empty = payer.balance < cost_wei
             left = "the balance" if is_empty else "the rest of today's budget"
             detail = f"A delivery costs about {format_ether(cost_wei)}, but {left} is {format_ether(payer.available)}."
@@ -152,11 +155,10 @@ def judge_funds(facts: ServiceFacts) -> Iterator[ServiceProblem]:
                 UNHEALTHY, Reason.BALANCE_SPENT, detail, BALANCE_ADVICE if is_empty else BUDGET_ADVICE
             )
     for funds in facts.funds or ():
-        until = funds.lasts_until
-        if funds.kind == "gas deposit" and until is not None and until <= facts.now + LOW_DEPOSIT_WARNING_S:
+        if funds.kind == "gas deposit" and is_running_out(funds.lasts_until, facts.now):
             detail = (
                 f"The gas deposit of {format_ether(funds.wei)} on chain {funds.chain_id} lasts until about "
-                f"{format_time(until)}."
+                f"{format_time(funds.lasts_until or facts.now)}."
             )
             yield build_problem(
                 AT_RISK, Reason.FEED_UNPAID, detail, "Add ether with `hourglass gas deposit`."

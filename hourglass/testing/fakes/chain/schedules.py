@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from hourglass.chain.fees.at_cost import PayerAccount
+from hourglass.chain.transactions.storage_costs import StoragePrices
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.schedules.contracts.budget import Funding, Usage
 from hourglass.extensions.schedules.contracts.errors import TERMINAL_ERRORS, check_gas_price
@@ -32,7 +33,7 @@ from hourglass.testing.fakes.chain.transitions import CallState
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.encoding.topics import from_stored_filter
 from hourglass.workflow.execution.state import ExecutionStatus
-from hourglass.workflow.identifiers import Address, ExecutionId
+from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 from hourglass.workflow.schedules.terms import DAY_S, Overlap, RecentSpending, Schedule
 
 
@@ -75,7 +76,16 @@ class MemorySchedules(LogBasedSchedules):
         workflow = await self.chain.latest_workflow(overview.creator, overview.workflow)
         if workflow is None:
             return None
-        return await self.quote_funding(overview.schedule, workflow)
+        consumers = (await self.chain.visible_head_with_state()).state.consumers
+        phases = tuple(
+            replace(phase, consumer=consumers.get((workflow.workflow_id, PhaseIndex(index))))
+            for index, phase in enumerate(workflow.definition.phases)
+        )
+        return replace(
+            await self.quote_funding(overview.schedule, workflow),
+            definition=replace(workflow.definition, phases=phases),
+            storage=StoragePrices(await self.chain.new_storage_slot_gas(), code_byte=0),
+        )
 
     async def quote_funding(self, address: Address, workflow: RegisteredWorkflow) -> Funding:
         """Return an account's fee and refunds. The fake's fees do not depend on the payload."""
@@ -161,6 +171,7 @@ def _build_overview(
         RecentSpending(record.spent_on, record.spent_wei, *record.spent_before),
         record.limits.per_day_wei,
         min(gas_price_wei, record.limits.max_gas_price_wei),
+        PRIORITY_FEE_WEI,
     )
     match record.kind:
         case TimedScheduleState() as times:

@@ -20,8 +20,8 @@ from hourglass.chain.contracts.registration import register
 from hourglass.chain.endpoints.block_ranges import RangeSize
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.extensions.schedules.contracts import client
-from hourglass.extensions.schedules.contracts.budget import START_GAS
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits, open_schedules
+from hourglass.extensions.schedules.contracts.measured_gas import SCHEDULED_START
 from hourglass.extensions.schedules.contracts.port import Occurrence, StartOccurrence, StartRejection
 from hourglass.extensions.schedules.contracts.status_reader import diagnose_schedule
 from hourglass.localnet.deployment import Deployment
@@ -124,7 +124,7 @@ async def test_occurrences_that_a_stream_holds_off_do_not_shorten_the_forecast(
             terms = build_schedule("1m", overlap=overlap)
             await sender.send(
                 schedules.build_create_timed_schedule_call(
-                    me, "keeper", terms, limits, now, 1_440 * START_GAS
+                    me, "keeper", terms, limits, now, 1_440 * SCHEDULED_START.gas
                 )
             )
         now = (await schedules.chain.head()).timestamp

@@ -176,7 +176,7 @@ async def test_the_forecast_follows_what_executions_really_cost(
 
 
 async def test_schedules_that_share_a_balance_shorten_each_others_forecast(scene: Scene) -> None:
-    await scene.fees.fund(10 * ETHER)
+    await scene.fees.fund(ETHER)
     first, _ = await scene.create(), await scene.create(payload=b"other")
     alone, now = await scene.schedules.get_overview(first), (await scene.schedules.chain.head()).timestamp
     shared, _ = await scene.schedules.refine_forecasts(await scene.schedules.list_timed_overviews())

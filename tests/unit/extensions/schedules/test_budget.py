@@ -16,10 +16,11 @@ from hourglass.extensions.schedules.contracts.budget import (
     forecast_depletion,
     starts_on_demand,
 )
-from hourglass.extensions.schedules.contracts.status import LOW_DEPOSIT_WARNING_S
+from hourglass.extensions.schedules.contracts.measured_gas import SCHEDULED_START
 from hourglass.operations.project.templates import TEMPLATES, templates
 from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.execution.watching import acts_on_alarms
+from hourglass.workflow.schedules.runway import ALERT_MARGIN_S
 from hourglass.workflow.schedules.terms import DAY_S, RecentSpending, build_schedule
 
 NOW = 20_000 * DAY_S
@@ -41,8 +42,8 @@ class Service:
     def is_low(self, balance_wei: int, credit_wei: int = 0) -> bool:
         until = forecast_depletion(
             balance_wei, None, self.usage, replace(self.funding, credit_wei=credit_wei)
-        )
-        return until is not None and until <= NOW + LOW_DEPOSIT_WARNING_S
+        ).until
+        return until is not None and until <= NOW + ALERT_MARGIN_S
 
 
 @pytest.fixture(params=templates())
@@ -75,14 +76,14 @@ def test_a_fresh_deposit_raises_no_alert_and_refunds_count_as_ether(service: Ser
 def test_the_alert_comes_while_several_starts_are_left(service: Service) -> None:
     timing = service.usage.timing
     left = 5 if starts_on_demand(service.funding.definition, timing) else 2
-    if timing is not None and 2 * timing.interval_s > LOW_DEPOSIT_WARNING_S:
+    if timing is not None and 2 * timing.interval_s > ALERT_MARGIN_S:
         left = 1  # which runs for several days
     assert service.is_low(left * service.start_wei())
 
 
 @pytest.mark.parametrize("starts_yesterday", [1, 24])
 def test_the_forecast_omits_the_occurrences_that_a_long_series_skips(starts_yesterday: int) -> None:
-    workflow, start_wei, noon = Workflow("average"), START_GAS * GWEI, NOW + DAY_S // 2
+    workflow, start_wei, noon = Workflow("average"), SCHEDULED_START.gas * GWEI, NOW + DAY_S // 2
 
     @workflow.continuous(operator_set=1, threshold="66.67%", interval=60, timeout="1h")
     async def price(ctx: Context) -> int:
@@ -90,5 +91,18 @@ def test_the_forecast_omits_the_occurrences_that_a_long_series_skips(starts_yest
 
     spent = RecentSpending(20_000, 12 * start_wei, 19_999, starts_yesterday * start_wei)
     usage = Usage(noon, build_schedule("1m"), spent, 10**20, GWEI)
-    until = forecast_depletion(30 * 24 * start_wei, noon, usage, Funding(workflow.compile()))
+    until = forecast_depletion(30 * 24 * start_wei, noon, usage, Funding(workflow.compile())).until
     assert (until - noon) / DAY_S == pytest.approx(30, abs=0.1)
+
+
+def test_a_deposit_spends_no_more_than_its_daily_limit() -> None:
+    workflow, start_wei = Workflow("often"), SCHEDULED_START.gas * GWEI
+
+    @workflow.immediate(operator_set=1, threshold="66.67%", timeout="1m")
+    async def report(ctx: Context) -> int:
+        return 1
+
+    usage = Usage(NOW, build_schedule("1m"), RecentSpending(), 10 * start_wei, GWEI)
+    assert (
+        forecast_depletion(101 * start_wei, NOW, usage, Funding(workflow.compile())).until == NOW + 10 * DAY_S
+    )

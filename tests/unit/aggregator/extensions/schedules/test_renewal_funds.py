@@ -4,6 +4,7 @@ from dataclasses import replace
 from unittest.mock import AsyncMock, Mock
 
 import pytest
+from simulation.keeper_network import keeper
 
 from aggregator.extensions.schedules.jobs.renewal_funds import CoveredStream, RenewalFunds
 from hourglass.chain.fees.at_cost import PayerAccount
@@ -62,7 +63,7 @@ async def test_a_sponsored_account_needs_its_owners_balance_and_budget(
     sponsor: PayerAccount, is_low: bool
 ) -> None:
     funds = funds_of(EMPTY)
-    funding = Funding(Mock(phases=[Mock()]), FEE, terms=Terms(max_gas_price_wei=10**11), sponsor=sponsor)
+    funding = Funding(keeper().compile(), FEE, terms=Terms(max_gas_price_wei=10**11), sponsor=sponsor)
     funds.renewals.quote_funding.return_value = funding
     await funds.refresh(0)
     assert bool(funds.low_accounts()) is is_low

@@ -1,14 +1,15 @@
-"""Estimates a month of a workflow's schedules from measured gas, and finds workflows that mostly pay for idling.
+"""Estimates a month of a workflow's schedules from measured gas and a network's prices.
 
 The estimate assumes results of one word, BLS keys and no absent operator. It excludes the consumers' own gas and the
 operators' claims and payouts. Does no I/O.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import astuple, dataclass
 from functools import cache
 from math import ceil
 from operator import add
+from typing import TYPE_CHECKING
 
 from hourglass.chain.fees.measured_gas import AT_COST_RESULT, AT_COST_STREAM, SPONSORED_START
 from hourglass.chain.fees.terms import Terms
@@ -16,15 +17,13 @@ from hourglass.chain.transactions.measured_gas import PAID_RESULT, submission_ga
 from hourglass.chain.transactions.storage_costs import STANDARD_PRICES, StoragePrices
 from hourglass.extensions.delivery.contracts.measured_gas import ACTION, DELIVER, FEED_UPDATE
 from hourglass.extensions.fees.earlier.measured_gas import FIRST_SETTLEMENT, REFUND, SETTLEMENT
-from hourglass.extensions.fees.earlier.meter import StreamRate
-from hourglass.extensions.schedules.contracts.measured_gas import PAID_START, SCHEDULED_START
-from hourglass.workflow.authoring.workflow import Workflow
+from hourglass.extensions.schedules.contracts.measured_gas import EVENT_START, PAID_START, SCHEDULED_START
 from hourglass.workflow.conditions.trigger_encoding import decode
 from hourglass.workflow.conditions.trigger_rules import evaluate_from_results
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
-from hourglass.workflow.encoding.value_codecs import BOOL, INT
+from hourglass.workflow.encoding.value_codecs import INT
+from hourglass.workflow.execution.watching import is_watcher
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.review.definition_warnings import Finding, Severity
 from hourglass.workflow.schedules.terms import DAY_S, Overlap, Schedule, occurrences_per_day
 from hourglass.workflow.streams.series import (
     alarm_plan_of,
@@ -33,11 +32,11 @@ from hourglass.workflow.streams.series import (
     tick_schedule_of,
 )
 
+if TYPE_CHECKING:
+    from hourglass.extensions.fees.earlier.meter import StreamRate
+
 MONTH_DAYS = 30
 MONTH_S = MONTH_DAYS * DAY_S
-RULE = "idle_runs"
-MAX_IDLE_RUNS_PER_DAY = 4
-"""With more idle executions than this, they cost more than acting once a day, by a wide margin."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +46,7 @@ class Tariff:
     storage: StoragePrices = STANDARD_PRICES
     has_vault: bool = True
     phase_fee: int = 0
-    stream_rate: StreamRate | None = None
+    stream_rate: "StreamRate | None" = None
     terms: Terms | None = None
     """The terms of an `AtCostVault`, or None for an earlier vault. `phase_fee` still holds a pricer's price."""
 
@@ -55,6 +54,12 @@ class Tariff:
     def at_cost(cls, terms: Terms, storage: StoragePrices = STANDARD_PRICES) -> "Tariff":
         """Return the tariff of an `AtCostVault` without a pricer."""
         return cls(storage, phase_fee=terms.phase_fee, terms=terms)
+
+    def start_gas(self, is_for_event: bool = False) -> int:
+        """Return the gas of a schedule's start. An event's start also stores the event."""
+        paid = PAID_START if self.terms is None else SPONSORED_START
+        timed = paid if self.has_vault else SCHEDULED_START
+        return (EVENT_START if is_for_event else timed).gas_at_prices(self.storage)
 
 
 ASSUMED_TARIFF = Tariff.at_cost(Terms(2 * 10**13, 4 * 10**11, 2 * 10**9, max_gas_price_wei=500 * 10**9))
@@ -104,17 +109,17 @@ def estimate_month(
     """Return the cost of the workflow's time-based schedules, or None if it has none."""
     if not schedules:
         return None
-    phases, actions = definition.phases, _find_actions(definition)
+    phases, actions = definition.phases, find_actions(definition)
     routine = [index for index in range(len(phases)) if index not in {*actions, *definition.fallbacks}]
     executions = sum(_count_executions(schedule, idle_duration_s(definition)) for schedule in schedules)
-    fixed = sum((_phase_cost(definition, index, tariff) for index in routine), _start_cost(tariff))
+    fixed = sum((_phase_cost(definition, index, tariff) for index in routine), Cost(tariff.start_gas()))
     streams = [phases[index] for index in routine if phases[index].is_stream]
     ticking = sum((_stream_cost(stream, tariff) for stream in streams), Cost())
     idle = (fixed + ticking).times(executions)
 
     action = sum((_phase_cost(definition, index, tariff) for index in actions), Cost())
-    if any(map(alarm_plan_of, phases)):
-        # An alarm ends the execution, so another one starts.
+    if any(map(alarm_plan_of, phases)) or is_watcher(definition):
+        # An alarm or a condition that holds ends the execution, so another one starts.
         action += fixed + Cost(_closing_gas(tariff))
     for stream in streams:
         rule = decode_continuous_metadata(stream.metadata).deliver_when
@@ -132,9 +137,9 @@ def estimate_month(
     )
 
 
-def estimate_execution(definition: WorkflowDefinition, tariff: Tariff) -> Cost:
+def estimate_execution(definition: WorkflowDefinition, tariff: Tariff, is_for_event: bool = False) -> Cost:
     """Return the cost of an execution that skips no phase, and whose streams last until their timeouts."""
-    cost = _start_cost(tariff)
+    cost = Cost(tariff.start_gas(is_for_event))
     for index, phase in enumerate(definition.phases):
         if index not in definition.fallbacks:
             cost += _phase_cost(definition, index, tariff)
@@ -142,30 +147,7 @@ def estimate_execution(definition: WorkflowDefinition, tariff: Tariff) -> Cost:
     return cost
 
 
-def warn_about_idle_runs(workflow: Workflow, month: MonthlyCosts | None) -> Iterable[Finding]:
-    """Yield a warning that names a cheaper form, if the workflow checks on-chain many times a day whether to act."""
-    definition = workflow.compile()
-    delivers_verdict = any(workflow.phases[index].value_type is BOOL for index in definition.consumers)
-    acts_rarely = delivers_verdict or _find_actions(definition)
-    if month is None or not acts_rarely or month.executions <= MAX_IDLE_RUNS_PER_DAY * MONTH_DAYS:
-        return
-    if any(map(alarm_plan_of, definition.phases)):
-        remedy = 'Give the stream a longer `timeout`, such as "2d".'
-    else:
-        remedy = (
-            "Check off-chain instead: with `watch`, as the `keeper` template does, or in a stream with `until=True` "
-            "and a phase with `when=found(…)`. For a price feed, use a stream with `deliver_when`."
-        )
-    idle = f"Even if it never acts, it runs {month.executions:,} times a month, for {format_gas(month.idle.gas)}."
-    yield Finding(Severity.WARNING, RULE, f"{idle} {remedy}")
-
-
-def format_gas(gas: int) -> str:
-    """Format an estimate in millions of gas."""
-    return f"{gas / 10**6:,.{0 if gas >= 10**7 else 1}f} million gas"
-
-
-def _find_actions(definition: WorkflowDefinition) -> set[int]:
+def find_actions(definition: WorkflowDefinition) -> set[int]:
     """Return the phases that an idle execution skips."""
     return {index for index, phase in enumerate(definition.phases) if phase.options.skip_if_unmet}
 
@@ -182,7 +164,9 @@ def _count_executions(schedule: Schedule, duration_s: int) -> float:
 
 def idle_duration_s(definition: WorkflowDefinition) -> int:
     """Return the time that an idle execution spends on ticks, and on conditions that never hold."""
-    actions = _find_actions(definition)
+    if is_watcher(definition) and not any(phase.is_stream for phase in definition.phases):
+        return max(phase.timeout_s for phase in definition.phases)
+    actions = find_actions(definition)
 
     @cache
     def end_s(index: int) -> int:
@@ -209,11 +193,6 @@ def _is_decided_by_results(phase: PhaseDefinition) -> bool:
         evaluate_from_results(condition, ((index, result) for index in phase.dependencies)) is False
         for result in (None, INT.encode(0))
     )
-
-
-def _start_cost(tariff: Tariff) -> Cost:
-    paid = PAID_START if tariff.terms is None else SPONSORED_START
-    return Cost((paid if tariff.has_vault else SCHEDULED_START).gas_at_prices(tariff.storage))
 
 
 def _phase_cost(definition: WorkflowDefinition, index: int, tariff: Tariff) -> Cost:

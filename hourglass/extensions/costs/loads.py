@@ -1,0 +1,183 @@
+"""Computes what a service takes from a balance in an `AtCostVault`, at any gas price. Amounts are in wei.
+
+The rules for a start follow `VaultStarts._check`.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from math import ceil
+from typing import TYPE_CHECKING
+
+from hourglass.chain.fees.terms import LOCKED_RESULT_GAS, LOCKED_START_GAS, MARGIN_GAS
+from hourglass.chain.transactions.pricing import HIGHEST_REFUNDED_TIP_WEI, LOWEST_REFUNDED_TIP_WEI
+from hourglass.extensions.costs.executions import (
+    MONTH_DAYS,
+    Cost,
+    Tariff,
+    estimate_execution,
+    estimate_month,
+    idle_duration_s,
+)
+from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.schedules.runway import SPARE_ACTIONS
+from hourglass.workflow.schedules.terms import DAY_S, Overlap, Schedule, occurrences_per_day
+from hourglass.workflow.streams.series import alarm_plan_of, interval_of
+
+if TYPE_CHECKING:
+    from hourglass.workflow.authoring.workflow import Workflow
+
+RUNNING_UNIT_WEI = 10**13
+"""`VaultLedger.RUNNING_UNIT`."""
+BUSY_GAP_S = 300
+"""The time between the alarms, actions or feed updates of a busy day."""
+CONSUMER_GAS = 100_000
+"""The gas that a consumer or a forwarded call is assumed to use."""
+BUSY_DAY_STARTS = 24
+"""The starts of a busy day, if alarms or events cause them."""
+
+
+@dataclass(frozen=True, slots=True)
+class Service:
+    """A workflow with the rules that start it."""
+
+    definition: WorkflowDefinition
+    schedules: Sequence[Schedule] = ()
+    event_schedules: int = 0
+
+    @classmethod
+    def of(cls, workflow: "Workflow", definition: WorkflowDefinition | None = None) -> "Service":
+        """Return a workflow's service. Pass `definition` if it has feeds that the code does not name."""
+        events = len(workflow.awaited) + len(workflow.awaited_results)
+        return cls(definition or workflow.compile(), tuple(workflow.schedules), events)
+
+
+@dataclass(frozen=True, slots=True)
+class Load:
+    """A service's gas and fees, which do not depend on the gas price."""
+
+    definition: WorkflowDefinition
+    idle_day: Cost
+    idle_starts: float
+    action: Cost
+    busy_actions: float
+    execution: Cost
+    """An execution that skips no phase, and whose streams last until their timeouts."""
+    whole_execution: Cost
+    """An execution that skips no phase, without its ticks."""
+    concurrent: int
+    """The executions that run at once."""
+    locked_fees: int
+    day_fees: int
+    """The most fees that one execution can cost in a day."""
+
+    @classmethod
+    def of(cls, service: Service, tariff: Tariff) -> "Load":
+        """Return the load of a service. `tariff` must have the terms of an `AtCostVault`."""
+        definition, schedules, terms = service.definition, service.schedules, tariff.terms
+        assert terms is not None, "only an AtCostVault has budgets"
+        month, execution = (
+            estimate_month(definition, schedules, tariff),
+            estimate_execution(definition, tariff, bool(service.event_schedules)),
+        )
+        idle, starts, action, busy = Cost(), 0.0, Cost(), 0.0
+        if month is not None:
+            idle, starts = month.idle.times(1 / MONTH_DAYS), month.executions / MONTH_DAYS
+            action = month.action or Cost()
+            gaps_s = [interval_of(phase) for phase in definition.phases if alarm_plan_of(phase)]
+            most = DAY_S / max(BUSY_GAP_S, min(gaps_s, default=0))
+            busy = sum(min(most, occurrences_per_day(each)) for each in schedules)
+            busy = busy if gaps_s else max(busy, starts)
+        duration_s = idle_duration_s(definition)
+        concurrent = sum(
+            max(1, ceil(duration_s * occurrences_per_day(each) / DAY_S))
+            if each.overlap is Overlap.START
+            else 1
+            for each in schedules
+        )
+        if service.event_schedules or not schedules:
+            events = BUSY_DAY_STARTS * max(1, service.event_schedules)
+            action, busy = execution, busy + events
+            concurrent += max(1, service.event_schedules)
+        phase_fees = tariff.phase_fee * len(definition.phases)
+        day_fees = phase_fees
+        for phase in definition.phases:
+            if phase.is_stream:
+                interval_s, attempts = interval_of(phase), max(phase.options.max_attempts, 1)
+                ticks = min(ceil(phase.timeout_s / interval_s) * attempts, ceil(DAY_S / interval_s))
+                day_fees += ticks * terms.tick_price(interval_s)
+        locked_fees = terms.most_fees(definition) - terms.phase_fee * len(definition.phases) + phase_fees
+        whole = Cost(execution.gas, phase_fees, execution.results, execution.deliveries)
+        return cls(
+            definition, idle, starts, action, busy, execution, whole, concurrent, locked_fees, day_fees
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class Pricing:
+    """A tariff at one gas price."""
+
+    tariff: Tariff
+    base_fee_wei: int
+    tip_wei: int
+    assumes_gas_limits: bool = False
+
+    def _capped(self, price_wei: int) -> int:
+        assert self.tariff.terms is not None
+        return min(price_wei, self.tariff.terms.max_gas_price_wei)
+
+    @property
+    def gas_price(self) -> int:
+        """The price that the vault reimburses."""
+        return self._capped(self.base_fee_wei + self.tip_wei)
+
+    @property
+    def _lock_price(self) -> int:
+        assert self.tariff.terms is not None
+        return self.tariff.terms.lock_price_wei(self.base_fee_wei)
+
+    def charge(self, load: Load, cost: Cost) -> int:
+        """Return what the balance pays for a cost."""
+        limits = [phase.consumer.gas_limit for phase in load.definition.phases if phase.consumer is not None]
+        consumer_gas = max(limits, default=0)
+        if not self.assumes_gas_limits:
+            consumer_gas = min(consumer_gas, CONSUMER_GAS)
+        gas = cost.gas - cost.feed_gas - cost.forwarder_gas + round(cost.deliveries * consumer_gas)
+        margin = round(cost.results * MARGIN_GAS) * self._capped(self.base_fee_wei)
+        return cost.fee + gas * self.gas_price + margin
+
+    def headroom(self, load: Load) -> int:
+        """Return the part of the budget that must be left for a start."""
+        tip_wei = min(self.base_fee_wei, HIGHEST_REFUNDED_TIP_WEI) + LOWEST_REFUNDED_TIP_WEI
+        gas = len(load.definition.phases) * LOCKED_RESULT_GAS + LOCKED_START_GAS
+        return gas * min(self._lock_price, self.base_fee_wei + tip_wei)
+
+    def _locked_gas(self, load: Load) -> int:
+        return len(load.definition.phases) * LOCKED_RESULT_GAS * self._lock_price
+
+    def balance(self, loads: Sequence[Load]) -> int:
+        """Return the balance with which all concurrent executions can start."""
+        locks = sum(load.concurrent * (load.locked_fees + self._locked_gas(load)) for load in loads)
+        return locks + LOCKED_START_GAS * self._lock_price
+
+    def reserve(self, loads: Sequence[Load]) -> int:
+        """Return the part of a balance that no forecast counts: the locks, and the cost of a burst of actions."""
+        return self.balance(loads) + SPARE_ACTIONS * max(self.charge(load, load.action) for load in loads)
+
+    def running(self, loads: Sequence[Load], with_spare: bool = False) -> int:
+        """Return the budget under which all concurrent executions can run.
+
+        The spare execution is a stream's renewal or handover, or a second event.
+        """
+        shares = [
+            -(-(load.day_fees + self._locked_gas(load)) // RUNNING_UNIT_WEI) * RUNNING_UNIT_WEI
+            for load in loads
+        ]
+        total = sum(load.concurrent * share for load, share in zip(loads, shares, strict=True))
+        spares = [
+            share
+            for load, share in zip(loads, shares, strict=True)
+            if with_spare and (load.definition.has_only_streams or not load.idle_starts)
+        ]
+        if not spares and sum(load.concurrent for load in loads) == 1:
+            return loads[0].day_fees
+        return total + max(spares, default=0)
