@@ -15,6 +15,7 @@ from hourglass.extensions.schedules.contracts.status import (
     format_ether,
     is_active,
 )
+from hourglass.extensions.schedules.payers.factory import payer_of
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution.state import ExecutionState
 from hourglass.workflow.identifiers import ChainTime, ExecutionId
@@ -37,17 +38,17 @@ class SchedulePage:
     @property
     def deposit(self) -> str:
         """The formatted funds."""
-        whose = "" if self.overview.sponsor is None else " (owner's balance)"
-        return format_ether(self.overview.funds_wei) + whose
+        whose = payer_of(self.overview).paid_from
+        return format_ether(self.overview.funds_wei) + (whose and f" ({whose})")
 
     @property
     def daily_limit(self) -> str:
         """The formatted daily spending limit, or an empty string if it is unknown."""
-        limits, sponsor = self.overview.limits, self.overview.sponsor
-        if limits is None:
-            return ""
-        return format_ether(
-            limits.per_day_wei if sponsor is None else min(limits.per_day_wei, sponsor.budget)
+        limits = self.overview.limits
+        return (
+            ""
+            if limits is None
+            else format_ether(payer_of(self.overview).cap_daily_limit(limits.per_day_wei))
         )
 
 

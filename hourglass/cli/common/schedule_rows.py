@@ -14,11 +14,11 @@ from hourglass.extensions.schedules.contracts.port import OccurrenceOutcome, Sch
 from hourglass.extensions.schedules.contracts.status import (
     describe_schedule,
     foresee_obstacle,
-    format_ether,
     is_active,
     is_deposit_low,
 )
 from hourglass.extensions.schedules.contracts.status_reader import ScheduleReport
+from hourglass.extensions.schedules.payers.factory import payer_of
 from hourglass.reasons import Reason
 from hourglass.workflow.schedules.terms import UNLIMITED_RUNS
 
@@ -40,7 +40,7 @@ def schedule_row(overview: ScheduleOverview) -> dict[str, Any]:
         if overview.lasts_until and schedule_state(overview) == "running"
         else "",
         "state": schedule_state(overview),
-        "paid from": "" if overview.sponsor is None else "owner's balance",
+        "paid from": payer_of(overview).paid_from,
     }
 
 
@@ -73,15 +73,7 @@ def warn_about_low_deposits(schedules: Iterable[ScheduleOverview], now: int) -> 
 def schedule_details(inquiry: ScheduleReport, timed: ScheduleView | None) -> dict[str, Any]:
     """Format a schedule's details for `hourglass schedule show`. `timed` is None for an event-driven schedule."""
     overview, fields = inquiry.stands, schedule_row(inquiry.stands) | {"owner": str(inquiry.stands.owner)}
-    if overview.limits is not None:
-        show = ETHER.format_amount if overview.sponsor is None else format_ether
-        per_day = show(overview.limits.per_day_wei)
-        spent = ETHER.format_amount(overview.spent_today_wei)
-        is_limiting = overview.sponsor is None or overview.limits.per_day_wei < overview.sponsor.budget
-        fields["spent today"] = f"{spent} of {per_day}" if is_limiting else spent
-    if (sponsor := overview.sponsor) is not None:
-        spent, budget = map(ETHER.format_amount, (sponsor.spent_today, sponsor.budget))
-        fields["owner spent today"] = f"{spent} of {budget}"
+    fields |= payer_of(overview).describe_spending()
     if overview.starts_per_day is not None:
         fields["starts per day"] = overview.starts_per_day
     fields["refunds"] = ETHER.format_amount(overview.credit_wei)

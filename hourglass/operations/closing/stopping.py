@@ -5,6 +5,7 @@ from functools import partial
 
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
+from hourglass.extensions.schedules.payers.factory import payer_of
 from hourglass.operations.cancelling import cancel_if_running, find_running
 from hourglass.operations.declared.plan import Step
 from hourglass.operations.payer import Payer
@@ -33,7 +34,7 @@ def plan_schedule_end(payer: Payer, overview: ScheduleOverview) -> Step:
         await close_account(payer, overview.schedule)
 
     label = OwnedAccount.of_schedule(overview).label
-    deposit = "" if overview.sponsor is not None else f", and return its deposit to {payer.address}"
+    deposit = payer_of(overview).describe_closing()
     return Step(payer.chain.chain_id, f"End {label} ({overview.starts}){deposit}.", end)
 
 

@@ -5,25 +5,23 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
-from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.reverts.contract_errors import reason_for_contract_error
 from hourglass.common.amounts import format_gwei
 from hourglass.common.timestamps import MAX_TIMESTAMP
 from hourglass.extensions.schedules.contracts.holds import is_held
 from hourglass.extensions.schedules.contracts.port import OccurrenceOutcome, ScheduleOverview
+from hourglass.extensions.schedules.payers.balance import BALANCE_ADVICE, BUDGET_ADVICE
+from hourglass.extensions.schedules.payers.base import format_ether as format_ether
+from hourglass.extensions.schedules.payers.factory import payer_of
 from hourglass.reasons import Reason
 from hourglass.workflow.schedules.runway import is_running_out
-from hourglass.workflow.schedules.terms import DAY_S
 
 UNSERVED_GRACE_S = 120
 """Seconds for which an occurrence may be due before the status reports that no aggregator has started it."""
-SIGNIFICANT_DIGITS = 4
 RECREATE_ADVICE = (
     "Create the schedule again: current schedules reimburse each start immediately, and are served in order of "
     "their deposit. Then remove the old schedule with `hourglass schedule delete`."
 )
-BALANCE_ADVICE = "The schedule's owner can add funds with `hourglass fees deposit ETHER`."
-BUDGET_ADVICE = "The schedule's owner can raise the budget with `hourglass fees deposit 0 --per-day ETHER`."
 CONTRACT_ERROR_PATTERN = re.compile(r"(\w+)\((.*)\)", re.DOTALL)
 
 
@@ -91,13 +89,11 @@ def describe_schedule(
     found = _describe_state(schedule, now, due, refusal, before)
     if not is_deposit_low(schedule, now) or found.cause is not None:
         return found
-    funds = f"Its deposit of {format_ether(schedule.balance_wei + schedule.credit_wei)}"
-    if schedule.sponsor is not None:
-        funds = f"Its owner's balance of {format_ether(schedule.sponsor.balance)}"
+    payer = payer_of(schedule)
     return ScheduleStatus(
-        f"{found.sentence} {funds} lasts until about {format_time(schedule.lasts_until or now)}.",
+        f"{found.sentence} {payer.describe_funds()} lasts until about {format_time(schedule.lasts_until or now)}.",
         Reason.SCHEDULE_RUNS_DRY,
-        _deposit_advice(schedule),
+        payer.describe_top_up(),
     )
 
 
@@ -142,26 +138,9 @@ def _describe_state(
         found = explain_contract_error(refusal, schedule)
         problem = "cannot start executions" if due is None else f"has not started {due}"
         return ScheduleStatus(f"{name} {problem}: {found.sentence}.", found.cause, found.advice)
-    if schedule.sponsor is not None and not schedule.can_pay:
-        funds = (
-            f"its owner has a balance of {format_ether(schedule.sponsor.balance)} and a daily budget of "
-            f"{format_ether(schedule.sponsor.budget)}"
-        )
-        advice = BUDGET_ADVICE if schedule.sponsor.budget < schedule.sponsor.balance else BALANCE_ADVICE
-        return ScheduleStatus(f"{name} cannot start executions: {funds}.", Reason.BALANCE_SPENT, advice)
-    if schedule.funds_wei == 0:
-        return ScheduleStatus(
-            f"{name} has no deposit, so it cannot start executions.",
-            Reason.SCHEDULE_UNPAID,
-            _deposit_advice(schedule),
-        )
-    if not schedule.can_pay:
-        underfunded = (
-            f"{name} cannot start executions: its deposit of {format_ether(schedule.balance_wei)} does not "
-            "cover the cost "
-            "of a start."
-        )
-        return ScheduleStatus(underfunded, Reason.SCHEDULE_UNPAID, _deposit_advice(schedule))
+    if lack := payer_of(schedule).explain_lack_of_funds():
+        problem, reason, advice = lack
+        return ScheduleStatus(f"{name} {problem}.", reason, advice)
     if due is not None and now - due.since > UNSERVED_GRACE_S:
         unserved = Reason.SCHEDULE_UNSERVED
         return ScheduleStatus(
@@ -193,16 +172,7 @@ def foresee_obstacle(schedule: ScheduleOverview) -> str:
     """Return the error with which the schedule's funds or limits would reject its next start, or ""."""
     if schedule.obstacle or (usage := schedule.usage) is None:
         return schedule.obstacle
-    if schedule.sponsor is not None:
-        counted_wei = schedule.counted_wei if schedule.is_for_events else 0
-    else:
-        counted_wei, funds_wei = schedule.start_wei or 0, schedule.balance_wei + schedule.credit_wei
-        if 0 < funds_wei < counted_wei:
-            return f"DepositTooSmall({counted_wei}, {funds_wei})"
-    is_today = (schedule.next_at or 0) // DAY_S <= usage.now // DAY_S
-    wanted = is_today * schedule.spent_today_wei + counted_wei
-    is_limited = counted_wei and schedule.funds_wei and wanted > usage.per_day_wei
-    return f"DailyLimitReached({usage.per_day_wei}, {wanted})" if is_limited else ""
+    return payer_of(schedule).foresee_obstacle(usage)
 
 
 def _describe_missed_occurrence(
@@ -247,7 +217,7 @@ def explain_contract_error(refusal: str, schedule: ScheduleOverview) -> Schedule
             costs = (
                 f"a start costs {format_ether(int(needed))}, but its deposit holds {format_ether(int(left))}"
             )
-            return ScheduleStatus(costs, Reason.SCHEDULE_UNPAID, _deposit_advice(schedule))
+            return ScheduleStatus(costs, Reason.SCHEDULE_UNPAID, payer_of(schedule).describe_top_up())
         case "BalanceTooLow", [needed, left]:
             return ScheduleStatus(
                 f"a start needs {format_ether(int(needed))}, but its owner's balance is {format_ether(int(left))}",
@@ -269,7 +239,7 @@ def explain_contract_error(refusal: str, schedule: ScheduleOverview) -> Schedule
                 BUDGET_ADVICE,
             )
         case "DailyLimitReached", [maximum, wanted]:
-            own = "daily limit" if schedule.sponsor is None else "own daily limit for the gas of its starts"
+            own = payer_of(schedule).limit_name
             return ScheduleStatus(
                 f"its {own} is {format_ether(int(maximum))}, and another start would raise today's spending to "
                 f"{format_ether(int(wanted))}",
@@ -311,15 +281,3 @@ def format_time(at: int) -> str:
     if at > MAX_TIMESTAMP:
         return "after the year 9999"
     return f"{datetime.fromtimestamp(at, UTC):%Y-%m-%d %H:%M:%S} UTC"
-
-
-def format_ether(wei: int) -> str:
-    """Format an amount of wei as ether, rounded down to four significant digits."""
-    precision = 10 ** max(0, len(str(wei)) - SIGNIFICANT_DIGITS)
-    return ETHER.format_amount(wei // precision * precision)
-
-
-def _deposit_advice(schedule: ScheduleOverview) -> str:
-    if schedule.sponsor is not None:
-        return BALANCE_ADVICE
-    return f"Add funds with `hourglass schedule deposit {schedule.schedule} ETHER`."

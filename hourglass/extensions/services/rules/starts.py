@@ -8,12 +8,11 @@ from hourglass.common.amounts import format_gwei
 from hourglass.extensions.costs.loads import CONSUMER_GAS
 from hourglass.extensions.delivery.contracts.measured_gas import DELIVER
 from hourglass.extensions.schedules.contracts.status import (
-    BALANCE_ADVICE,
-    BUDGET_ADVICE,
     describe_schedule,
     format_ether,
     format_time,
 )
+from hourglass.extensions.schedules.payers.balance import BALANCE_ADVICE, BUDGET_ADVICE
 from hourglass.extensions.services.facts import (
     ServiceFacts,
     TableUse,

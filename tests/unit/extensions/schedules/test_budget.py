@@ -13,10 +13,10 @@ from hourglass.extensions.schedules.contracts.budget import (
     Usage,
     busy_day_starts,
     default_daily_limit,
-    forecast_depletion,
     starts_on_demand,
 )
 from hourglass.extensions.schedules.contracts.measured_gas import SCHEDULED_START
+from hourglass.extensions.schedules.payers.earlier.own_deposit import forecast_depletion
 from hourglass.operations.project.templates import TEMPLATES, templates
 from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.execution.watching import acts_on_alarms
