@@ -4,20 +4,18 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
-from hourglass.chain.fees.tokens import ETHER
-from hourglass.chain.fees.vault import FeeVault, Price
 from hourglass.common.amounts import GWEI_DECIMALS, to_wei
-from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
-from hourglass.extensions.schedules.contracts.budget import DEFAULT_DEPOSIT_DAYS, EVENT_LIMITS
+from hourglass.extensions.schedules.contracts.budget import DEFAULT_DEPOSIT_DAYS
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
 from hourglass.extensions.schedules.contracts.status import is_active
 from hourglass.operations.declared.balance import BalancePlanner
 from hourglass.operations.declared.creation import Creation
+from hourglass.operations.declared.payers.base import PlannedPayer, with_budget
+from hourglass.operations.declared.payers.factory import resolve_payer
 from hourglass.operations.declared.plan import Plan, Step, describe_limits
-from hourglass.operations.declared.triggers import describe_payload, single_rules
-from hourglass.operations.fees import check_fee_limit
+from hourglass.operations.declared.triggers import single_rules
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.starters import allow_in_policies
 from hourglass.operations.project.funding_settings import Budget
@@ -29,43 +27,23 @@ from hourglass.operations.schedules.creating import (
     WorkflowStartRules,
 )
 from hourglass.operations.schedules.funding import (
-    describe_allowance,
-    estimate_start,
     find_fee_token,
-    find_funding_warnings,
-    find_token_shortfall,
-    quote_ether_fee,
 )
 from hourglass.operations.schedules.owned import is_closed
 from hourglass.operations.schedules.renewals import fund_renewals, require_renewals
-from hourglass.operations.schedules.sponsoring import (
-    NO_DAILY_LIMIT,
-    is_meant_for_sponsorship,
-    read_event_limit,
-)
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.schedules.terms import Schedule
 
 
-def _with_budget(limits: SpendingLimits, budget: Budget) -> SpendingLimits:
-    per_day_wei = limits.per_day_wei if budget.per_day is None else budget.per_day
-    price_wei = budget.max_gas_price or limits.max_gas_price_wei
-    return replace(limits, per_day_wei=per_day_wei, max_gas_price_wei=price_wei)
-
-
 def _initial_limits(payer: Payer, budget: Budget, per_day_wei: int) -> SpendingLimits:
     price_wei = to_wei(payer.network.chain.max_fee_gwei, GWEI_DECIMALS)
-    return _with_budget(SpendingLimits(per_day_wei, price_wei), budget)
+    return with_budget(SpendingLimits(per_day_wei, price_wei), budget)
 
 
 def _describe(limits: SpendingLimits) -> str:
     return describe_limits(limits.per_day_wei, limits.max_gas_price_wei)
-
-
-def _describe_deposit(wei: int, balance: BalancePlanner | None) -> str:
-    return f" with {ETHER.format_amount(wei)}" if balance is None else ""
 
 
 def _plan_limits(
@@ -78,7 +56,7 @@ def _plan_limits(
     default_wei: int | None,
 ) -> SpendingLimits:
     """Return the limits that the account will have. `default_wei` replaces a daily limit that is not declared."""
-    wanted = _with_budget(
+    wanted = with_budget(
         current if default_wei is None else replace(current, per_day_wei=default_wei), budget
     )
     if wanted != current:
@@ -100,24 +78,16 @@ async def plan_renewals(
     if not streams:
         plan.notes.append("! `funding.renewals` is not applied, because no workflow has only streams.")
         return
-    renewals = require_renewals(payer.chain, payer.network)
+    renewals, funds = (
+        require_renewals(payer.chain, payer.network),
+        resolve_payer(plan, payer, budget, balance),
+    )
     if (account := await renewals.account_of(payer.address)) and not is_closed(account.limits):
-        label, address, becomes_sponsored = "the renewal account", account.address, False
-        if balance is None:
-            command = "hourglass schedule renewals --deposit ETHER"
-            plan.note_shortfall("The renewal account", account.balance_wei, budget.deposit, command)
-        else:
-            becomes_sponsored = await balance.add_existing(
-                label, address, account.balance_wei, not account.limits.runs, is_schedule=False
-            )
-        is_stopped = account.is_paused or not account.limits.runs or not account.is_trusted
-        if account.obstacle and (balance is None or is_stopped):
-            plan.notes.append(f"! The renewal account {address} {account.obstacle}.")
-        default_wei = NO_DAILY_LIMIT if becomes_sponsored else None
-        _plan_limits(plan, payer, label, address, account.limits, budget, default_wei)
+        default_wei = await funds.add_renewal_account(account)
+        _plan_limits(plan, payer, "the renewal account", account.address, account.limits, budget, default_wei)
         return
     # A disabled table affects all streams on the same day.
-    limits = _initial_limits(payer, budget, budget.deposit if balance is None else NO_DAILY_LIMIT)
+    limits = _initial_limits(payer, budget, funds.default_limit(budget.deposit))
     new_address: Address | None = None
 
     async def create() -> None:
@@ -135,11 +105,9 @@ async def plan_renewals(
         for version in streams:
             await allow_in_policies(payer, version, created.address)
 
-    if balance is not None:
-        balance.add_new("the renewal account", lambda: new_address, is_schedule=False)
-    deposit = _describe_deposit(budget.deposit, balance)
+    funds.add_new("the renewal account", lambda: new_address, is_schedule=False)
     verb = "Create" if account is None else "Reopen"
-    text = f"{verb} the renewal account{deposit}, once. It may pay {_describe(limits)}."
+    text = f"{verb} the renewal account{funds.describe_deposit()}, once. It may pay {_describe(limits)}."
     plan.steps.append(Step(payer.chain.chain_id, text, create, budget.deposit))
     if token := await find_fee_token(payer.chain):
         plan.notes.append(
@@ -159,19 +127,22 @@ class SchedulePlanner:
     balance: BalancePlanner | None = None
     """The balance that sponsors the schedules, or None if they have their own deposits."""
 
+    @property
+    def _funds(self) -> PlannedPayer:
+        return resolve_payer(self.plan, self.account, self.budget, self.balance)
+
     async def add_steps(self, starts: WorkflowStartRules) -> None:
         """Add the steps for what is missing. Raises ConfigError or ChainError."""
-        account, budget, balance = self.account, self.budget, self.balance
-        per_day_wei = budget.deposit // DEFAULT_DEPOSIT_DAYS if balance is None else NO_DAILY_LIMIT
+        account, budget, funds = self.account, self.budget, self._funds
         creator = ScheduleCreator(
             account,
             account.address,
             self.version.definition.name,
-            _initial_limits(account, budget, per_day_wei),
+            _initial_limits(account, budget, funds.default_limit(budget.deposit // DEFAULT_DEPOSIT_DAYS)),
             budget.deposit,
-            has_default_limit=budget.per_day is None and balance is None,
+            has_default_limit=budget.per_day is None and funds.fits_limits,
             is_declared=True,
-            vault=None if balance is None else balance.vault,
+            vault=funds.vault,
         )
         owned, payloads = await creator.reusable_schedules(), set[bytes]()
         undeclared = owned = tuple(each for each in owned if each.schedule not in self.plan.ending)
@@ -184,11 +155,7 @@ class SchedulePlanner:
             undeclared = tuple(each for each in undeclared if each not in found[:1])
         # A schedule that was made by hand runs until it is deleted.
         for overview in undeclared:
-            if balance is not None and (
-                is_meant_for_sponsorship(overview.limits)
-                or await balance.vault.sponsors(account.address, overview.schedule)
-            ):
-                await _add_to_balance(balance, overview)
+            await funds.add_undeclared(overview)
 
     async def _plan_schedule(
         self,
@@ -199,10 +166,10 @@ class SchedulePlanner:
         timed: Schedule | None,
     ) -> None:
         plan, chain_id, name = self.plan, self.account.chain.chain_id, creator.workflow
-        address = None if existing is None else existing.schedule
+        address, funds = None if existing is None else existing.schedule, self._funds
 
         creation = await Creation.prepare(plan, creator, self.version, rule)
-        creation = replace(creation, limits=_with_budget(creation.limits, self.budget))
+        creation = replace(creation, limits=with_budget(creation.limits, self.budget))
 
         async def create() -> None:
             nonlocal address
@@ -228,101 +195,23 @@ class SchedulePlanner:
             )
         keeps_limit = creation.inheritance is not None and creation.inheritance.per_day_wei is not None
         if existing is None:
-            estimate = await self._describe_allowance(creation) + creation.describe_runs()
+            estimate = await funds.describe_allowance(self.version, creation) + creation.describe_runs()
             text = (
-                f"Create a schedule of {name}{_describe_deposit(creator.deposit_wei, self.balance)}, once. It may pay "
+                f"Create a schedule of {name}{funds.describe_deposit()}, once. It may pay "
                 f"{_describe(creation.limits)}{estimate}. Immutable: {label}.{creation.describe_pause()}"
             )
             plan.steps.append(Step(chain_id, text, create, creator.deposit_wei, estimate=estimate))
-            if self.balance is not None:
-                self.balance.add_new(f"the new schedule of {name}", lambda: address)
-                if not rule.times:
-                    self.balance.event_limits.append(creation.limits.per_day_wei)
+            funds.add_new(f"the new schedule of {name}", lambda: address)
+            if not rule.times:
+                funds.add_event_limit(creation.limits.per_day_wei)
             if creation.is_paused:
                 timed = None
         elif await self._review(existing, keeps_limit) and creation.unfinished is None:
             text = f"Trust the schedule {address} to start {name}."
             plan.steps.append(Step(chain_id, text, partial(creator.create, rule)))
-        if self.balance is not None:
-            if timed is not None and await self._needs_first_start(timed, existing):
-                text = f"Start the stream of {name} with {describe_payload(timed.payload)}, once. The balance pays."
-                self.balance.later.append(Step(chain_id, text, start))
-            return
-        await self._note_low_limits(creation, existing)
-        lacks_tokens = await self._note_missing_tokens(existing)
-        if timed is None or not await self._needs_first_start(timed, existing):
-            return
-        # A start that reverts would fail the command, and with it a Safe's whole batch.
-        if lacks_tokens:
-            plan.notes.append(
-                f"! The stream of {name} is not started. Run this command again once its schedule has the tokens."
-            )
-        elif shortfall := await self._explain_missing_ether(timed, existing):
-            plan.notes.append(f"! The stream of {name} is not started, because {shortfall}.")
-        else:
-            payload = describe_payload(timed.payload)
-            text = f"Start the stream of {name} with {payload}, once. Its schedule pays the fee."
-            plan.steps.append(Step(chain_id, text, start))
-
-    async def _describe_allowance(self, creation: Creation) -> str:
-        """Return the starts that a new schedule's limits allow at the current gas price."""
-        if self.balance is not None:
-            return ""
-        account, limits, timed = self.account, creation.limits, next(iter(creation.starts.times), None)
-        start_wei, _ = await estimate_start(account.chain, self.version, account.address, timed, limits)
-        return f" ({describe_allowance(limits.per_day_wei // start_wei)})" if start_wei else ""
-
-    async def _note_low_limits(self, creation: Creation, existing: ScheduleOverview | None) -> None:
-        """Warn if a schedule could not pay for this release's starts.
-
-        The starts that `publish` sends ignore the limits, so the next occurrence would be the first to fail.
-        """
-        creator, timed = creation.creator, next(iter(creation.starts.times), None)
-        if existing is None:
-            initiator, balance_wei, limits = creator.creator, creator.deposit_wei, creation.limits
-        elif is_active(existing) and existing.limits is not None:
-            initiator, balance_wei = existing.schedule, await self._spendable_wei(existing)
-            limits = _with_budget(existing.limits, self.budget)
-        else:
-            return
-        warnings = await find_funding_warnings(
-            self.account.chain, self.version, initiator, timed, limits, balance_wei, is_declared=True
-        )
-        self.plan.notes += [f"! {creator.workflow}: {warning}" for warning in warnings]
-
-    async def _spendable_wei(self, overview: ScheduleOverview) -> int:
-        """Return a schedule's ether, including the refunds that it would collect."""
-        vault = await FeeVault.find(self.account.chain)
-        return overview.balance_wei + (0 if vault is None else await vault.credit(None, overview.schedule))
-
-    async def _explain_missing_ether(self, timed: Schedule, existing: ScheduleOverview | None) -> str:
-        """Return why a schedule cannot pay the fee of its first start, with the remedy, or ""."""
-        if existing is None:
-            initiator, wei = self.account.address, int(self.budget.deposit)
-            remedy = (
-                "Raise `funding.schedules.deposit` before the schedule is created, or top it up afterwards"
-            )
-        else:
-            initiator, wei = existing.schedule, await self._spendable_wei(existing)
-            remedy = f"Run `hourglass schedule deposit {initiator} ETHER`"
-        fee_wei = await quote_ether_fee(self.account.chain, self.version, initiator, timed.payload)
-        if fee_wei <= wei:
-            return ""
-        return (
-            f"its fee is {ETHER.format_amount(fee_wei)} and its schedule has {ETHER.format_amount(wei)}. {remedy}, "
-            "and run this command again"
-        )
-
-    async def _note_missing_tokens(self, existing: ScheduleOverview | None) -> bool:
-        """Add a note and return True if a schedule lacks the fee's tokens. A declared deposit is only ether."""
-        note = ""
-        if existing is None and (token := await find_fee_token(self.account.chain)):
-            note = f"! Fees are paid in the token {token}. Transfer some to each new schedule once it exists."
-        elif existing is not None and is_active(existing):
-            note = await find_token_shortfall(self.account, existing)
-        if note:
-            self.plan.notes.append(note)
-        return bool(note)
+        if timed is not None and not await self._needs_first_start(timed, existing):
+            timed = None
+        await funds.plan_first_start(self.version, creation, existing, timed, start)
 
     async def _review(self, overview: ScheduleOverview, keeps_limit: bool) -> bool:
         """Plan an existing schedule's limits. Return True if it runs, but the creator does not trust it yet.
@@ -341,36 +230,25 @@ class SchedulePlanner:
                 f"! Schedule {address} of {overview.workflow} {state}, and is not replaced. "
                 f"To continue, use `{command}`."
             )
-        elif self.balance is None:
-            command = f"hourglass schedule deposit {address} ETHER"
-            plan.note_shortfall(f"Schedule {address}", overview.balance_wei, self.budget.deposit, command)
-        becomes_sponsored = self.balance is not None and await _add_to_balance(self.balance, overview)
+        default_wei = await self._funds.add_schedule(overview)
         if overview.limits is not None and overview.limits.runs:
-            default_wei = None
-            if not keeps_limit:
-                default_wei = await self._find_new_default(overview, overview.limits, becomes_sponsored)
             limits = _plan_limits(
-                plan, account, "the schedule", address, overview.limits, self.budget, default_wei
+                plan,
+                account,
+                "the schedule",
+                address,
+                overview.limits,
+                self.budget,
+                None if keeps_limit else default_wei,
             )
-            if self.balance is not None and overview.is_for_events:
-                self.balance.event_limits.append(limits.per_day_wei)
+            if overview.is_for_events:
+                self._funds.add_event_limit(limits.per_day_wei)
         deliveries = await open_deliveries(account.chain, account.network.chain)
         return (
             is_active(overview)
             and deliveries is not None
             and not await deliveries.is_sponsored_starter(account.address, address)
         )
-
-    async def _find_new_default(
-        self, overview: ScheduleOverview, limits: SpendingLimits, becomes_sponsored: bool
-    ) -> int | None:
-        """Return the default daily limit that an existing schedule gets, or None if it keeps its limit."""
-        if not overview.is_for_events:
-            return NO_DAILY_LIMIT if becomes_sponsored else None
-        if self.balance is not None and limits.per_day_wei in EVENT_LIMITS:
-            # A fork makes starts dearer. A failed probe reports the earlier prices, and must not lower the limit.
-            return max(limits.per_day_wei, await read_event_limit(self.account.chain))
-        return await read_event_limit(self.account.chain) if becomes_sponsored else None
 
     async def _needs_first_start(self, timed: Schedule, existing: ScheduleOverview | None) -> bool:
         """Return True if a stream would otherwise wait for its schedule's first occurrence.
@@ -390,30 +268,10 @@ class SchedulePlanner:
         return latest is None or not await StreamMover(account, latest).is_serving(timed.payload)
 
     async def _start(self, schedule: Address, payload: bytes) -> None:
-        chain, version = self.account.chain, self.version
-        start = version.workflow_id, schedule, payload, len(version.definition.phases)
-        if self.balance is not None:
-            base_fee_wei = (await chain.fees()).base_fee_wei
-            try:
-                locked = await self.balance.vault.check_start(self.account.address, *start, base_fee_wei)
-            except RevertedError as error:
-                # A start that reverts would fail the command, and with it a Safe's whole batch.
-                self.account.progress.note(
-                    f"! The stream of {version.definition.name} is not started. {error.detail} Run `hourglass fees "
-                    "deposit ETHER --per-day ETHER`, and then this command again."
-                )
-                return
-            self.account.progress.fee(await check_fee_limit(chain, Price(None, locked), self.max_fee))
-        elif (vault := await FeeVault.find(chain)) is not None:
-            price = await vault.quote(*start)
-            self.account.progress.fee(await check_fee_limit(chain, price, self.max_fee))
+        if not await self._funds.check_start(self.version, schedule, payload, self.max_fee):
+            return
         receipt = await self.account.send_owner_call(schedule, "startNow")
         events = (logged.event for logged in receipt.events)
         self.plan.started += [
             each.execution_id for each in events if isinstance(each, WorkflowExecutionStarted)
         ]
-
-
-async def _add_to_balance(balance: BalancePlanner, overview: ScheduleOverview) -> bool:
-    has_ended = not is_active(replace(overview, is_paused=False))
-    return await balance.add_existing("the schedule", overview.schedule, overview.balance_wei, has_ended)

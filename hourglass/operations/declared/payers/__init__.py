@@ -1,0 +1,1 @@
+"""Who pays for the schedules and the renewal account of a plan."""

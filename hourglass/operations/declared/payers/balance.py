@@ -1,0 +1,119 @@
+"""Plans schedules and a renewal account that the owner's balance in an `AtCostVault` pays for."""
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, replace
+
+from hourglass.chain.fees.at_cost import AtCostVault
+from hourglass.chain.fees.vault import Price
+from hourglass.errors import RevertedError
+from hourglass.extensions.schedules.contracts.budget import EVENT_LIMITS
+from hourglass.extensions.schedules.contracts.port import ScheduleOverview
+from hourglass.extensions.schedules.contracts.renewals import RenewalAccount
+from hourglass.extensions.schedules.contracts.status import is_active
+from hourglass.operations.declared.balance import BalancePlanner
+from hourglass.operations.declared.creation import Creation
+from hourglass.operations.declared.payers.base import PlannedPayer
+from hourglass.operations.declared.plan import Step
+from hourglass.operations.declared.triggers import describe_payload
+from hourglass.operations.fees import check_fee_limit
+from hourglass.operations.schedules.sponsoring import (
+    NO_DAILY_LIMIT,
+    is_meant_for_sponsorship,
+    read_event_limit,
+)
+from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.identifiers import Address
+from hourglass.workflow.schedules.terms import Schedule
+
+
+@dataclass(frozen=True)
+class PlannedBalance(PlannedPayer):
+    """Hands the accounts to the planner of the balance, which sponsors them."""
+
+    balance: BalancePlanner
+
+    @property
+    def vault(self) -> AtCostVault:
+        """The balance's vault."""
+        return self.balance.vault
+
+    def default_limit(self, deposit_part_wei: int) -> int:
+        """Return no limit, because the budget limits the account."""
+        return NO_DAILY_LIMIT
+
+    def add_new(self, label: str, address: Callable[[], Address | None], is_schedule: bool = True) -> None:
+        """Sponsor the account."""
+        self.balance.add_new(label, address, is_schedule)
+
+    def add_event_limit(self, wei: int) -> None:
+        """Record the limit."""
+        self.balance.event_limits.append(wei)
+
+    async def add_schedule(self, overview: ScheduleOverview) -> int | None:
+        """Sponsor the schedule, which then gets the default limit of a sponsored one."""
+        becomes_sponsored, limits = await self._sponsor(overview), overview.limits
+        if not overview.is_for_events:
+            return NO_DAILY_LIMIT if becomes_sponsored else None
+        if limits is not None and limits.per_day_wei in EVENT_LIMITS:
+            # A fork makes starts dearer. A failed probe reports the earlier prices, and must not lower the limit.
+            return max(limits.per_day_wei, await read_event_limit(self.owner.chain))
+        return await read_event_limit(self.owner.chain) if becomes_sponsored else None
+
+    async def add_undeclared(self, overview: ScheduleOverview) -> None:
+        """Sponsor the schedule unless it was given a deposit of its own."""
+        if is_meant_for_sponsorship(overview.limits) or await self.vault.sponsors(
+            self.owner.address, overview.schedule
+        ):
+            await self._sponsor(overview)
+
+    async def _sponsor(self, overview: ScheduleOverview) -> bool:
+        has_ended = not is_active(replace(overview, is_paused=False))
+        return await self.balance.add_existing(
+            "the schedule", overview.schedule, overview.balance_wei, has_ended
+        )
+
+    async def add_renewal_account(self, account: RenewalAccount) -> int | None:
+        """Sponsor the account, which ends any lack of a deposit."""
+        becomes_sponsored = await self.balance.add_existing(
+            "the renewal account",
+            account.address,
+            account.balance_wei,
+            not account.limits.runs,
+            is_schedule=False,
+        )
+        if account.is_paused or not account.limits.runs or not account.is_trusted:
+            self.plan.notes.append(f"! The renewal account {account.address} {account.obstacle}.")
+        return NO_DAILY_LIMIT if becomes_sponsored else None
+
+    async def plan_first_start(
+        self,
+        version: RegisteredWorkflow,
+        creation: Creation,
+        existing: ScheduleOverview | None,
+        timed: Schedule | None,
+        start: Callable[[], Awaitable[None]],
+    ) -> None:
+        """Start the stream after the sponsorship."""
+        if timed is not None:
+            name, payload = creation.creator.workflow, describe_payload(timed.payload)
+            text = f"Start the stream of {name} with {payload}, once. The balance pays."
+            self.balance.later.append(Step(self.owner.chain.chain_id, text, start))
+
+    async def check_start(
+        self, version: RegisteredWorkflow, schedule: Address, payload: bytes, max_fee: str | None
+    ) -> bool:
+        """Report what the start locks, or why the balance cannot pay."""
+        owner, chain = self.owner, self.owner.chain
+        start = version.workflow_id, schedule, payload, len(version.definition.phases)
+        base_fee_wei = (await chain.fees()).base_fee_wei
+        try:
+            locked = await self.vault.check_start(owner.address, *start, base_fee_wei)
+        except RevertedError as error:
+            # A start that reverts would fail the command, and with it a Safe's whole batch.
+            owner.progress.note(
+                f"! The stream of {version.definition.name} is not started. {error.detail} Run `hourglass fees "
+                "deposit ETHER --per-day ETHER`, and then this command again."
+            )
+            return False
+        owner.progress.fee(await check_fee_limit(chain, Price(None, locked), max_fee))
+        return True

@@ -1,0 +1,90 @@
+"""The parts of a plan that depend on who pays for a schedule or a renewal account."""
+
+from abc import ABC, abstractmethod
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, replace
+from typing import ClassVar
+
+from hourglass.chain.fees.at_cost import AtCostVault
+from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
+from hourglass.extensions.schedules.contracts.renewals import RenewalAccount
+from hourglass.operations.declared.creation import Creation
+from hourglass.operations.declared.plan import Plan
+from hourglass.operations.payer import Payer
+from hourglass.operations.project.funding_settings import Budget
+from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.identifiers import Address
+from hourglass.workflow.schedules.terms import Schedule
+
+
+def with_budget(limits: SpendingLimits, budget: Budget) -> SpendingLimits:
+    """Return the limits with those that the project file declares."""
+    per_day_wei = limits.per_day_wei if budget.per_day is None else budget.per_day
+    price_wei = budget.max_gas_price or limits.max_gas_price_wei
+    return replace(limits, per_day_wei=per_day_wei, max_gas_price_wei=price_wei)
+
+
+@dataclass(frozen=True)
+class PlannedPayer(ABC):
+    """The account that will pay for starts. `factory.resolve_payer` chooses it. Coroutines may raise ChainError."""
+
+    plan: Plan
+    owner: Payer
+    budget: Budget
+
+    fits_limits: ClassVar[bool] = False
+    """True if a schedule without a declared daily limit gets one that fits its workflow."""
+
+    @property
+    def vault(self) -> AtCostVault | None:
+        """The vault whose balance pays, if one does."""
+        return None
+
+    @abstractmethod
+    def default_limit(self, deposit_part_wei: int) -> int:
+        """Return a new account's daily limit, given the part of a deposit that it may spend in a day."""
+
+    @abstractmethod
+    async def add_schedule(self, overview: ScheduleOverview) -> int | None:
+        """Plan the funding of an existing schedule. Return its new default daily limit, or None if it keeps its own."""
+
+    @abstractmethod
+    async def add_renewal_account(self, account: RenewalAccount) -> int | None:
+        """Plan the funding of the existing renewal account, like `add_schedule`."""
+
+    @abstractmethod
+    async def plan_first_start(
+        self,
+        version: RegisteredWorkflow,
+        creation: Creation,
+        existing: ScheduleOverview | None,
+        timed: Schedule | None,
+        start: Callable[[], Awaitable[None]],
+    ) -> None:
+        """Add the step `start` for the stream of `timed`, if there is one and the funds can pay for it."""
+
+    @abstractmethod
+    async def check_start(
+        self, version: RegisteredWorkflow, schedule: Address, payload: bytes, max_fee: str | None
+    ) -> bool:
+        """Report the fee of a start, and return False if it must not be sent. Raises ConfigError above `max_fee`."""
+
+    def describe_deposit(self) -> str:
+        """Return a phrase about the ether that a new account gets, or ""."""
+        return ""
+
+    async def describe_allowance(self, version: RegisteredWorkflow, creation: Creation) -> str:
+        """Return a phrase about the starts that a new schedule's limits allow at the current gas price, or ""."""
+        return ""
+
+    def add_new(self, label: str, address: Callable[[], Address | None], is_schedule: bool = True) -> None:
+        """Pay for an account that an earlier step creates."""
+        return
+
+    def add_event_limit(self, wei: int) -> None:
+        """Take an event schedule's daily limit into the forecast."""
+        return
+
+    async def add_undeclared(self, overview: ScheduleOverview) -> None:
+        """Keep paying for a schedule that was made by hand."""
+        return

@@ -1,0 +1,1 @@
+"""Accounts with deposits of their own, which earlier vaults require. This kind gets only fixes."""
