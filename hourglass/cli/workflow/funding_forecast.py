@@ -4,7 +4,8 @@ from dataclasses import replace
 from pathlib import Path
 
 from hourglass.chain.fees.at_cost import PayerAccount
-from hourglass.operations.declared.split import Needs, find_shares, gas_fraction, split_funding
+from hourglass.operations.declared.needs import find_needs
+from hourglass.operations.declared.split import find_shares, gas_fraction, split_funding
 from hourglass.operations.project.funding_settings import FundingConfig
 from hourglass.operations.project.settings import find_project, load_project
 from hourglass.operations.review.forecast import Forecast
@@ -19,7 +20,7 @@ def review_funding(
     An account that has a budget counts with its balance. Raises ConfigError if the project file is invalid.
     """
     funding = _load_funding(spec)
-    needs = Needs(schedules=1, feeds=bool(found.feed_update), forwarders=None in found.forwarders)
+    needs = find_needs(found.definitions, chain_id, bool(found.feed_update))
     shares, _ = find_shares(funding, needs, chain_id)
     if not shares.balance:
         return None

@@ -7,9 +7,10 @@ from hourglass.extensions.costs.loads import Service
 from hourglass.localnet.project.feeds import apply_locally
 from hourglass.operations.declared.feed import DeclaredFeed, with_feeds
 from hourglass.operations.declared.gas import find_covered, plan_gas
+from hourglass.operations.declared.needs import find_needs
 from hourglass.operations.declared.plan import Plan
-from hourglass.operations.declared.split import Needs, destination_budget, split_funding
-from hourglass.operations.feeds.site import DeploymentSite, open_site
+from hourglass.operations.declared.split import destination_budget, split_funding
+from hourglass.operations.feeds.site import open_site
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.settings import ProjectConfig
 from hourglass.operations.review.funding_review import forecast_on_network
@@ -30,10 +31,7 @@ async def fund_workflow(
     budget by what it needs. Raises ConfigError or ChainError.
     """
     funding, definitions = project.funding, [with_feeds(workflow.compile(), feeds)]
-    covered = find_covered(DeploymentSite(payer, payer), definitions, feeds)
-    has_feeds = bool(project.feeds) or any(each.is_feed for each in covered)
-    has_forwarders = any(each.actions for each in covered)
-    needs = Needs(schedules=1, feeds=has_feeds, forwarders=has_forwarders)
+    needs = find_needs(definitions, payer.chain.chain_id, bool(project.feeds))
     split = split_funding(funding, needs, payer.chain.chain_id)
     budget = (await vault.account(payer.address)).budget
     found = await forecast_on_network(vault, [Service.of(workflow)])

@@ -1,14 +1,14 @@
 """Reads what a project must pay for on the source chain."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.extensions.schedules.contracts.renewals import open_renewals
+from hourglass.operations.consumer_lookup import consumer_slots
 from hourglass.operations.declared.feed import DeclaredFeed
-from hourglass.operations.declared.gas import find_covered
 from hourglass.operations.declared.split import Needs
-from hourglass.operations.feeds.site import DeploymentSite
 from hourglass.operations.payer import Payer
 from hourglass.operations.schedules.account import open_schedule_account
 from hourglass.operations.schedules.creating import WorkflowStartRules
@@ -18,6 +18,24 @@ from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution.watching import acts_on_alarms
 from hourglass.workflow.identifiers import Address
+from hourglass.workflow.streams.series import sends_calls
+
+
+def find_needs(
+    definitions: Sequence[WorkflowDefinition], chain_id: int, declares_feeds: bool, schedules: int = 1
+) -> Needs:
+    """Return the needs that follow from a project's files, on a source chain whose balances pay for schedules.
+
+    `declares_feeds` is True if the project file gives a stream a feed on that chain.
+    """
+    streams = [
+        definition.phases[index]
+        for definition in definitions
+        for index, consumer_chain in consumer_slots(definition, chain_id)
+        if consumer_chain == chain_id and definition.phases[index].is_stream
+    ]
+    feeds = declares_feeds or not all(map(sends_calls, streams))
+    return Needs(schedules, feeds=feeds, forwarders=any(map(sends_calls, streams)))
 
 
 async def read_needs(
@@ -34,15 +52,21 @@ async def read_needs(
     # A watcher's own schedule restarts it.
     has_streams = any(each.has_only_streams and not acts_on_alarms(each) for each in definitions)
     deliveries = find_deliveries(payer, definitions, feeds)
-    covered = find_covered(DeploymentSite(payer, payer), definitions, feeds)
-    return Needs(
-        schedules,
+    streams = {
+        (each.name, index)
+        for each in definitions
+        for index, phase in enumerate(each.phases)
+        if phase.is_stream
+    }
+    declares_feeds = any(
+        feed.chain_id == chain.chain_id and (feed.workflow, feed.phase) in streams for feed in feeds
+    )
+    return replace(
+        find_needs(definitions, chain.chain_id, declares_feeds, schedules),
         renewals=has_streams and renewals is not None and await can_reject_tables(chain, payer.network),
         deliveries=deliveries is not None
         and vault is not None
         and await vault.allowance(payer.address, deliveries) is not None,
-        feeds=any(each.is_feed for each in covered),
-        forwarders=any(each.actions for each in covered),
         has_budgets=await AtCostVault.current(chain) is not None,
         can_sponsor_schedules=not schedules
         or await can_sponsor_new((await open_schedule_account(payer)).schedules),

@@ -16,6 +16,7 @@ from hourglass.extensions.costs.loads import BUSY_GAP_S, Load, Pricing
 from hourglass.extensions.costs.loads import Service as Service
 from hourglass.extensions.schedules.contracts.budget import default_event_limit
 from hourglass.operations.review.action_costs import ActionCosts, find_action_costs
+from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.schedules.runway import estimate_days
 from hourglass.workflow.schedules.terms import DAY_S
 
@@ -62,6 +63,7 @@ class Forecast:
     """The costs that each chain's gas deposit bears for `watch` phases. The source chain's key is None."""
     gas_price_wei: int = 0
     spike_price_wei: int = 0
+    definitions: Sequence[WorkflowDefinition] = ()
 
     @property
     def events_per_day(self) -> int | None:
@@ -137,6 +139,7 @@ def forecast(
         forwarders,
         now.gas_price,
         spike.gas_price,
+        tuple(service.definition for service in services),
     )
 
 
