@@ -177,6 +177,7 @@ def _with_estimates(review: WorkflowReview, spec: str, workflow: Workflow, tarif
         print_note(EARLIER_SCHEDULES_NOTE)
     elif review.network is not None and (fees := online.gas_fees) is not None:
         found = forecast(services, tariff, fees.base_fee_wei, fees.priority_fee_wei)
+        found = replace(found, others_day=online.others_day_wei)
         funding = review_funding(spec, found, review.network.chain.chain_id, online.account)
     findings = [
         *review.findings,
@@ -211,8 +212,14 @@ async def _review_on_network(
         ):
             others += (Finding(Severity.WARNING, "no_renewal", gap),)
         if network_review.gas_fees is not None and network.chain.schedules is not None:
-            schedules = EvmSchedules(chain, parse_address_argument(network.chain.schedules))
+            deliveries = network.chain.deliveries and parse_address_argument(network.chain.deliveries)
+            schedules = EvmSchedules(
+                chain, parse_address_argument(network.chain.schedules), deliveries or None
+            )
             network_review = replace(network_review, can_sponsor_schedules=await can_sponsor_new(schedules))
+            if creator is not None and network_review.account is not None and network_review.account.budget:
+                others_wei = await schedules.read_other_spending(creator, creator, [definition.name])
+                network_review = replace(network_review, others_day_wei=others_wei)
         return replace(network_review, findings=(*network_review.findings, *others))
 
 

@@ -64,6 +64,8 @@ class Forecast:
     gas_price_wei: int = 0
     spike_price_wei: int = 0
     definitions: Sequence[WorkflowDefinition] = ()
+    others_day: int = 0
+    """What the account's other services take from the same balance in a day."""
 
     @property
     def events_per_day(self) -> int | None:
@@ -84,7 +86,9 @@ class Forecast:
 
     def days(self, balance: int, actions_per_day: float = 0) -> int | None:
         """Return the days until a start may fail for lack of ether, or None if nothing is spent."""
-        days = estimate_days(balance - self.reserve, self.idle_day + actions_per_day * self.action)
+        days = estimate_days(
+            balance - self.reserve, self.others_day + self.idle_day + actions_per_day * self.action
+        )
         return None if days is None else int(days)
 
 

@@ -122,6 +122,10 @@ class FundingReview:
                 "The event schedules' own limits let events use the whole budget. To prevent that, set a lower "
                 "`funding.schedules.per_day`, or run `hourglass schedule limit`."
             )
+        if found.others_day:
+            lines.append(
+                f"The account's other services take ≈ {format_wei(found.others_day)} a day from the balance."
+            )
         if self.balance is not None:
             idle, acting = found.days(self.balance), found.days(self.balance, 1)
             spans = (

@@ -82,6 +82,8 @@ class RegistrationReview:
     """The creator's balance and budget in such a vault."""
     can_sponsor_schedules: bool = True
     """False if the network's schedules cannot spend that balance."""
+    others_day_wei: int = 0
+    """What the creator's other workflows take from that balance in a day."""
 
 
 @dataclass(frozen=True, slots=True)

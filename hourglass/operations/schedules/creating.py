@@ -264,7 +264,13 @@ class ScheduleCreator:
         payer = await vault.account(account.address)
         limits = [each.overview.limits for each in created if each.overview.is_for_events]
         found = await forecast_on_network(vault, [service])
-        found = replace(found, event_limits=tuple(each.per_day_wei for each in limits if each is not None))
+        found = replace(
+            found,
+            event_limits=tuple(each.per_day_wei for each in limits if each is not None),
+            others_day=await account.schedules.read_other_spending(
+                account.address, self.creator, [self.workflow]
+            ),
+        )
         review = FundingReview(found, payer.balance, payer.budget)
         for line in (*review.lines(), *(f"! {finding.text}" for finding in review.findings())):
             account.progress.note(line)

@@ -1,7 +1,7 @@
 """JSON-RPC client for the `Schedules` factory contract and the schedules that it has created."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -448,6 +448,21 @@ class EvmSchedules(LogBasedSchedules):
             except FORECAST_ERRORS as error:
                 log.warning("a schedule has no forecast", schedule=str(overview.schedule), detail=str(error))
         return share_balances(refined)
+
+    async def list_sharing(self, owner: Address) -> list[ScheduleOverview]:
+        """Return the active schedules that an owner's balance pays for, with their forecasts. Raises ChainError."""
+        overviews = *await self.list_timed_overviews(), *await self.list_event_overviews()
+        return await self.refine_forecasts(
+            [each for each in overviews if each.owner == owner and each.sponsor and each.is_active]
+        )
+
+    async def read_other_spending(self, owner: Address, creator: Address, workflows: Collection[str]) -> int:
+        """Return the wei that a day costs an owner's balance, apart from these workflows of a creator."""
+        return sum(
+            each.demand.daily_wei
+            for each in await self.list_sharing(owner)
+            if each.demand and not (each.creator == creator and each.workflow in workflows)
+        )
 
     async def add_trigger_names(self, overview: ScheduleOverview) -> ScheduleOverview:
         """Add the names of the workflow and phase whose results trigger the schedule, and its minimum value."""

@@ -6,6 +6,7 @@ from hourglass.chain.contracts.initiators import EvmInitiators
 from hourglass.chain.executions.authorization import Authorization
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
+from hourglass.extensions.schedules.contracts.overviews import share_balances
 from hourglass.extensions.schedules.contracts.port import (
     Occurrence,
     OccurrenceOutcome,
@@ -48,6 +49,9 @@ async def diagnose_schedule(
         await schedules.add_trigger_names(await schedules.get_overview(address)),
         await _read_runs(schedules, address),
     )
+    if overview.demand is not None:
+        others = [each for each in await schedules.list_sharing(overview.owner) if each.schedule != address]
+        overview, *_ = share_balances([overview, *others])
     now = (await schedules.chain.head()).timestamp
     if await schedules.chain.latest_workflow(overview.creator, overview.workflow) is None:
         missing = f"NoWorkflow({overview.creator}, {overview.workflow})"

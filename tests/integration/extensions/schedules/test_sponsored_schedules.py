@@ -182,6 +182,8 @@ async def test_schedules_that_share_a_balance_shorten_each_others_forecast(scene
     shared, _ = await scene.schedules.refine_forecasts(await scene.schedules.list_timed_overviews())
     assert alone.lasts_until is not None
     assert shared.lasts_until == pytest.approx(now + (alone.lasts_until - now) / 2, abs=HOUR_S)
+    shown = await diagnose_schedule(scene.schedules, first)
+    assert shown.stands.lasts_until == shared.lasts_until, "`schedule show` agrees with `schedule list`"
 
 
 async def test_a_poll_looks_for_a_new_vault_only_if_a_sponsorship_is_outdated(scene: Scene) -> None:
