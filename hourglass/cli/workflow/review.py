@@ -212,10 +212,9 @@ async def _review_on_network(
         ):
             others += (Finding(Severity.WARNING, "no_renewal", gap),)
         if network_review.gas_fees is not None and network.chain.schedules is not None:
-            deliveries = network.chain.deliveries and parse_address_argument(network.chain.deliveries)
-            schedules = EvmSchedules(
-                chain, parse_address_argument(network.chain.schedules), deliveries or None
-            )
+            schedules = EvmSchedules(chain, parse_address_argument(network.chain.schedules))
+            if network.chain.deliveries is not None:
+                schedules.deliveries = parse_address_argument(network.chain.deliveries)
             network_review = replace(network_review, can_sponsor_schedules=await can_sponsor_new(schedules))
             if creator is not None and network_review.account is not None and network_review.account.budget:
                 others_wei = await schedules.read_other_spending(creator, creator, [definition.name])

@@ -8,6 +8,7 @@ from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.extensions.schedules.contracts.budget import DEFAULT_DEPOSIT_DAYS
+from hourglass.extensions.schedules.contracts.client import open_schedules
 from hourglass.operations.declared.parts import Part
 from hourglass.operations.declared.plan import Plan, Step
 from hourglass.operations.pay.credit import find_reachable_vaults
@@ -111,7 +112,8 @@ class BalancePlanner:
             plan.steps.append(Step(self.payer.chain.chain_id, text, self._sponsor))
         plan.steps += self.later
         if pays_executions:
-            found = replace(review.forecast, event_limits=tuple(self.event_limits))
+            others_wei = await self._read_other_spending(review) if account.budget else 0
+            found = replace(review.forecast, event_limits=tuple(self.event_limits), others_day=others_wei)
             plan.funding = replace(review, forecast=found, balance=account.balance + wei, budget=per_day)
 
     def _choose_budget(self, current: int, part: Part, advised: int, is_new: bool) -> tuple[int, int]:
@@ -170,6 +172,11 @@ class BalancePlanner:
             parts.append(f"Let the balance pay {ETHER.format_amount(per_day)} a day{before}.")
         text = " ".join(parts) or "Record this project's part of the balance's daily budget."
         return Step(payer.chain.chain_id, text, pay, wei, is_routine=not parts)
+
+    async def _read_other_spending(self, review: FundingReview) -> int:
+        owner, names = self.payer.address, [each.name for each in review.forecast.definitions]
+        schedules = await open_schedules(self.payer.chain, self.payer.network.chain)
+        return 0 if schedules is None else await schedules.read_other_spending(owner, owner, names)
 
     async def _sponsor(self) -> None:
         await sponsor(self.payer, self.vault, [each for _, find in self._spenders if (each := find())])

@@ -144,12 +144,13 @@ def judge_funds(facts: ServiceFacts) -> Iterator[ServiceProblem]:
     for schedule in (trigger.schedule for trigger in facts.triggers if owes_delivery):
         if (payer := schedule.sponsor) is None or schedule.usage is None:
             continue
-        if payer.available < (
-            cost_wei := max(1, (DELIVER.gas + CONSUMER_GAS) * schedule.usage.gas_price_wei)
-        ):
+        cost_wei = max(1, (DELIVER.gas + CONSUMER_GAS) * schedule.usage.gas_price_wei)
+        if (left_wei := payer.available_to_finish) < cost_wei:
             is_empty = payer.balance < cost_wei
             left = "the balance" if is_empty else "the rest of today's budget"
-            detail = f"A delivery costs about {format_ether(cost_wei)}, but {left} is {format_ether(payer.available)}."
+            detail = (
+                f"A delivery costs about {format_ether(cost_wei)}, but {left} is {format_ether(left_wei)}."
+            )
             yield build_problem(
                 UNHEALTHY, Reason.BALANCE_SPENT, detail, BALANCE_ADVICE if is_empty else BUDGET_ADVICE
             )

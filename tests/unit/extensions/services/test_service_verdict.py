@@ -330,7 +330,17 @@ CASES = {
         "balance_spent",
     ),
     "no budget for a watcher's delivery": (
+        {"triggers": trigger(sponsor=PayerAccount(ETHER, ETHER, ETHER, 1, has_overdraft=False))},
+        "unhealthy",
+        "balance_spent",
+    ),
+    "an overdraft for a watcher's delivery": (
         {"triggers": trigger(sponsor=PayerAccount(ETHER, ETHER, ETHER, 1))},
+        "healthy",
+        None,
+    ),
+    "no overdraft left for a watcher's delivery": (
+        {"triggers": trigger(sponsor=PayerAccount(ETHER, ETHER, 3 * ETHER, 1))},
         "unhealthy",
         "balance_spent",
     ),
