@@ -8,6 +8,7 @@ import {SafeCast} from "@openzeppelin/contracts/utils/math/SafeCast.sol";
 import {Report} from "./interfaces/IReports.sol";
 import {GasPayments} from "./libraries/GasPayments.sol";
 import {GasPrices} from "./libraries/GasPrices.sol";
+import {ListedAggregators} from "./libraries/ListedAggregators.sol";
 import {MinimalProofs} from "./libraries/MinimalProofs.sol";
 import {StrictAbi} from "./libraries/StrictAbi.sol";
 import {IStoredPrices, UrgentUpdates} from "./libraries/UrgentUpdates.sol";
@@ -25,11 +26,13 @@ interface IReimbursedTarget {
 /// @notice A sponsor deposits ether, sets a daily limit and lists the contracts that it pays for. A relayer sends its
 /// call through this contract, which forwards the call and pays the relayer in the same transaction. A call either does
 /// useful work and is paid, or reverts. The contract has no owner, and has the same address on every chain.
-/// If a sponsor lists several relayers, none of them can keep the others from updating a feed: each may spend only half
+/// A sponsor's relayers are the accounts that it lists, and the current aggregators of a state machine that it names.
+/// If there are several, none of them can keep the others from updating a feed: each may spend only half
 /// of the day's budget on updates, and each interval admits a second call from another relayer than the first.
-/// A sponsor can reserve part of its balance for a feed's urgent updates, which those limits must not keep out.
+/// A sponsor can reserve part of its balance for a feed's urgent updates, which those limits must not keep out, or for
+/// a forwarder's actions, which the sponsor's other services must not keep out.
 /// @dev Invariants: the contract holds the sum of all balances. On one UTC day, a sponsor pays at most its limit for
-/// ordinary calls, and at most a feed's reserve for that feed's urgent updates. Every function that changes state is
+/// all targets together, plus each target's reserve for that target. Every function that changes state is
 /// `nonReentrant`, so a target cannot change a sponsor's terms during a call, and no gas is measured twice.
 contract GasDeposits is ReentrancyGuardTransient {
     // ── Errors and events ────────────────────────────────────────────────────────────────────────────
@@ -67,10 +70,14 @@ contract GasDeposits is ReentrancyGuardTransient {
     error UpdateNotUrgent(address feed);
     /// @notice The feed's reserve has nothing left for this update today. The sponsor can refill it with `setReserve`.
     error ReserveSpent(address feed);
+    /// @notice The contract lists no aggregators. Name the network's state machine, on its source chain.
+    error NoAggregators(address machine);
 
     event GasDeposited(address indexed sponsor, address indexed from, uint256 amount);
     event GasWithdrawn(address indexed sponsor, address indexed recipient, uint256 amount);
     event TermsSet(address indexed sponsor, uint96 perDay, uint64 maxGasPrice, address[] relayers);
+    event MachineSet(address indexed sponsor, address indexed machine);
+    event PartSet(address indexed sponsor, bytes32[] workflows, uint96 perDay);
     event TargetSet(address indexed sponsor, address indexed target, uint32 maxGas, uint32 interval);
     event ReserveSet(address indexed sponsor, address indexed feed, uint96 size, bytes keys);
     event Reimbursed(address indexed sponsor, address indexed target, address indexed relayer, uint256 amount);
@@ -80,6 +87,8 @@ contract GasDeposits is ReentrancyGuardTransient {
     uint256 public constant MAX_RELAYERS = 16;
     /// @notice A paid value may be signed this many seconds before the interval ends, because certifying it takes time.
     uint256 public constant VALUE_GRACE = 30;
+    /// @dev The `keys` of a reserve that pays for any update once the ordinary funds are spent.
+    bytes32 private constant ANY_CALL = keccak256("calls");
     /// @dev A lower bound on the gas used after the measurement: a repeated storage write, an event and the transfer.
     uint256 private constant PAYMENT_GAS = 10_000;
     /// @dev The rest of a direct call's unmeasured gas: on any chain, and on Ethereum before and after the Amsterdam
@@ -107,14 +116,20 @@ contract GasDeposits is ReentrancyGuardTransient {
     /// @dev The GasPriceOracle predeploy of OP Stack chains. The address has no code on other chains.
     address private constant L1_FEE_ORACLE = 0x420000000000000000000000000000000000000F;
 
+    /// @dev An ordinary call writes only the first slot, unless several relayers share the day. After the Amsterdam
+    /// fork, each further slot costs 10,000 gas.
     struct Account {
-        uint96 balance; //   96
-        uint96 spent; //    192: wei paid on `day`
-        uint64 day; //      256: days since the Unix epoch
+        uint96 balance; //      96
+        uint80 spent; //       176: wei paid on `day`, apart from reserves
+        uint16 day; //         192: days since the Unix epoch
+        uint64 soleRelayer; // 256: the ID of the relayer whose share is all of `spent`, and has no record
         uint96 perDay;
         uint64 maxGasPrice;
         uint96 reserved; // the sum of the reserves' sizes, which ordinary calls leave in the balance
+        address machine; // the state machine whose aggregators are relayers, or zero
+        bool listsRelayers; // saves reading the length of `relayers`
         uint96 held; // the sum of what is left of the reserves
+        uint96 parts; // the sum of the projects' parts
         address[] relayers;
         address[] targets;
     }
@@ -124,25 +139,35 @@ contract GasDeposits is ReentrancyGuardTransient {
         uint32 interval;
         uint64 paidAt; // the start of the current interval
         bool isListed; // true once the target is in `Account.targets`
-        uint8 openedBy; // the position of the relayer that opened the interval, or zero if no second call is left
+        uint64 openedBy; // the ID of the relayer that opened the interval, or zero if no second call is left
     }
 
     struct Share {
-        uint96 spent; // wei paid for feed updates on `day`
-        uint64 day;
+        uint80 spent; // wei paid for feed updates on `day`
+        uint16 day;
     }
 
     struct Reserve {
         uint96 size;
         uint96 held; // what was left on `day`
-        uint64 day; // zero until the sponsor sets the reserve
+        uint16 day; // zero until the sponsor sets the reserve
         bytes keys;
+    }
+
+    /// @dev The state before an ordinary payment. In memory, because the stack is too small.
+    struct Payment {
+        uint256 available;
+        uint256 share;
+        uint256 maxGas;
+        uint80 spent;
+        uint64 soleRelayer; // after the payment
     }
 
     mapping(address sponsor => Account) private _accounts;
     mapping(address sponsor => mapping(address target => Target)) private _targets;
-    mapping(address sponsor => mapping(address relayer => Share)) private _shares;
+    mapping(address sponsor => mapping(uint64 relayerId => Share)) private _shares;
     mapping(address sponsor => mapping(address feed => Reserve)) private _reserves;
+    mapping(address sponsor => mapping(bytes32 workflow => uint96 perDay)) private _parts;
     /// @dev Zero outside `_startMeasuring`.
     uint256 private _probe;
 
@@ -151,8 +176,22 @@ contract GasDeposits is ReentrancyGuardTransient {
     /// @notice Adds the ether sent to the sponsor's balance. Anyone may fund a sponsor; only the sponsor can withdraw.
     function deposit(address sponsor) external payable nonReentrant {
         if (sponsor == address(0) || sponsor == address(this)) revert CannotReceive(sponsor);
-        _accounts[sponsor].balance += SafeCast.toUint96(msg.value);
-        emit GasDeposited(sponsor, msg.sender, msg.value);
+        _deposit(sponsor);
+    }
+
+    /// @notice Records a project's part of the caller's daily limit, and adds the ether sent to the caller's balance.
+    /// The record shows that the project's deposit is paid. It changes no limit.
+    /// @param workflows The keys of the project's workflows. The first gets the part, and the others lose theirs.
+    /// @param perDay The part in wei. Zero deletes the record.
+    function setPart(bytes32[] calldata workflows, uint96 perDay) external payable nonReentrant {
+        Account storage account = _accounts[msg.sender];
+        for (uint256 i = workflows.length; i > 0; --i) {
+            uint96 part = i == 1 ? perDay : 0;
+            account.parts = account.parts - _parts[msg.sender][workflows[i - 1]] + part;
+            _parts[msg.sender][workflows[i - 1]] = part;
+        }
+        emit PartSet(msg.sender, workflows, perDay);
+        if (msg.value != 0) _deposit(msg.sender);
     }
 
     /// @notice Sends `amount` wei of the caller's balance to `recipient`. The maximum uint256 means the whole balance.
@@ -171,11 +210,19 @@ contract GasDeposits is ReentrancyGuardTransient {
     /// @param maxGasPrice The highest gas price to pay, in wei.
     /// @param relayers The only accounts to pay. If the list is empty, any account is paid.
     function setTerms(uint96 perDay, uint64 maxGasPrice, address[] calldata relayers) external nonReentrant {
-        if (relayers.length > MAX_RELAYERS) revert TooManyRelayers(MAX_RELAYERS);
-        Account storage account = _accounts[msg.sender];
-        (account.perDay, account.maxGasPrice) = (perDay, maxGasPrice);
-        account.relayers = relayers;
-        emit TermsSet(msg.sender, perDay, maxGasPrice, relayers);
+        _setTerms(perDay, maxGasPrice, relayers, address(0));
+    }
+
+    /// @notice Replaces the caller's terms, and pays whichever aggregators a state machine lists at the time of a call.
+    /// The limits are those of `setTerms`.
+    /// @param relayers Further accounts to pay.
+    /// Requirements: the state machine lists aggregators (NoAggregators).
+    function setTermsWithAggregators(uint96 perDay, uint64 maxGasPrice, address[] calldata relayers, address machine)
+        external
+        nonReentrant
+    {
+        if (ListedAggregators.read(machine).length == 0) revert NoAggregators(machine);
+        _setTerms(perDay, maxGasPrice, relayers, machine);
     }
 
     /// @notice Lists a feed or a RemoteDeliveries contract that the caller pays for. The caller trusts the target to
@@ -184,6 +231,7 @@ contract GasDeposits is ReentrancyGuardTransient {
     /// releases the target's reserve.
     /// @param interval The minimum number of seconds between two paid calls, apart from one more call by another listed
     /// relayer. For a feed, it starts when the paid value was signed, so that an old value cannot keep out a fresh one.
+    /// Without an interval, no start is recorded.
     function setTarget(address target, uint32 maxGas, uint32 interval) external nonReentrant {
         Target storage settings = _targets[msg.sender][target];
         if (!settings.isListed) _accounts[msg.sender].targets.push(target);
@@ -192,10 +240,12 @@ contract GasDeposits is ReentrancyGuardTransient {
         if (maxGas == 0 && _reserves[msg.sender][target].size != 0) _setReserve(target, Reserve(0, 0, 0, ""));
     }
 
-    /// @notice Reserves part of the caller's balance for the urgent updates of a guarded feed. The reserve starts full,
+    /// @notice Reserves part of the caller's balance for one guarded feed or forwarder. The reserve starts full,
     /// and is refilled once per UTC day from the balance that no reserve holds. The caller can still withdraw it.
     /// @param size The wei to reserve. Reserves are independent if the balance covers all of them.
     /// @param keys For a keyed feed, the keys to pay for: the first 5 bytes of each ID's hash, in ascending order.
+    /// For a forwarder, the 5 bytes "calls": `updateFeed` then takes from the reserve what the daily limit, the
+    /// relayer's share or the unreserved balance cannot pay.
     function setReserve(address feed, uint96 size, bytes calldata keys) external nonReentrant {
         if (_targets[msg.sender][feed].maxGas == 0) revert TargetNotSponsored(msg.sender, feed);
         UrgentUpdates.requireSorted(keys);
@@ -218,18 +268,14 @@ contract GasDeposits is ReentrancyGuardTransient {
         returns (uint256 amount)
     {
         uint256 gasAtStart = _startMeasuring();
-        _admit(sponsor, feed, _timeOf(proof));
-        uint256 share = _takeShare(sponsor);
+        uint64 relayerId = _admit(sponsor, feed, _timeOf(proof));
         uint256 round = _latestRound(feed);
         IReimbursedTarget(feed).update(proof);
         if (_latestRound(feed) <= round) revert FeedNotAdvanced(feed);
         // Checked last, so that the feed's own errors take precedence.
         _requireMinimal(feed, proof);
-        amount = _reimburse(sponsor, feed, gasAtStart, abi.encodeCall(this.updateFeed, (sponsor, feed, proof)), 0);
-        if (amount > share) revert RelayerShareSpent(share, amount);
-        if (share == UNLIMITED) return amount;
-        Share storage record = _shares[sponsor][msg.sender];
-        record.spent = record.spent + uint96(amount) - 1;
+        bytes memory call = abi.encodeCall(this.updateFeed, (sponsor, feed, proof));
+        return _reimburse(sponsor, feed, relayerId, gasAtStart, call, 0);
     }
 
     /// @notice Calls `feed.update(proof)` and reimburses the caller from the feed's reserve. The sponsor's gas price
@@ -253,8 +299,7 @@ contract GasDeposits is ReentrancyGuardTransient {
         // The writes below are not measured, which outweighs the refunds that they can earn.
         amount = _cost(_targets[sponsor][feed].maxGas, gasAtStart, call, 0, 0);
         amount = Math.min(amount * counts.urgent / counts.values, allowance);
-        _reserves[sponsor][feed].held -= uint96(amount);
-        _accounts[sponsor].held -= uint96(amount);
+        _spendReserve(sponsor, feed, amount);
         _accounts[sponsor].balance -= uint96(amount);
         emit Reimbursed(sponsor, feed, msg.sender, amount);
         _send(msg.sender, amount);
@@ -280,19 +325,33 @@ contract GasDeposits is ReentrancyGuardTransient {
         // Operators sign every byte of the report, so only the certificate can be padded.
         MinimalProofs.requireCertificate(certificate);
         bytes memory call = abi.encodeCall(this.deliverReport, (deliveries, report, certificate));
-        return _reimburse(decoded.certified.creator, deliveries, gasAtStart, call, decoded.consumer.gasLimit);
+        return _reimburse(decoded.certified.creator, deliveries, 0, gasAtStart, call, decoded.consumer.gasLimit);
     }
 
     // ── Views ────────────────────────────────────────────────────────────────────────────────────────
 
     /// @notice Returns a sponsor's balance, the wei that it can still pay for ordinary calls today, and its terms.
+    /// The relayers include the current aggregators, if the sponsor pays them.
     function accountOf(address sponsor)
         external
         view
         returns (uint256 balance, uint256 available, uint256 perDay, uint256 maxGasPrice, address[] memory relayers)
     {
         Account storage account = _accounts[sponsor];
-        return (account.balance, _available(account), account.perDay, account.maxGasPrice, account.relayers);
+        return (account.balance, _available(account), account.perDay, account.maxGasPrice, _relayersOf(account));
+    }
+
+    /// @notice Returns the accounts that a sponsor has listed, and the state machine whose aggregators it pays, or zero.
+    function relayersOf(address sponsor) external view returns (address[] memory listed, address machine) {
+        return (_accounts[sponsor].relayers, _accounts[sponsor].machine);
+    }
+
+    /// @notice Returns the part that is recorded for these distinct workflows, and the sum of all the sponsor's parts.
+    function partOf(address sponsor, bytes32[] calldata workflows) external view returns (uint256 own, uint256 total) {
+        for (uint256 i = 0; i < workflows.length; ++i) {
+            own += _parts[sponsor][workflows[i]];
+        }
+        return (own, _accounts[sponsor].parts);
     }
 
     /// @notice Returns a sponsor's settings for a target, and the time at which its current interval started.
@@ -313,8 +372,10 @@ contract GasDeposits is ReentrancyGuardTransient {
         returns (uint256 available, bool hasSecondCall)
     {
         Account storage account = _accounts[sponsor];
-        available = Math.min(_available(account), _shareLeft(account, _shares[sponsor][relayer]));
-        hasSecondCall = _hasSecondCall(_targets[sponsor][feed], _positionOf(account.relayers, relayer));
+        address[] memory relayers = _relayersOf(account);
+        uint64 relayerId = _idOf(relayer, relayers);
+        available = Math.min(_available(account), _shareLeft(sponsor, relayerId));
+        hasSecondCall = _contains(relayers, relayer) && _hasSecondCall(_targets[sponsor][feed], relayerId);
     }
 
     /// @notice Returns the size of a feed's reserve, the wei that it can still pay today, the size of all the sponsor's
@@ -350,31 +411,73 @@ contract GasDeposits is ReentrancyGuardTransient {
 
     /// @dev Checks the terms before the expensive call, so that a relayer loses little if they have just changed.
     /// The next interval starts at `time`, but never before the last one has ended and never in the future.
-    function _admit(address sponsor, address target, uint256 time) private {
+    function _admit(address sponsor, address target, uint256 time) private returns (uint64 relayerId) {
         Account storage account = _accounts[sponsor];
         Target storage settings = _targets[sponsor][target];
-        uint8 position = _requireSponsored(sponsor, target);
+        relayerId = _requireSponsored(sponsor, target);
         uint256 dueAt = uint256(settings.paidAt) + settings.interval;
-        if (block.timestamp >= dueAt) {
-            settings.paidAt = uint64(Math.max(dueAt, Math.min(time, block.timestamp)));
-            settings.openedBy = position;
-        } else {
-            if (!_hasSecondCall(settings, position)) revert PaidTooRecently(dueAt);
+        if (block.timestamp < dueAt) {
+            if (!_hasSecondCall(settings, relayerId)) revert PaidTooRecently(dueAt);
             (dueAt, settings.openedBy) = (settings.paidAt, 0);
+        } else if (settings.interval != 0) {
+            settings.paidAt = uint64(Math.max(dueAt, Math.min(time, block.timestamp)));
+            settings.openedBy = relayerId;
         }
         if (time + VALUE_GRACE < dueAt) revert ValueBeforeInterval(dueAt - VALUE_GRACE, time);
         uint256 price = GasPrices.refunded(type(uint256).max);
         if (price > account.maxGasPrice) revert GasPriceAboveCap(account.maxGasPrice, price);
-        uint256 available = _available(account);
-        if (available <= PAYMENT_GAS * price) revert GasDepositTooSmall(available, PAYMENT_GAS * price + 1);
+        (uint256 available, uint256 least) = (_available(account), PAYMENT_GAS * price + 1);
+        if (available < least && available + _refillForAnyCall(sponsor, target) < least) {
+            revert GasDepositTooSmall(available, least);
+        }
     }
 
-    /// @dev Returns the caller's position among the sponsor's relayers.
-    function _requireSponsored(address sponsor, address target) private view returns (uint8 position) {
+    /// @dev Returns the caller's ID among the sponsor's relayers.
+    function _requireSponsored(address sponsor, address target) private view returns (uint64 relayerId) {
         if (_targets[sponsor][target].maxGas == 0) revert TargetNotSponsored(sponsor, target);
-        address[] storage relayers = _accounts[sponsor].relayers;
-        position = _positionOf(relayers, msg.sender);
-        if (position == 0 && relayers.length != 0) revert RelayerNotSponsored(sponsor, msg.sender);
+        address[] memory relayers = _relayersOf(_accounts[sponsor]);
+        if (relayers.length != 0 && !_contains(relayers, msg.sender)) revert RelayerNotSponsored(sponsor, msg.sender);
+        return _idOf(msg.sender, relayers);
+    }
+
+    /// @dev Returns the listed accounts, followed by the other aggregators. An empty list would admit anyone, so a
+    /// state machine that lists nobody stands in for its aggregators.
+    function _relayersOf(Account storage account) private view returns (address[] memory relayers) {
+        address machine = account.machine;
+        if (machine == address(0)) return account.relayers;
+        address[] memory aggregators = ListedAggregators.read(machine);
+        if (aggregators.length == 0) {
+            aggregators = new address[](1);
+            aggregators[0] = machine;
+        }
+        if (!account.listsRelayers) return aggregators;
+        address[] memory listed = account.relayers;
+        relayers = new address[](listed.length + aggregators.length);
+        uint256 count = 0;
+        for (; count < listed.length; ++count) {
+            relayers[count] = listed[count];
+        }
+        for (uint256 i = 0; i < aggregators.length; ++i) {
+            if (!_contains(listed, aggregators[i])) relayers[count++] = aggregators[i];
+        }
+        assembly ("memory-safe") {
+            mstore(relayers, count)
+        }
+    }
+
+    function _deposit(address sponsor) private {
+        _accounts[sponsor].balance += SafeCast.toUint96(msg.value);
+        emit GasDeposited(sponsor, msg.sender, msg.value);
+    }
+
+    function _setTerms(uint96 perDay, uint64 maxGasPrice, address[] calldata relayers, address machine) private {
+        if (relayers.length > MAX_RELAYERS) revert TooManyRelayers(MAX_RELAYERS);
+        Account storage account = _accounts[msg.sender];
+        if (machine != account.machine) emit MachineSet(msg.sender, machine);
+        (account.perDay, account.maxGasPrice) = (perDay, maxGasPrice);
+        (account.machine, account.listsRelayers) = (machine, relayers.length != 0);
+        account.relayers = relayers;
+        emit TermsSet(msg.sender, perDay, maxGasPrice, relayers);
     }
 
     function _setReserve(address feed, Reserve memory reserve) private {
@@ -416,6 +519,17 @@ contract GasDeposits is ReentrancyGuardTransient {
         return _reserveLeft(account, reserve);
     }
 
+    /// @dev Returns what the target's reserve can pay for an ordinary call.
+    function _refillForAnyCall(address sponsor, address target) private returns (uint256) {
+        Reserve storage reserve = _reserves[sponsor][target];
+        return keccak256(reserve.keys) == ANY_CALL ? _refill(_accounts[sponsor], reserve) : 0;
+    }
+
+    function _spendReserve(address sponsor, address target, uint256 amount) private {
+        _reserves[sponsor][target].held -= uint96(amount);
+        _accounts[sponsor].held -= uint96(amount);
+    }
+
     function _dueRefill(Account storage account, Reserve storage reserve) private view returns (uint96) {
         if (reserve.day >= _today()) return 0;
         return uint96(Math.min(reserve.size - reserve.held, Math.saturatingSub(account.balance, account.held)));
@@ -425,23 +539,35 @@ contract GasDeposits is ReentrancyGuardTransient {
         return account.perDay == 0 ? 0 : Math.min(account.balance, reserve.held + _dueRefill(account, reserve));
     }
 
-    function _hasSecondCall(Target storage settings, uint8 position) private view returns (bool) {
-        return position != 0 && settings.openedBy != 0 && settings.openedBy != position;
+    function _hasSecondCall(Target storage settings, uint64 relayerId) private view returns (bool) {
+        return relayerId != 0 && settings.openedBy != 0 && settings.openedBy != relayerId;
     }
 
-    /// @dev Returns the rest of the caller's share, and moves its record to today. The first write of a slot is the
-    /// expensive one and must precede the measurement, so the record gets one wei that `updateFeed` takes back.
-    function _takeShare(address sponsor) private returns (uint256 left) {
-        Share storage share = _shares[sponsor][msg.sender];
-        left = _shareLeft(_accounts[sponsor], share);
-        if (left != UNLIMITED) (share.spent, share.day) = (share.day == _today() ? share.spent + 1 : 1, _today());
+    /// @dev Prepares the records of today's shares for a payment, and returns the account's next `soleRelayer`. The
+    /// first write of a slot is the expensive one and must precede the measurement, so the caller's record gets one wei
+    /// that `_reimburse` takes back.
+    function _openShares(address sponsor, uint64 relayerId) private returns (uint64 soleRelayer) {
+        Account storage account = _accounts[sponsor];
+        if (account.day != _today() || account.soleRelayer == relayerId) return relayerId;
+        if (account.soleRelayer != 0) _shares[sponsor][account.soleRelayer] = Share(account.spent, _today());
+        if (relayerId != 0) _shares[sponsor][relayerId] = Share(_shareSpent(sponsor, relayerId) + 1, _today());
+        return 0;
     }
 
     /// @dev The day's budget is the daily limit or, if that is less, what the deposit can pay in all.
-    function _shareLeft(Account storage account, Share storage share) private view returns (uint256) {
-        if (account.relayers.length < 2) return UNLIMITED;
-        uint256 half = Math.min(account.perDay, _unreserved(account) + _spentToday(account)) / 2;
-        return share.day == _today() ? half - Math.min(half, share.spent) : half;
+    function _shareLeft(address sponsor, uint64 relayerId) private view returns (uint256) {
+        if (relayerId == 0) return UNLIMITED;
+        Account storage account = _accounts[sponsor];
+        uint256 half = Math.min(account.perDay, _unreserved(account) + _spentToday(account)) >> 1;
+        return Math.saturatingSub(half, _shareSpent(sponsor, relayerId));
+    }
+
+    function _shareSpent(address sponsor, uint64 relayerId) private view returns (uint80) {
+        Account storage account = _accounts[sponsor];
+        if (account.day != _today()) return 0;
+        if (account.soleRelayer == relayerId) return account.spent;
+        Share storage share = _shares[sponsor][relayerId];
+        return share.day == _today() ? share.spent : 0;
     }
 
     /// @dev Reads one word, because decoding the proof would copy its certificate. `_requireMinimal` checks the layout.
@@ -459,32 +585,59 @@ contract GasDeposits is ReentrancyGuardTransient {
     }
 
     /// @dev Pays for an ordinary call, whose gas price `_admit` has checked.
+    /// @param relayerId The relayer whose share limits the payment, or zero.
     /// @param refundableGas The gas of third-party code, which bounds the refunds that this code can earn.
-    function _reimburse(address sponsor, address target, uint256 gasAtStart, bytes memory call, uint256 refundableGas)
-        private
-        returns (uint256 amount)
-    {
+    function _reimburse(
+        address sponsor,
+        address target,
+        uint64 relayerId,
+        uint256 gasAtStart,
+        bytes memory call,
+        uint256 refundableGas
+    ) private returns (uint256 amount) {
         Account storage account = _accounts[sponsor];
-        uint256 maxGas = _targets[sponsor][target].maxGas;
-        (uint96 balance, uint96 spent) = (account.balance, _spentToday(account));
-        uint256 available = _available(account, balance, spent);
+        Payment memory payment;
+        (payment.available, payment.share) = (_available(account), _shareLeft(sponsor, relayerId));
+        (payment.maxGas, payment.spent) = (_targets[sponsor][target].maxGas, _spentToday(account));
+        payment.soleRelayer = _openShares(sponsor, relayerId);
         // The first write of a slot is the expensive one, so it must precede the measurement.
         uint256 writeGas = gasleft();
-        (account.spent, account.day) = (spent + 1, _today());
+        (account.spent, account.day, account.soleRelayer) = (payment.spent + 1, _today(), payment.soleRelayer);
         writeGas -= gasleft();
-        amount = _cost(maxGas, gasAtStart, call, _overheadGas(writeGas), refundableGas);
-        amount = Math.min(amount, maxGas * account.maxGasPrice);
-        if (amount > available) revert GasDepositTooSmall(available, amount);
-        (account.balance, account.spent) = (balance - uint96(amount), spent + uint96(amount));
+        uint256 ordinary = Math.min(payment.available, payment.share);
+        amount = _cost(payment.maxGas, gasAtStart, call, _overheadGas(writeGas), refundableGas);
+        amount = Math.min(amount, payment.maxGas * account.maxGasPrice);
+        if (amount <= ordinary) ordinary = amount;
+        else _payRestFromReserve(sponsor, target, amount, payment);
+        (account.balance, account.spent) =
+        (account.balance - uint96(amount), SafeCast.toUint80(payment.spent + ordinary));
+        if (relayerId != payment.soleRelayer) {
+            Share storage share = _shares[sponsor][relayerId];
+            share.spent = share.spent - 1 + uint80(ordinary);
+        }
         emit Reimbursed(sponsor, target, msg.sender, amount);
         _send(msg.sender, amount);
+    }
+
+    /// @dev These writes are not measured, which outweighs the refunds that the payment can earn.
+    function _payRestFromReserve(address sponsor, address target, uint256 amount, Payment memory payment) private {
+        uint256 rest = amount - Math.min(payment.available, payment.share);
+        if (rest > _refillForAnyCall(sponsor, target)) {
+            if (amount > payment.available) revert GasDepositTooSmall(payment.available, amount);
+            revert RelayerShareSpent(payment.share, amount);
+        }
+        _spendReserve(sponsor, target, rest);
     }
 
     /// @dev The price of a write reveals Ethereum's fork. A rollup may adopt the fork's changes one by one, so there the
     /// price says nothing about the intrinsic gas.
     function _overheadGas(uint256 writeGas) private view returns (uint256) {
-        if (block.chainid != ETHEREUM && block.chainid != LOCAL_CHAIN) return LEAST_OVERHEAD_GAS;
+        if (!_isEthereum()) return LEAST_OVERHEAD_GAS;
         return writeGas < FORKED_WRITE_GAS ? OVERHEAD_GAS_BEFORE_FORK : OVERHEAD_GAS_AFTER_FORK;
+    }
+
+    function _isEthereum() private view returns (bool) {
+        return block.chainid == ETHEREUM || block.chainid == LOCAL_CHAIN;
     }
 
     /// @dev Returns the cost of the gas used since `gasAtStart`. The transaction's own costs count only if an EOA calls
@@ -509,7 +662,7 @@ contract GasDeposits is ReentrancyGuardTransient {
     /// @dev Returns the L1 data fee of `data` on an OP Stack chain, or zero elsewhere. `getL1FeeUpperBound` would be
     /// cheaper, but ignores compression, so it would pay more than the relayer spent.
     function _l1Fee(bytes calldata data) private view returns (uint256) {
-        if (L1_FEE_ORACLE.code.length == 0) return 0;
+        if (_isEthereum() || L1_FEE_ORACLE.code.length == 0) return 0;
         return _readWord(L1_FEE_ORACLE, abi.encodeWithSignature("getL1Fee(bytes)", data));
     }
 
@@ -523,20 +676,21 @@ contract GasDeposits is ReentrancyGuardTransient {
         return success && result.length == 32 ? abi.decode(result, (uint256)) : 0;
     }
 
-    /// @dev Returns a relayer's position in the list, counted from 1, or zero if it is not listed.
-    function _positionOf(address[] storage relayers, address relayer) private view returns (uint8) {
-        uint256 count = relayers.length;
-        for (uint256 i = 0; i < count; ++i) {
-            if (relayers[i] == relayer) return uint8(i + 1);
+    /// @dev Returns a short ID that stays the same when the list changes, or zero unless several relayers share the
+    /// deposit. A relayer would have to try 2^64 keys to get another's ID.
+    function _idOf(address relayer, address[] memory relayers) private pure returns (uint64) {
+        return relayers.length < 2 ? 0 : uint64(uint256(keccak256(abi.encode(relayer))));
+    }
+
+    function _contains(address[] memory accounts, address account) private pure returns (bool) {
+        for (uint256 i = 0; i < accounts.length; ++i) {
+            if (accounts[i] == account) return true;
         }
-        return 0;
+        return false;
     }
 
     function _available(Account storage account) private view returns (uint256) {
-        return _available(account, account.balance, _spentToday(account));
-    }
-
-    function _available(Account storage account, uint256 balance, uint256 spent) private view returns (uint256) {
+        (uint256 balance, uint256 spent) = (account.balance, _spentToday(account));
         (uint256 reserved, uint256 perDay) = (account.reserved, account.perDay);
         if (balance <= reserved || perDay <= spent) return 0;
         unchecked {
@@ -548,12 +702,13 @@ contract GasDeposits is ReentrancyGuardTransient {
         return Math.saturatingSub(account.balance, account.reserved);
     }
 
-    function _spentToday(Account storage account) private view returns (uint96) {
+    function _spentToday(Account storage account) private view returns (uint80) {
         return account.day == _today() ? account.spent : 0;
     }
 
-    /// @dev In assembly, because each update calls it often, and the compiler checks even a constant divisor.
-    function _today() private view returns (uint64 day) {
+    /// @dev In assembly, because each update calls it often, and the compiler checks even a constant divisor. The
+    /// result fits until the year 2149.
+    function _today() private view returns (uint16 day) {
         assembly ("memory-safe") {
             day := div(timestamp(), 86400)
         }

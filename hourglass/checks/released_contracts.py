@@ -97,6 +97,11 @@ MISMEASURED_RELAYS = Flaw(
     "underpays a call whose gas limit exceeds 16,777,216.",
     MOVE_DEPOSIT,
 )
+COPIED_AGGREGATORS = Flaw(
+    "The deposit holds a copy of the aggregators, so its feeds and keepers stop when they change their accounts. One "
+    "service can also spend the daily limit that another's emergency call needs.",
+    MOVE_DEPOSIT,
+)
 PADDED_SETTLEMENTS = Flaw(
     "A listed aggregator can pad its settlements, and a stream's payer pays for that up to the gas allowance.",
     MOVE_VAULT,
@@ -183,8 +188,9 @@ REPLACED_BUILDS: dict[Build, tuple[Flaw, ...]] = {
     Build("FixedCall", "f1ac5e8d"): (CANCELLED_ALARM,),
     Build("Freezer", "babd88a9"): (OLD_RESULTS,),
     Build("Freezer", "f1ac5e8d"): (),
-    Build("GasDeposits", "dbc3f360"): (PADDED_RELAYS, NO_RESERVE, MISMEASURED_RELAYS),
-    Build("GasDeposits", "2766dd98"): (NO_RESERVE, MISMEASURED_RELAYS),
+    Build("GasDeposits", "dbc3f360"): (PADDED_RELAYS, NO_RESERVE, MISMEASURED_RELAYS, COPIED_AGGREGATORS),
+    Build("GasDeposits", "2766dd98"): (NO_RESERVE, MISMEASURED_RELAYS, COPIED_AGGREGATORS),
+    Build("GasDeposits", "4362441f"): (COPIED_AGGREGATORS,),
     Build("Governor", "babd88a9"): (OLD_RESULTS,),
     Build("Governor", "f1ac5e8d"): (),
     Build("GuardedPriceFeed", "dbc3f360"): (Flaw(OLD_PRICE, REPLACE_PRICE_FEED), UNCHECKED_MEANING),

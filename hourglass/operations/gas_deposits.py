@@ -1,9 +1,17 @@
 """Sends a sponsor's calls to `GasDeposits`, and holds the initial terms of a deposit."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 
+from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.chain.fees.gas_deposits import CONTRACT, GAS_DEPOSITS, MAX_RELAYERS, build_call
+from hourglass.chain.fees.gas_deposits import (
+    CONTRACT,
+    GAS_DEPOSITS,
+    MAX_RELAYERS,
+    GasDeposits,
+    Relayers,
+    build_call,
+)
 from hourglass.operations.payer import Payer
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
@@ -26,12 +34,39 @@ async def send_to_deposits(
     await payer.send(build_call(contract, function, *arguments, value_wei=value_wei))
 
 
-def check_relayers(accounts: Iterable[Address]) -> tuple[Address, ...]:
-    """Return the distinct accounts. Raises ConfigError if a deposit cannot list that many."""
-    relayers = tuple(dict.fromkeys(accounts))
-    if len(relayers) > MAX_RELAYERS:
+async def send_terms(
+    payer: Payer, contract: Address, per_day: int, price_wei: int, relayers: Relayers
+) -> None:
+    """Replace the terms of the payer's deposit. Raises ChainError."""
+    terms = per_day, price_wei, relayers.listed
+    if relayers.machine is None:
+        await send_to_deposits(payer, contract, "setTerms", *terms)
+    else:
+        await send_to_deposits(payer, contract, "setTermsWithAggregators", *terms, relayers.machine)
+
+
+async def add_aggregators(deposits: GasDeposits, source: EvmChain, relayers: Relayers) -> Relayers:
+    """Return relayers that include the network's aggregators. Raises ChainError.
+
+    On the source chain, a deposit asks the state machine, unless it asks that of another network. Elsewhere it needs a
+    copy. No other account is removed, because a former aggregator looks the same as a keeper of the sponsor's own.
+    """
+    can_ask = deposits.is_current and deposits.chain.chain_id == source.chain_id
+    if can_ask and relayers.machine == source.state_machine:
+        return relayers
+    aggregators = await source.aggregators()
+    if can_ask and relayers.machine is None:
+        return Relayers(
+            tuple(each for each in relayers.listed if each not in aggregators), source.state_machine
+        )
+    return Relayers(tuple(dict.fromkeys((*relayers.listed, *aggregators))), relayers.machine)
+
+
+def check_relayers(relayers: Relayers) -> Relayers:
+    """Return the relayers. Raises ConfigError if a deposit cannot list that many."""
+    if len(relayers.listed) > MAX_RELAYERS:
         raise invalid_config_error(
-            f"A gas deposit pays at most {MAX_RELAYERS} relayers, not {len(relayers)}: choose them with "
+            f"A gas deposit pays at most {MAX_RELAYERS} relayers, not {len(relayers.listed)}: choose them with "
             "`hourglass gas limit --relayer`."
         )
     return relayers

@@ -1,21 +1,18 @@
-"""Chooses, sets and describes the part of a gas deposit that is reserved for a feed's urgent updates."""
+"""Chooses and sets a gas deposit's reserves for a feed's urgent updates or a forwarder's actions."""
 
+from collections.abc import Collection
 from dataclasses import replace
-from typing import Any
 
-from hourglass.chain.encoding.codec import load_contract
-from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
+from hourglass.chain.fees.gas_deposits import GasDeposits, read_view
 from hourglass.chain.fees.gas_reserves import (
+    ACTION_KEYS,
+    DEFAULT_ACTION_RESERVE_WEI,
     GasReserve,
     default_reserve_wei,
-    halt_cost_wei,
-    spike_base_fee_wei,
 )
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.port import Chain
-from hourglass.common.amounts import format_gwei
 from hourglass.common.keccak import keccak
-from hourglass.errors import RevertedError
 from hourglass.operations.gas_deposits import send_to_deposits
 from hourglass.operations.payer import Payer
 from hourglass.settings.usage_errors import invalid_config_error
@@ -24,15 +21,15 @@ from hourglass.workflow.identifiers import Address, WorkflowId
 from hourglass.workflow.streams.series import decode_continuous_metadata
 
 
-async def can_have_reserve(chain: Chain, target: Address) -> bool:
-    """Return True for a guarded feed of positive prices. Around zero, every move would count as large."""
-    return await _read_optional(chain, target, "allowNonPositive") is False
+async def is_forwarder(chain: Chain, target: Address) -> bool:
+    """Return True for the forwarder of a `watch`. Raises ChainError."""
+    return await read_view(chain, target, "actedInBlock", "StreamForwarder") is not None
 
 
 async def read_pushed_keys(source: Chain, chain: Chain, feed: Address) -> frozenset[bytes]:
     """Return the keys in the `deliver_when` of a guarded feed's latest workflow version. Raises ChainError."""
     views = "workflowCreator", "workflowNameHash", "phaseIndex"
-    creator, name_hash, index = [await _read_optional(chain, feed, view) for view in views]
+    creator, name_hash, index = [await read_view(chain, feed, view) for view in views]
     if None in (creator, name_hash, index):
         return frozenset()
     # The feed knows only the hash of the name, which the first version supplies.
@@ -45,15 +42,6 @@ async def read_pushed_keys(source: Chain, chain: Chain, feed: Address) -> frozen
         return frozenset()
     rule = decode_continuous_metadata(phases[index].metadata).deliver_when
     return frozenset() if rule is None else rule.keys
-
-
-async def _read_optional(chain: Chain, feed: Address, view: str) -> Any:
-    contract = load_contract("GuardedStreamFeed")
-    try:
-        raw = await chain.call_at_block(feed, contract.encode_call(view), await chain.head())
-        return contract.decode_result(view, raw)[0]
-    except (RevertedError, ValueError):
-        return None
 
 
 def choose_reserve(
@@ -81,26 +69,33 @@ def choose_reserve(
     return replace(current, size=size, left=size, keys=keys, is_set=True)
 
 
-async def set_reserve(payer: Payer, feed: Address | None, reserve: GasReserve) -> None:
-    """Set and refill a covered feed's reserve. Raises ChainError."""
+async def choose_action_reserves(
+    deposits: GasDeposits, sponsor: Address, targets: Collection[Address], unreserved_wei: int, per_day: int
+) -> dict[Address, GasReserve]:
+    """Return the reserves to set, so that no service keeps out another's actions. Raises ChainError.
+
+    A deposit of one service needs none. Together they take at most a quarter of the unreserved balance, and add at most
+    half of the daily limit to a day's cost.
+    """
+    chain = deposits.chain
+    if not deposits.is_current or len(targets) < 2:
+        return {}
+    forwarders = {
+        each: await deposits.reserve(sponsor, each) for each in targets if await is_forwarder(chain, each)
+    }
+    if not forwarders or len({await read_view(chain, each, "workflowNameHash") for each in targets}) < 2:
+        return {}
+    spare_wei = unreserved_wei + sum(each.size for each in forwarders.values())
+    size = min(DEFAULT_ACTION_RESERVE_WEI, min(spare_wei // 4, per_day // 2) // len(forwarders))
+    return {
+        address: replace(current, size=size, keys=ACTION_KEYS)
+        for address, current in forwarders.items()
+        if 2 * current.size < size and (current.size or not current.is_set)
+    }
+
+
+async def set_reserve(payer: Payer, contract: Address, target: Address | None, reserve: GasReserve) -> None:
+    """Set and refill a covered target's reserve. Raises ChainError."""
     await send_to_deposits(
-        payer, GAS_DEPOSITS, "setReserve", feed, reserve.size, b"".join(sorted(reserve.keys))
-    )
-
-
-def describe_low_reserve(
-    subject: str, reserve: GasReserve, keys: frozenset[bytes], max_gas_price: int
-) -> str:
-    """Return a warning if the reserve for `subject` could not pay for a halt in a gas spike, or ""."""
-    if not reserve.is_low(keys, max_gas_price):
-        return ""
-    holds, needed_wei = ETHER.format_amount(reserve.left), halt_cost_wei(len(keys), max_gas_price)
-    if reserve.left >= needed_wei and keys <= reserve.keys:
-        holds = f"{ETHER.format_amount(reserve.allowance(1))} for any one key"
-        needed_wei = halt_cost_wei(1, max_gas_price)
-    return (
-        f"! The reserve for {subject} holds {holds}, but a halt at "
-        f"{format_gwei(spike_base_fee_wei(max_gas_price))} needs "
-        f"{ETHER.format_amount(needed_wei)}. After a crash, the feed may keep serving "
-        "the old price."
+        payer, contract, "setReserve", target, reserve.size, b"".join(sorted(reserve.keys))
     )

@@ -2,31 +2,30 @@
 
 from dataclasses import dataclass
 
-from hourglass.chain.fees.gas_deposits import EARLIER_GAS_DEPOSITS, GAS_DEPOSITS, WHOLE_BALANCE, GasDeposits
-from hourglass.chain.fees.gas_reserves import GasReserve
+from hourglass.chain.fees.gas_deposits import (
+    EARLIER_GAS_DEPOSITS,
+    GAS_DEPOSITS,
+    WHOLE_BALANCE,
+    GasDeposits,
+    Relayers,
+    can_have_reserve,
+)
+from hourglass.chain.fees.gas_reserves import ACTION_KEYS
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.common.amounts import WEI_PER_GWEI
 from hourglass.operations.gas_deposits import (
     DEFAULT_FEED_INTERVAL_S,
     DEFAULT_GAS_PRICE_GWEI,
     DEFAULT_MAX_GAS,
+    add_aggregators,
     check_relayers,
+    send_terms,
     send_to_deposits,
 )
-from hourglass.operations.gas_reserves import can_have_reserve, choose_reserve, read_pushed_keys, set_reserve
+from hourglass.operations.gas_reserves import choose_reserve, is_forwarder, read_pushed_keys, set_reserve
 from hourglass.operations.payer import ConnectSource, Payer
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
-
-
-@dataclass(frozen=True, slots=True)
-class GasTerms:
-    """The limits of a sponsor's deposit."""
-
-    per_day_wei: int
-    max_gas_price_wei: int
-    relayers: tuple[Address, ...]
-    """The accounts that are paid. Empty if anyone is."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,29 +49,31 @@ async def set_gas_terms(
     payer: Payer,
     per_day_wei: int,
     max_gas_price_wei: int,
-    relayers: tuple[Address, ...] | None,
+    relayers: Relayers | None,
     connect_source: ConnectSource,
-) -> GasTerms:
-    """Set the limits of the payer's deposit, and return them. Raises ConfigError or ChainError.
+    *,
+    pays_aggregators: bool = False,
+) -> Relayers:
+    """Set the limits of the payer's deposit, and return its relayers. Raises ConfigError or ChainError.
 
     A gas price of 0 and `relayers=None` keep the current values. The initial relayers are the network's aggregators.
     """
     deposits = await GasDeposits.of_sponsor(payer.chain, payer.address)
     before = await deposits.account(payer.address)
     price_wei = max_gas_price_wei or before.max_gas_price or DEFAULT_GAS_PRICE_GWEI * WEI_PER_GWEI
-    # Terms that exist always have a gas price.
-    if relayers is None and before.max_gas_price:
-        relayers = before.relayers
-    elif relayers is None:
-        relayers = check_relayers(await (await connect_source()).aggregators())
-    await send_to_deposits(payer, deposits.address, "setTerms", per_day_wei, price_wei, relayers)
-    return GasTerms(per_day_wei, price_wei, relayers)
+    if relayers is None:
+        # Terms that exist always have a gas price.
+        relayers, pays_aggregators = await deposits.relayers(payer.address), not before.max_gas_price
+    if pays_aggregators:
+        relayers = await add_aggregators(deposits, await connect_source(), relayers)
+    await send_terms(payer, deposits.address, per_day_wei, price_wei, check_relayers(relayers))
+    return relayers
 
 
 async def cover_target(
     payer: Payer, address: Address, options: CoverOptions, connect_source: ConnectSource
 ) -> None:
-    """Pay for the calls to a contract from the payer's deposit, and set a guarded feed's reserve.
+    """Pay for the calls to a contract from the payer's deposit, and set its reserve.
 
     Raises ConfigError if the address has no contract, or cannot have the requested reserve. Raises ChainError.
     """
@@ -87,20 +88,22 @@ async def cover_target(
         interval_s = before.interval_s if before.max_gas or options.is_deliveries else DEFAULT_FEED_INTERVAL_S
     gas = (before.max_gas or DEFAULT_MAX_GAS) if max_gas is None else max_gas
     current = chosen = await deposits.reserve(payer.address, address)
-    if gas and deposits.address == GAS_DEPOSITS and await can_have_reserve(payer.chain, address):
+    unreserved = (await deposits.account(payer.address)).balance - current.all_reserves
+    if gas and deposits.has_reserves and await can_have_reserve(payer.chain, address):
         keys = await read_pushed_keys(await connect_source(), payer.chain, address)
-        unreserved = (await deposits.account(payer.address)).balance - current.all_reserves
         chosen = choose_reserve(current, reserve_wei, keys, unreserved)
+    elif gas and reserve_wei is not None and deposits.is_current and await is_forwarder(payer.chain, address):
+        chosen = choose_reserve(current, reserve_wei, ACTION_KEYS, unreserved)
     elif reserve_wei:
         raise invalid_config_error(
-            f"{address} cannot have a reserve: expected a covered feed with a trust policy and positive prices. Omit "
-            "--reserve."
-            if deposits.address == GAS_DEPOSITS
-            else "An earlier release's contract holds this deposit, and has no reserves: run `hourglass gas move`."
+            f"{address} cannot have a reserve: expected a covered forwarder, or a covered feed with a trust policy and "
+            "positive prices. Omit --reserve."
+            if deposits.is_current
+            else "An earlier release's contract holds this deposit, and has no such reserve: run `hourglass gas move`."
         )
     await send_to_deposits(payer, deposits.address, "setTarget", address, gas, interval_s)
     if chosen != current or reserve_wei:
-        await set_reserve(payer, address, chosen)
+        await set_reserve(payer, deposits.address, address, chosen)
 
 
 async def withdraw_gas(payer: Payer, amount_wei: int | None, recipient: Address) -> bool:
@@ -130,7 +133,7 @@ async def withdraw_gas(payer: Payer, amount_wei: int | None, recipient: Address)
 async def move_gas_deposit(payer: Payer, connect_source: ConnectSource) -> None:
     """Move the payer's deposit and its terms from earlier releases' contracts to this one's. Raises ChainError."""
     in_use = await GasDeposits.of_sponsor(payer.chain, payer.address)
-    if in_use.address != GAS_DEPOSITS:
+    if not in_use.is_current:
         await _copy_terms(payer, in_use, connect_source)
     for address in EARLIER_GAS_DEPOSITS:
         if (await GasDeposits(payer.chain, in_use.block, address).account(payer.address)).has_terms:
@@ -144,16 +147,20 @@ async def move_gas_deposit(payer: Payer, connect_source: ConnectSource) -> None:
 
 
 async def _copy_terms(payer: Payer, earlier: GasDeposits, connect_source: ConnectSource) -> None:
-    """Give this release's contract the covered contracts and terms of an earlier one, and the initial reserves."""
+    """Give this release's contract the covered contracts, reserves and terms of an earlier one."""
     account, targets = await earlier.account(payer.address), await earlier.targets(payer.address)
     for address, target in targets.items():
         await send_to_deposits(payer, GAS_DEPOSITS, "setTarget", address, target.max_gas, target.interval_s)
     feeds = [address for address in targets if await can_have_reserve(payer.chain, address)]
     for feed in feeds:
-        keys = await read_pushed_keys(await connect_source(), payer.chain, feed)
-        if (reserve := choose_reserve(GasReserve(), None, keys, account.balance, len(feeds))).is_set:
-            await set_reserve(payer, feed, reserve)
+        if not (reserve := await earlier.reserve(payer.address, feed)).is_set:
+            keys = await read_pushed_keys(await connect_source(), payer.chain, feed)
+            reserve = choose_reserve(reserve, None, keys, account.balance - reserve.all_reserves, len(feeds))
+        if reserve.is_set:
+            await set_reserve(payer, GAS_DEPOSITS, feed, reserve)
+    relayers, is_source = Relayers(account.relayers), payer.chain.chain_id == payer.network.chain.chain_id
+    # A move must not change who is paid today.
+    if is_source and set(await payer.chain.aggregators()) <= set(account.relayers):
+        relayers = await add_aggregators(GasDeposits(payer.chain, earlier.block), payer.chain, relayers)
     # Aggregators switch to the new contract once it has the terms.
-    await send_to_deposits(
-        payer, GAS_DEPOSITS, "setTerms", account.per_day, account.max_gas_price, account.relayers
-    )
+    await send_terms(payer, GAS_DEPOSITS, account.per_day, account.max_gas_price, relayers)

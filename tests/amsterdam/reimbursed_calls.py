@@ -352,6 +352,11 @@ async def feed_updates(world: ReimbursementChain) -> None:
     await world.measure("feed update, one absent", await update("updateFeed", 1_020, absent=1))
     await world.send(build_deposits_call("setReserve", world.service.contracts["Feed"], ETHER, b""))
     await world.measure("reserve update", await update("updateFeedFromReserve", 500))
+    # The reserve takes the whole balance, as if another service had spent the rest.
+    balance = await world.chain.balance(gas_deposits.GAS_DEPOSITS)
+    await world.send(build_deposits_call("setReserve", world.service.contracts["Feed"], balance, b"calls"))
+    await world.wait(DAY_S // 12)
+    await world.measure("action from a reserve", await update("updateFeed", 500))
 
 
 async def report_deliveries(world: ReimbursementChain) -> None:
@@ -398,8 +403,11 @@ async def play(world: ReimbursementChain, *, is_sponsored: bool) -> Reimbursemen
     """Play every scene from the same state, and return the chain with their losses."""
     world = replace(world, is_sponsored=is_sponsored, losses={})
     async with world.undone():
+        terms = ETHER, 10**12, []
         await world.send(
-            build_deposits_call("setTerms", ETHER, 10**12, world.aggregators if is_sponsored else [])
+            build_deposits_call("setTermsWithAggregators", *terms, world.chain.state_machine)
+            if is_sponsored
+            else build_deposits_call("setTerms", *terms)
         )
         if not is_sponsored:
             await world.send(world.service.vault.build_set_budget_call(0))

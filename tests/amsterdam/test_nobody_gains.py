@@ -57,6 +57,7 @@ BOUNDS = {
     "first feed update": Bound("GasDeposits.updateFeed", 1_400),
     "feed update": Bound("GasDeposits.updateFeed", 1_400),
     "feed update, one absent": Bound("GasDeposits.updateFeed", 1_400),
+    "action from a reserve": Bound("GasDeposits.updateFeed", 30_000),
     "reserve update": Bound("GasDeposits.updateFeedFromReserve", 38_000),
     "report delivery": Bound("GasDeposits.deliverReport", 110_000),
     "report delivery, storage refunds": Bound("GasDeposits.deliverReport", 1_400),

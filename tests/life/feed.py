@@ -3,7 +3,7 @@
 `test_models.py` compares them with the contracts.
 """
 
-from dataclasses import dataclass, field, replace
+from dataclasses import asdict, dataclass, field, fields, replace
 from fractions import Fraction
 from math import ceil, floor
 
@@ -117,13 +117,34 @@ class Feed:
 
 
 @dataclass(frozen=True)
+class Cover:
+    """A deposit's settings and records for one feed or forwarder."""
+
+    max_gas: int
+    interval_s: int = 0
+    reserve: int = 0
+    reserve_used: int = 0
+    reserve_used_on: int = 0
+    update_gas: int = UPDATE_GAS
+    paid_at: int = 0
+    is_for_actions: bool = False
+    """True if the reserve pays whatever the ordinary funds cannot, as a forwarder's does."""
+
+    def paid_from_reserve(self, day):
+        return self.reserve_used * (self.reserve_used_on == day)
+
+
+@dataclass(frozen=True)
 class GasDeposit:
-    """One sponsor's deposit for one feed, shared by two listed relayers. An interval has no second call."""
+    """One sponsor's deposit, shared by several relayers. An interval has no second call.
+
+    The fields that `Cover` has too apply to every target that is not in `covers`.
+    """
 
     balance: int
     per_day: int
     max_gas_price: int
-    relayers: tuple
+    listed: tuple
     max_gas: int
     interval_s: int
     reserve: int = 0
@@ -131,47 +152,88 @@ class GasDeposit:
     reserve_used_on: int = 0
     update_gas: int = UPDATE_GAS
     paid_at: int = 0
+    is_for_actions: bool = False
     last_payment: int = 0
     spent: dict = field(default_factory=dict)
-    """The wei paid, by day and relayer."""
+    """The wei paid within the daily limit, by day and relayer."""
+    covers: dict = field(default_factory=dict)
+    """The `Cover` of each further service's target."""
+    ledger: object = field(default=None, compare=False, repr=False)
+    """The source chain, if the deposit pays its state machine's aggregators beside the `listed` accounts."""
+
+    @property
+    def relayers(self):
+        aggregators = () if self.ledger is None else self.ledger.latest_block.state.aggregators
+        return tuple(dict.fromkeys((*self.listed, *aggregators)))
+
+    def cover(self, target=None):
+        return self.covers.get(target) or Cover(
+            **{each.name: getattr(self, each.name) for each in fields(Cover)}
+        )
+
+    def with_cover(self, target, **changes):
+        cover = replace(self.cover(target), **changes)
+        if target in self.covers:
+            return replace(self, covers={**self.covers, target: cover})
+        return replace(self, **asdict(cover))
+
+    @property
+    def all_reserves(self):
+        return self.reserve + sum(each.reserve for each in self.covers.values())
 
     @property
     def unreserved(self):
-        return max(0, self.balance - self.reserve)
-
-    def _paid_from_reserve(self, day):
-        return self.reserve_used * (self.reserve_used_on == day)
+        return max(0, self.balance - self.all_reserves)
 
     def _paid_within_limit(self, day):
-        return sum(self.spent.get((day, relayer), 0) for relayer in self.relayers)
+        return sum(wei for (paid_on, _), wei in self.spent.items() if paid_on == day)
 
-    def reserve_left(self, now):
-        return min(self.balance, self.reserve - self._paid_from_reserve(now // DAY))
+    def reserve_left(self, now, target=None):
+        cover = self.cover(target)
+        return min(self.balance, cover.reserve - cover.paid_from_reserve(now // DAY)) if self.per_day else 0
 
     def paid_on(self, day):
-        return self._paid_from_reserve(day) + self._paid_within_limit(day)
+        covers = self.cover(), *self.covers.values()
+        return sum(each.paid_from_reserve(day) for each in covers) + self._paid_within_limit(day)
 
     def available(self, now, relayer=None):
         today = self._paid_within_limit(now // DAY)
-        left = min(self.unreserved, self.per_day - today)
-        if relayer is None:
+        left = max(0, min(self.unreserved, self.per_day - today))
+        if relayer is None or len(self.relayers) < 2:
             return left
         half = min(self.per_day, self.unreserved + today) // 2
         return min(left, max(0, half - self.spent.get((now // DAY, relayer), 0)))
 
     def view(self, data, now):
-        account = self.balance, self.available(now), self.per_day, self.max_gas_price, self.relayers
+        def target_of(_, target):
+            cover = self.cover(target)
+            return cover.max_gas, cover.interval_s, cover.paid_at, True
+
+        def reserve_of(_, target):
+            cover = self.cover(target)
+            keys = b"calls" if cover.is_for_actions else b""
+            return cover.reserve, self.reserve_left(now, target), self.all_reserves, keys, True
+
         views = {
-            "accountOf": lambda _: account,
-            "targetOf": lambda *_: (self.max_gas, self.interval_s, self.paid_at, True),
+            "accountOf": lambda _: (
+                self.balance,
+                self.available(now),
+                self.per_day,
+                self.max_gas_price,
+                self.relayers,
+            ),
+            "targetOf": target_of,
             "shareOf": lambda _sponsor, _feed, relayer: (self.available(now, relayer), False),
-            "reserveOf": lambda *_: (self.reserve, self.reserve_left(now), self.reserve, b"", True),
+            "reserveOf": reserve_of,
         }
         return encode_view("GasDeposits", data, views)
 
     def transact(self, state, data, sender, now, gas_price_wei):
-        function, (_, address, proof) = load_contract("GasDeposits").decode_call(data)
-        due_at, cost = self.paid_at + self.interval_s, self.update_gas * gas_price_wei
+        function, (sponsor, address, proof) = load_contract("GasDeposits").decode_call(data)
+        cover = self.cover(address)
+        due_at, cost = cover.paid_at + cover.interval_s, cover.update_gas * gas_price_wei
+        if self.relayers and sender not in self.relayers:
+            raise revert_error("RelayerNotSponsored", sponsor, sender)
         if function == "updateFeedFromReserve":
             return self._update_from_reserve(state, state.models[address], proof, cost, now)
         if now < due_at:
@@ -180,31 +242,40 @@ class GasDeposit:
             raise revert_error("GasPriceAboveCap", self.max_gas_price, gas_price_wei)
         if (feed := state.models[address].updated(state, proof, now)).stored == state.models[address].stored:
             raise revert_error("FeedNotAdvanced", address)
-        for error, relayer in (("GasDepositTooSmall", None), ("RelayerShareSpent", sender)):
-            if cost > self.available(now, relayer):
-                raise revert_error(error, self.available(now, relayer), cost)
-        signed_at = feed.rejected_at or feed.time
-        paid = replace(self.after_paying(sender, cost, now), paid_at=max(due_at, min(signed_at, now)))
-        return {address: feed, GAS_DEPOSITS: paid}
+        rest = max(0, cost - self.available(now, sender))
+        if rest > cover.is_for_actions * self.reserve_left(now, address):
+            if cost > self.available(now):
+                raise revert_error("GasDepositTooSmall", self.available(now), cost)
+            raise revert_error("RelayerShareSpent", self.available(now, sender), cost)
+        paid = self._after_reserve_payment(address, rest, now).after_paying(sender, cost - rest, now)
+        if cover.interval_s:
+            paid = paid.with_cover(address, paid_at=max(due_at, min(feed.rejected_at or feed.time, now)))
+        return {address: feed, GAS_DEPOSITS: replace(paid, last_payment=cost)}
 
     def _update_from_reserve(self, state, old, proof, cost, now):
-        if not (left := self.reserve_left(now)):
+        if not (left := self.reserve_left(now, old.address)):
             raise revert_error("ReserveSpent", old.address)
         new = old.updated(state, proof, now)
         low, high = sorted((old.stored[0], decode_price(StreamProof.decode(proof).signed).price))
-        is_large, half = 0 < low < 10 * (high - low), self.reserve // 2
+        is_large, half = 0 < low < 10 * (high - low), self.cover(old.address).reserve // 2
         if new.stored == old.stored or not (is_large or (0, 0) in (old.stored, new.stored)):
             raise revert_error("UpdateNotUrgent", old.address)
         if (allowance := left if is_large else left - half) <= 0:
             raise revert_error("ReserveSpent", old.address)
-        amount = min(cost, allowance)
-        used = self.reserve - left + amount
-        paid = self._after_debit(amount, reserve_used=used, reserve_used_on=now // DAY)
-        return {old.address: new, GAS_DEPOSITS: paid}
+        return {
+            old.address: new,
+            GAS_DEPOSITS: self._after_reserve_payment(old.address, min(cost, allowance), now),
+        }
 
     def after_paying(self, relayer, cost, now):
         key = now // DAY, relayer
         return self._after_debit(cost, spent={**self.spent, key: self.spent.get(key, 0) + cost})
+
+    def _after_reserve_payment(self, target, wei, now):
+        if not wei:
+            return self
+        used = self.cover(target).reserve - self.reserve_left(now, target) + wei
+        return self.with_cover(target, reserve_used=used, reserve_used_on=now // DAY)._after_debit(wei)
 
     def _after_debit(self, wei, **changes):
         return replace(self, balance=self.balance - wei, last_payment=wei, **changes)

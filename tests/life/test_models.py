@@ -44,10 +44,10 @@ class Comparison:
     feed: shipped.Feed
     models: dict
 
-    async def update(self, time, price, gas_price_wei, function):
+    async def update(self, time, price, gas_price_wei, function, relayer=None):
         """Send an update, and return the names of the contract's error and of the model's."""
         service, deposit = self.feed.service, self.models[GAS_DEPOSITS]
-        rpc, relayer, sponsor = service.anvil.rpc, deposit.relayers[0], service.world.admin.address
+        rpc, relayer, sponsor = service.anvil.rpc, relayer or deposit.relayers[0], service.world.admin.address
         await rpc.request("anvil_setNextBlockBaseFeePerGas", hex(gas_price_wei))
         await rpc.request("evm_mine", time)
         proof = await self.feed.prove(price)
@@ -121,3 +121,38 @@ async def test_contract_models_match_the_contracts_through_price_crashes(
         time += wait_s
         assert await both.update(time, price, gwei * GWEI, function) == (error, error), (wait_s, price)
         await both.compare_views(price)
+
+
+async def test_the_deposit_model_matches_the_contract_through_a_rotation_and_with_a_reserve_for_actions(
+    service, monkeypatch: pytest.MonkeyPatch
+):
+    monkeypatch.setattr(Feed, "verify", lambda *_: None)
+    feed, machine = await shipped.template_feed(service), evm(service.world).state_machine
+    first, second, third = (each.address for each in service.anvil.accounts[6:9])
+    bounds = [(await feed.view(name))[0] for name in ("maxAge", "staleAfter", "maxChange", "changePeriod")]
+    state = SimpleNamespace(aggregators=())
+    ledger = SimpleNamespace(latest_block=SimpleNamespace(state=state))
+    terms = 2 * ETHER, ETHER // 5, 250 * GWEI, ()
+    deposit = GasDeposit(*terms, 10**6, 0, reserve=ETHER // 10, is_for_actions=True, ledger=ledger)
+    await service.command("gas deposit 2")
+    for call in (
+        ("setTermsWithAggregators", *terms[1:], machine),
+        ("setTarget", feed.address, deposit.max_gas, 0),
+        ("setReserve", feed.address, deposit.reserve, b"calls"),
+    ):
+        await service.send(GAS_DEPOSITS, "GasDeposits", *call)
+    both = Comparison(feed, {feed.address: Feed(feed.address, 0, 0, 0, *bounds), GAS_DEPOSITS: deposit})
+    time = ((await service.world.chain.head()).timestamp // DAY + 1) * DAY
+    for wait_s, state.aggregators, relayer, error in (
+        (MINUTE, (first, second), first, None),
+        (MINUTE, (first, second), third, "RelayerNotSponsored"),
+        (MINUTE, (first, second), first, None),  # The reserve adds to the share.
+        (MINUTE, (third, first), first, "RelayerShareSpent"),
+        (MINUTE, (third, first), third, None),
+        (MINUTE, (third, first), second, "RelayerNotSponsored"),
+        (DAY, (third, first), first, None),
+    ):
+        time += wait_s
+        await service.send(machine, "WorkflowStateMachine", "setAggregators", state.aggregators)
+        assert await both.update(time, 5_000, 225 * GWEI, ORDINARY, relayer) == (error, error)
+        await both.compare_views(5_000)

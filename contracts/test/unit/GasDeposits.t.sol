@@ -221,6 +221,7 @@ contract GasDepositsFeedTest is Streamed {
     }
 
     function test_theL1DataFeeIsPaidUpToTheCostOfOneCall() external {
+        vm.chainId(8453);
         vm.etch(0x420000000000000000000000000000000000000F, type(L1FeeOracle).runtimeCode);
         bytes memory proof = _proof(1);
         uint256 fee = abi.encodeCall(deposits.updateFeed, (address(this), feed, proof)).length * 1 gwei;

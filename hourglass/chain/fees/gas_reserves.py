@@ -1,9 +1,10 @@
-"""The rules and sizes of the reserves from which `GasDeposits` pays for a feed's urgent updates."""
+"""The rules of the reserves in `GasDeposits`, which pay for a feed's urgent updates or a forwarder's actions."""
 
 from dataclasses import dataclass
 
+from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.transactions.pricing import refunded_tip
-from hourglass.common.amounts import WEI_PER_ETHER, WEI_PER_GWEI
+from hourglass.common.amounts import WEI_PER_ETHER, WEI_PER_GWEI, format_gwei
 
 COST_MARGIN_PERCENT = 25
 """The margin that a deposit needs on top of a call's estimated cost, for a rising base fee and L1 data fees."""
@@ -26,11 +27,15 @@ DEFAULT_RESERVE_PER_KEY_WEI = WEI_PER_ETHER // 2
 """Lets each key's part of a reserve's last half pay for a halt of that key alone in a spike. A relayer can waste the
 first half.
 """
+ACTION_KEYS = frozenset({b"calls"})
+"""The keys of a forwarder's reserve, which pays whatever the limit, the share or the unreserved balance cannot."""
+DEFAULT_ACTION_RESERVE_WEI = WEI_PER_ETHER // 4
+"""Pays for one action of 400,000 gas at the default gas price cap."""
 
 
 @dataclass(frozen=True, slots=True)
 class GasReserve:
-    """The part of a deposit that only one feed's urgent updates may spend. Amounts are in wei."""
+    """The part of a deposit that only one feed or forwarder may spend. Amounts are in wei."""
 
     size: int = 0
     left: int = 0
@@ -46,6 +51,11 @@ class GasReserve:
         """Return the most that the contract pays for an urgent update with this many large moves."""
         half = self.size // 2
         return min(self.left, max(0, self.left - half) + half * large_moves // max(1, len(self.keys)))
+
+    def grown_size(self, unreserved_wei: int, key_count: int) -> int | None:
+        """Return the size that a new reserve would get, if a low balance has left this one far smaller."""
+        size = default_reserve_wei((unreserved_wei + self.size) // 2, key_count)
+        return size if 0 < self.size < min(size, max(size // 2, halt_cost_wei(key_count, 0))) else None
 
     def is_low(self, keys: frozenset[bytes], max_gas_price: int) -> bool:
         """Return True if the reserve could not halt one or all of these keys in a spike, unless none is wanted."""
@@ -82,3 +92,21 @@ def halt_cost_wei(key_count: int, max_gas_price: int) -> int:
 def default_reserve_wei(spare_wei: int, key_count: int) -> int:
     """Return the initial size of a reserve that may take at most `spare_wei` of the deposit."""
     return max(0, min(spare_wei, DEFAULT_RESERVE_WEI + DEFAULT_RESERVE_PER_KEY_WEI * max(0, key_count - 1)))
+
+
+def describe_low_reserve(
+    subject: str, reserve: GasReserve, keys: frozenset[bytes], max_gas_price: int
+) -> str:
+    """Return a warning if the reserve for `subject` could not pay for a halt in a gas spike, or ""."""
+    if not reserve.is_low(keys, max_gas_price):
+        return ""
+    holds, needed_wei = ETHER.format_amount(reserve.left), halt_cost_wei(len(keys), max_gas_price)
+    if reserve.left >= needed_wei and keys <= reserve.keys:
+        holds = f"{ETHER.format_amount(reserve.allowance(1))} for any one key"
+        needed_wei = halt_cost_wei(1, max_gas_price)
+    return (
+        f"! The reserve for {subject} holds {holds}, but a halt at "
+        f"{format_gwei(spike_base_fee_wei(max_gas_price))} needs "
+        f"{ETHER.format_amount(needed_wei)}. After a crash, the feed may keep serving "
+        "the old price."
+    )

@@ -8,11 +8,12 @@ import typer
 from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.gas_deposits import (
     EARLIER_GAS_DEPOSITS,
-    GAS_DEPOSITS,
     GasAccount,
     GasDeposits,
+    Relayers,
+    can_have_reserve,
 )
-from hourglass.chain.fees.gas_reserves import GasReserve, plausible_cap_wei
+from hourglass.chain.fees.gas_reserves import GasReserve
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.cli.common.amounts import parse_ether_to_wei
 from hourglass.cli.common.arguments import parse_address_argument
@@ -25,12 +26,7 @@ from hourglass.common.amounts import GWEI_DECIMALS, format_gwei, to_wei
 from hourglass.operations.gas_deposits import (
     DEFAULT_GAS_PRICE_GWEI,
     DEFAULT_MAX_GAS,
-    check_relayers,
     warn_about_unfunded_relayers,
-)
-from hourglass.operations.gas_reserves import (
-    can_have_reserve,
-    describe_low_reserve,
 )
 from hourglass.operations.gas_sponsoring import (
     CoverOptions,
@@ -97,7 +93,8 @@ async def limit(
         list[str] | None,
         typer.Option(
             help="Pay only this account; may be repeated. `aggregators`, the initial setting, stands for the "
-            "network's current aggregators. `anyone` lets third parties spend the limit too."
+            "network's aggregators: on the source chain whoever they are at the time, and elsewhere today's. "
+            "`anyone` lets third parties spend the limit too."
         ),
     ] = None,
     chain: ChainOption = None,
@@ -105,18 +102,20 @@ async def limit(
 ) -> None:
     """Set the most that your gas deposit pays per day (UTC). Options that you omit keep their current values.
 
-    A feed's reserve pays on top of this limit and at any gas price, unless the limit is 0.
+    Reserves pay on top of this limit, unless it is 0. A feed's reserve pays at any gas price.
     """
     wei = parse_ether_to_wei(per_day)
-    relayers = await _choose_relayers(context, relayer) if relayer else None
+    relayers = _parse_relayers(relayer) if relayer else None
     if math.isnan(max_gas_price or 0):
         raise invalid_config_error("--max-gas-price is not a number: pass a price in gwei, such as 100.")
     payer = await _payer(context, chain)
     price_wei = to_wei(max_gas_price or 0, GWEI_DECIMALS)
-    terms = await set_gas_terms(payer, wei, price_wei, relayers, context.chain)
+    relayers = await set_gas_terms(
+        payer, wei, price_wei, relayers, context.chain, pays_aggregators=AGGREGATORS in (relayer or ())
+    )
     await _show(payer.chain, payer.address, output)
     if wei and payer.chain.chain_id != context.network.chain.chain_id:
-        await warn_about_unfunded_relayers(payer, terms.relayers)
+        await warn_about_unfunded_relayers(payer, relayers.listed)
 
 
 @app.command()
@@ -144,7 +143,8 @@ async def cover(
         typer.Option(
             metavar="ETHER",
             help="The part of the deposit that a guarded feed keeps for halts and moves of over 10 %. Initially 2, "
-            "plus 0.5 for each further key, but at most half of the unreserved balance. Use 0 for none.",
+            "plus 0.5 for each further key, but at most half of the unreserved balance. A forwarder keeps it for "
+            "actions that the other limits would keep out. Use 0 for none.",
         ),
     ] = None,
     chain: ChainOption = None,
@@ -212,7 +212,8 @@ async def withdraw(
 async def move(context: AccountContext, chain: ChainOption = None, output: Output = Format.table) -> None:
     """Move your gas deposit, with its limits and covered contracts, from an earlier release's contract to this one's.
 
-    Each guarded feed gains a reserve for halts, as with `hourglass gas cover`.
+    Each guarded feed keeps or gains its reserve. On the source chain, a deposit that lists all aggregators then follows
+    their changes.
 
     Upgrade the aggregators first, because earlier releases do not know the new contract. If the command is interrupted,
     run it again. Ether that it has withdrawn but not yet deposited is in your account. With --safe, the Safe's own
@@ -223,25 +224,22 @@ async def move(context: AccountContext, chain: ChainOption = None, output: Outpu
     await _show(payer.chain, payer.address, output)
 
 
-async def _choose_relayers(context: Context, given: list[str]) -> tuple[Address, ...]:
-    """Return the accounts that `--relayer` names, or none to allow any. Raises ConfigError or ChainError."""
-    if given == [ANYONE]:
-        return ()
-    accounts = [parse_address_argument(text) for text in given if text != AGGREGATORS]
-    if AGGREGATORS in given:
-        accounts += await (await context.chain()).aggregators()
-    return check_relayers(accounts)
+def _parse_relayers(given: list[str]) -> Relayers:
+    """Return the addresses that `--relayer` names. Raises ConfigError."""
+    texts = () if given == [ANYONE] else (text for text in given if text != AGGREGATORS)
+    return Relayers(tuple(dict.fromkeys(map(parse_address_argument, texts))))
 
 
 async def _payer(context: Context, chain: int | None) -> Payer:
     return await context.payer(None if chain == context.network.chain.chain_id else chain)
 
 
-def _warn_about_reserves(chain_id: int, account: GasAccount, reserves: dict[Address, GasReserve]) -> None:
-    cap_wei = plausible_cap_wei(chain_id, account.max_gas_price)
+async def _warn_about_reserves(
+    deposits: GasDeposits, sponsor: Address, account: GasAccount, reserves: dict[Address, GasReserve]
+) -> None:
     for feed, reserve in reserves.items():
-        if warning := describe_low_reserve(str(feed), reserve, reserve.keys, cap_wei):
-            print_note(f"{warning} Deposit more, and run `hourglass gas cover` for it with `--reserve`.")
+        if problem := await deposits.explain_low_reserve(sponsor, feed, reserve.keys):
+            print_note(f"! {problem}")
     if any(0 < account.balance <= reserve.all_reserves for reserve in reserves.values()):
         print_note(
             "! The whole balance is reserved, so ordinary updates are not paid. Run `hourglass gas deposit`."
@@ -257,9 +255,10 @@ async def _show(chain: EvmChain, sponsor: Address, output: Format) -> None:
         ]
         account, targets = await deposits.account(sponsor), await deposits.targets(sponsor)
         reserves = {
-            address: await deposits.reserve(sponsor, address)
+            address: reserve
             for address in targets
-            if deposits.address == GAS_DEPOSITS and await can_have_reserve(chain, address)
+            if (reserve := await deposits.reserve(sponsor, address)).size
+            or (deposits.has_reserves and await can_have_reserve(chain, address))
         }
     fields: dict[str, Any] = {
         "chain id": chain.chain_id,
@@ -282,13 +281,13 @@ async def _show(chain: EvmChain, sponsor: Address, output: Format) -> None:
         fields["covers"] = "; ".join(fields["covers"]) or "nothing"
         fields["reserves"] = "; ".join(fields["reserves"]) or "none"
     show_record(output, fields)
-    if (earlier_wei := sum(each.balance for each in earlier)) or deposits.address != GAS_DEPOSITS:
+    if (earlier_wei := sum(each.balance for each in earlier)) or not deposits.is_current:
         print_note(
-            "! An earlier release's contract, which has no reserve for halts, holds "
-            f"{ETHER.format_amount(earlier_wei)}. Its owner should run `hourglass gas move`."
+            f"! An earlier release's contract holds {ETHER.format_amount(earlier_wei)}. `hourglass doctor` names "
+            "what it lacks. Its owner should run `hourglass gas move`."
         )
     if account.per_day:
-        _warn_about_reserves(chain.chain_id, account, reserves)
+        await _warn_about_reserves(deposits, sponsor, account, reserves)
     steps = {"deposit": account.balance, "limit": account.per_day, "cover": len(targets)}
     if missing := [f"`hourglass gas {command}`" for command, is_done in steps.items() if not is_done]:
         print_note(f"→ This deposit pays for nothing until you run {' and '.join(missing)}.")

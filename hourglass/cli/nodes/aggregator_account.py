@@ -22,6 +22,10 @@ POOLED_PAY_NOTE = (
     "It cannot be moved. Each payout goes to the listed aggregators that have recently sent a result, so finish the "
     "move soon after a payout."
 )
+GAS_DEPOSITS_NOTE = (
+    "Gas deposits on destination chains, and those from release 0.8.0 or earlier, pay only the accounts that they "
+    "list. Ask their authors to run `hourglass release publish` again, once the new account is listed."
+)
 NEXT_STEP_AFTER_MOVE = "Start the aggregator with the new account."
 
 
@@ -37,6 +41,7 @@ async def change_account(
     former_payer = create_payer(former, admin.chain, admin.network, admin.progress)
     change = await change_aggregator_account(admin, former_payer, new, partial(require_consent, yes=yes))
     shown: dict[str, Any] = {"former account": str(former.address), "new account": str(new)}
+    shown["gas deposits"] = GAS_DEPOSITS_NOTE
     if change.has_pooled_pay:
         shown["pooled pay"] = POOLED_PAY_NOTE
     if change.moved_wei is None:

@@ -58,7 +58,7 @@ async def measure() -> list[dict[str, int]]:
         ):
             keeper = load_workflow(str(folder / "workflow.py"))
             chain, (stream,) = payer.chain, keeper.compile().phases
-            await cover_consumer(payer, stream, await chain.aggregators())
+            await cover_consumer(payer, stream)
             target = placeholder_address("Target")
             node, ticks = network.nodes.anvil, await _read_ticks(chain, stream)
             counts = []

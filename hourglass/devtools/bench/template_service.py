@@ -424,7 +424,7 @@ async def open_template_service(
                 senders,
                 [account.address for account in operators],
             )
-            await _reimburse_aggregators(payer, service, aggregators)
+            await _reimburse_aggregators(payer, service)
             await anvil.fund(PROTOCOL_RECIPIENT, 1)  # the AVS's account exists already
             await service.advance_to((await chain.head()).timestamp + 1)
             yield service
@@ -442,19 +442,20 @@ async def create_schedule(payer: Payer, workflow: Workflow) -> Address:
     return created.address
 
 
-async def _reimburse_aggregators(payer: Payer, service: TemplateService, relayers: Sequence[Address]) -> None:
+async def _reimburse_aggregators(payer: Payer, service: TemplateService) -> None:
     """Pay for deliveries, feed updates and forwarded calls as the guides advise. The reimbursements take gas too."""
     await payer.send(service.vault.build_sponsor_call([service.deliveries.address]))
     if service.stream.consumer is not None:
-        await cover_consumer(payer, service.stream, relayers)
+        await cover_consumer(payer, service.stream)
 
 
-async def cover_consumer(payer: Payer, stream: PhaseDefinition, relayers: Sequence[Address]) -> None:
-    """Open a gas deposit that pays these relayers for the stream's feed or forwarder."""
+async def cover_consumer(payer: Payer, stream: PhaseDefinition) -> None:
+    """Open a gas deposit that pays the aggregators for the stream's feed or forwarder."""
     assert stream.consumer is not None
     await deploy_if_missing(payer.chain, payer.sender, load_contract(gas_deposits.CONTRACT).bytecode)
     build = partial(gas_deposits.build_call, gas_deposits.GAS_DEPOSITS)
     await payer.send(build("deposit", payer.address, value_wei=DEPOSIT_WEI))
-    await payer.send(build("setTerms", DEPOSIT_WEI, MAX_GAS_PRICE_WEI, relayers))
+    terms = DEPOSIT_WEI, MAX_GAS_PRICE_WEI, (), payer.chain.state_machine
+    await payer.send(build("setTermsWithAggregators", *terms))
     interval_s = 0 if sends_calls(stream) else MIN_UPDATE_INTERVAL_S
     await payer.send(build("setTarget", stream.consumer.account, DEFAULT_MAX_GAS, interval_s))

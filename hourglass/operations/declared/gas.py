@@ -3,30 +3,38 @@
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS, MAX_RELAYERS, GasAccount, GasDeposits, GasTarget
-from hourglass.chain.fees.gas_reserves import GasReserve, plausible_cap_wei
+from hourglass.chain.fees.gas_deposits import (
+    MAX_RELAYERS,
+    GasAccount,
+    GasDeposits,
+    GasTarget,
+    Relayers,
+    can_have_reserve,
+    read_view,
+)
+from hourglass.chain.fees.gas_reserves import GasReserve, describe_low_reserve, plausible_cap_wei
 from hourglass.chain.fees.tokens import ETHER
+from hourglass.chain.port import Chain
 from hourglass.common.amounts import WEI_PER_GWEI, format_gwei
+from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.measured_gas import FEED_UPDATE
 from hourglass.extensions.schedules.contracts.budget import DEFAULT_DEPOSIT_DAYS
 from hourglass.operations.consumer_lookup import consumer_slots
 from hourglass.operations.declared.feed import DeclaredFeed
+from hourglass.operations.declared.parts import Part, part_keys
 from hourglass.operations.declared.plan import Plan, Step, describe_limits
 from hourglass.operations.feeds.site import DeploymentSite
 from hourglass.operations.gas_deposits import (
     DEFAULT_FEED_INTERVAL_S,
     DEFAULT_GAS_PRICE_GWEI,
     DEFAULT_MAX_GAS,
+    add_aggregators,
     check_relayers,
+    send_terms,
     send_to_deposits,
     warn_about_unfunded_relayers,
 )
-from hourglass.operations.gas_reserves import (
-    can_have_reserve,
-    choose_reserve,
-    describe_low_reserve,
-    set_reserve,
-)
+from hourglass.operations.gas_reserves import choose_action_reserves, choose_reserve, set_reserve
 from hourglass.operations.project.funding_settings import GasBudget
 from hourglass.operations.review.action_costs import ActionCosts
 from hourglass.operations.review.action_review import ActionReview
@@ -127,42 +135,70 @@ async def plan_gas(
     budget: GasBudget,
     covered: Sequence[Covered],
     *,
+    workflows: Sequence[str] = (),
     may_lower_limit: bool = True,
     advised_per_day: int = 0,
-) -> None:
-    """Add the steps that a chain's deposit lacks. Raises ConfigError or ChainError.
+) -> GasBudget:
+    """Add the steps that a deposit lacks, and return the project's real amounts. Raises ConfigError or ChainError.
 
-    Without `may_lower_limit`, a higher daily limit stays, because the creator's other projects may need it.
-    `advised_per_day` is the least daily limit of a new deposit for which none is declared.
+    `workflows` identify the project. Without them, only a new deposit is paid. Without `may_lower_limit`, or if other
+    projects share the deposit, a higher daily limit stays. `advised_per_day` is the least part of a new project that
+    declares none.
     """
     payer = site.target
     deposits = await GasDeposits.of_sponsor(payer.chain, payer.address)
-    account = await deposits.account(payer.address)
-    if budget.per_day is None and not account.has_terms:
-        per_day = max(advised_per_day, budget.deposit // DEFAULT_DEPOSIT_DAYS)
-        budget = budget.model_copy(update={"per_day": per_day})
-    elif budget.per_day is not None and budget.per_day < account.per_day and not may_lower_limit:
+    account, keys = await deposits.account(payer.address), part_keys(site.source.chain, workflows)
+    part, targets = Part(*await deposits.part(payer.address, keys)), {*await deposits.targets(payer.address)}
+    own, deliveries = await _find_own(payer.chain, targets, covered, workflows), {payer.chain.state_machine}
+    is_shared = bool(part.others or targets - own)
+    # All projects' results use one contract. Its cover shows a payment only if some of the limit has no record.
+    has_paid = part.own or (own if account.per_day > part.total else own - deliveries)
+    is_new = not account.has_terms or bool(workflows and is_shared and not has_paid)
+    default = max(advised_per_day, budget.deposit // DEFAULT_DEPOSIT_DAYS) if is_new else part.own
+    per_day = default if budget.per_day is None else budget.per_day
+    limit = part.limit(account.per_day, per_day, is_new)
+    if budget.per_day is None and not is_new:
+        limit = account.per_day
+    elif may_lower_limit and not (is_shared or is_new):
+        limit = per_day
+    elif limit > part.others + per_day and not is_new:
         chain_id = payer.chain.chain_id
         plan.notes.append(
             f"The gas deposit on chain {chain_id} keeps its daily limit of {ETHER.format_amount(account.per_day)}, "
-            f"although this project needs only {ETHER.format_amount(budget.per_day)}, because all projects of "
+            f"although this project needs only {ETHER.format_amount(per_day)}, because all projects of "
             f"{payer.address} share it. To lower it, run `hourglass gas limit ETHER --chain {chain_id}`."
         )
-        budget = budget.model_copy(update={"per_day": None})
-    planner = _GasPlanner(plan, site, budget, deposits, account)
-    planner.plan_payment()
+    planner = _GasPlanner(plan, site, budget.model_copy(update={"per_day": limit}), deposits, account, is_new)
+    first_step = len(plan.steps)
+    planner.plan_payment(keys if deposits.is_current else (), per_day, part)
     await planner.plan_terms()
+    funding_steps = len(plan.steps) - first_step
     updates_per_day = 0
     for contract in covered:
         interval_s = await planner.plan_cover(contract)
         wanted = sum(DAY_S // age_s for age_s in contract.heartbeats_s)
         updates_per_day += min(wanted, DAY_S // max(interval_s, 1))
         await planner.note_replaced(contract)
-    await planner.plan_reserves(covered)
+    if is_new and account.has_terms and not deposits.is_current:
+        # An earlier build records no part, so only the cover keeps a run after an interruption from paying again.
+        plan.steps += [plan.steps.pop(first_step) for _ in range(funding_steps)]
+    funded = await planner.plan_reserves(covered, targets)
     await planner.note_low_limits(updates_per_day)
     costs = ActionCosts.combine(each.actions for each in covered if each.actions)
     if costs is not None and site.destination_id is not None:
-        await planner.note_actions(costs)
+        await planner.note_actions(costs, funded.deposit)
+    return funded
+
+
+async def _find_own(
+    chain: Chain, targets: set[Address], covered: Sequence[Covered], workflows: Sequence[str]
+) -> set[Address]:
+    """Return the deposit's targets that the project uses or has used."""
+    own = targets & {address for each in covered for address in (each.address(), *each.replaces) if address}
+    hashes = {keccak(name.encode()) for name in workflows}
+    return own | {
+        each for each in targets - own if await read_view(chain, each, "workflowNameHash") in hashes
+    }
 
 
 async def note_uncovered(plan: Plan, site: DeploymentSite, covered: Sequence[Covered]) -> None:
@@ -182,15 +218,6 @@ async def note_uncovered(plan: Plan, site: DeploymentSite, covered: Sequence[Cov
         )
 
 
-def _unpaid_wei(account: GasAccount, budget: GasBudget) -> int:
-    """Return the part of the declared deposit that has never been paid.
-
-    The terms record that the deposit was paid. Only the creator can set them, and nothing is spent without them, so
-    until then the balance shows what an interrupted run has paid.
-    """
-    return 0 if account.has_terms else max(0, budget.deposit - account.balance)
-
-
 def _list(accounts: Sequence[Address]) -> str:
     return ", ".join(map(str, accounts))
 
@@ -202,6 +229,8 @@ class _GasPlanner:
     budget: GasBudget
     deposits: GasDeposits
     account: GasAccount
+    is_new: bool
+    """True if the project has yet to pay its deposit."""
 
     @property
     def _chain_id(self) -> int:
@@ -212,77 +241,92 @@ class _GasPlanner:
             self.site.target, self.deposits.address, function, *arguments, value_wei=value_wei
         )
 
-    def plan_payment(self) -> None:
-        payer, chain_id, budget = self.site.target, self._chain_id, self.budget
-        wei = _unpaid_wei(self.account, budget)
+    def _unpaid_wei(self, account: GasAccount) -> int:
+        """Return the part of the declared deposit that has never been paid.
+
+        Only the creator can set terms, and nothing is spent without them, so until then the balance shows what an
+        interrupted run has paid.
+        """
+        paid_wei = 0 if account.has_terms else account.balance
+        return max(0, self.budget.deposit - paid_wei) if self.is_new else 0
+
+    def plan_payment(self, keys: Sequence[bytes], per_day: int, part: Part) -> None:
+        """Plan the payment, together with the record of the project's part if it has keys."""
+        payer, chain_id, wei = self.site.target, self._chain_id, self._unpaid_wei(self.account)
 
         async def pay() -> None:
             # The plan did not see a payment that an interrupted run left pending.
             await payer.sender.finish_previous_run()
             deposits = await GasDeposits.of_sponsor(payer.chain, payer.address)
-            if unpaid_wei := min(wei, _unpaid_wei(await deposits.account(payer.address), budget)):
+            account = await deposits.account(payer.address)
+            recorded_wei, _ = await deposits.part(payer.address, keys)
+            is_paid = account.has_terms and (recorded_wei or not self.account.has_terms)
+            unpaid_wei = 0 if is_paid else min(wei, self._unpaid_wei(account))
+            if keys:
+                await self._send("setPart", keys, per_day, value_wei=unpaid_wei)
+            elif unpaid_wei:
                 await self._send("deposit", payer.address, value_wei=unpaid_wei)
 
-        if self.account.has_terms:
+        if not self.is_new:
             command = f"hourglass gas deposit ETHER --chain {chain_id}"
             label = f"The gas deposit on chain {chain_id}"
-            self.plan.note_shortfall(label, self.account.balance, budget.deposit, command)
-        elif wei:
+            self.plan.note_shortfall(label, self.account.balance, self.budget.deposit, command)
+        if wei:
             text = f"Pay {ETHER.format_amount(wei)} into the gas deposit, once."
             self.plan.steps.append(Step(chain_id, text, pay, wei))
+        elif keys and per_day != part.own:
+            text = f"Record {ETHER.format_amount(per_day)} a day as this project's part of the gas deposit's limit."
+            self.plan.steps.append(Step(chain_id, text, pay, is_routine=True))
 
     @property
     def _limits(self) -> tuple[int, int]:
         """The daily limit and the highest gas price that the deposit will have, in wei."""
-        account, budget = self.account, self.budget
-        return (
-            account.per_day if budget.per_day is None else budget.per_day,
-            budget.max_gas_price or account.max_gas_price or DEFAULT_GAS_PRICE_GWEI * WEI_PER_GWEI,
-        )
+        price_wei = self.budget.max_gas_price or self.account.max_gas_price
+        return self.budget.per_day or 0, price_wei or DEFAULT_GAS_PRICE_GWEI * WEI_PER_GWEI
 
     async def plan_terms(self) -> None:
-        account, limits = self.account, self._limits
-        current, relayers = (account.per_day, account.max_gas_price), await self._choose_relayers()
-        if (limits, relayers) == (current, account.relayers):
+        account, limits, payer = self.account, self._limits, self.site.target
+        former = await self.deposits.relayers(payer.address)
+        current, relayers = (account.per_day, account.max_gas_price), await self._choose_relayers(former)
+        if (limits, relayers) == (current, former):
             return
 
         async def set_terms() -> None:
-            await self._send("setTerms", *limits, relayers)
+            await send_terms(payer, self.deposits.address, *limits, relayers)
             if self.site.destination_id is not None:
-                await warn_about_unfunded_relayers(self.site.target, relayers)
+                await warn_about_unfunded_relayers(payer, relayers.listed)
 
         before = (
             f", instead of {describe_limits(*current)}" if account.has_terms and limits != current else ""
         )
-        text = f"Let the gas deposit pay {describe_limits(*limits)}{before}, to {_list(relayers) or 'any account'}."
-        if account.has_terms and (added := relayers[len(account.relayers) :]):
+        payees = [f"the aggregators that {relayers.machine} lists at the time"] if relayers.machine else []
+        payees += map(str, relayers.listed)
+        text = f"Let the gas deposit pay {describe_limits(*limits)}{before}, to {', '.join(payees) or 'any account'}."
+        if account.has_terms and (added := relayers.listed[len(former.listed) :]):
             text += f" New aggregators: {_list(added)}."
         self.plan.steps.append(Step(self._chain_id, text, set_terms))
 
-    async def _choose_relayers(self) -> tuple[Address, ...]:
-        """Return the listed relayers, followed by the aggregators that the deposit does not pay yet.
-
-        No relayer is removed, because a former aggregator looks the same as a keeper of the creator's own.
-        """
-        listed, aggregators = self.account.relayers, await self.site.source.chain.aggregators()
+    async def _choose_relayers(self, former: Relayers) -> Relayers:
+        """Return relayers that include the network's aggregators, unless the deposit pays any account."""
+        source = self.site.source.chain
         if not self.account.has_terms:
-            return check_relayers(aggregators)
-        if not listed:  # The deposit pays any account.
-            return listed
-        label = f"The gas deposit on chain {self._chain_id}"
+            return check_relayers(await add_aggregators(self.deposits, source, Relayers()))
+        if former == Relayers():
+            return former
+        aggregators, label = await source.aggregators(), f"The gas deposit on chain {self._chain_id}"
         remedy = f"To change its relayers, use `hourglass gas limit --chain {self._chain_id} --relayer`."
-        if others := [each for each in listed if each not in aggregators]:
+        if others := [each for each in former.listed if each not in aggregators]:
             self.plan.notes.append(
                 f"{label} also pays accounts that are not aggregators: {_list(others)}. {remedy}"
             )
-        unpaid = [each for each in aggregators if each not in listed]
-        if len(listed) + len(unpaid) > MAX_RELAYERS:
+        relayers = await add_aggregators(self.deposits, source, former)
+        if len(relayers.listed) > MAX_RELAYERS:
             self.plan.notes.append(
                 f"! {label} can list only {MAX_RELAYERS} relayers, so it does not pay the aggregators "
-                f"{_list(unpaid)}. {remedy}"
+                f"{_list(relayers.listed[len(former.listed) :])}. {remedy}"
             )
-            return listed
-        return *listed, *unpaid
+            return former
+        return relayers
 
     async def plan_cover(self, contract: Covered) -> int:
         """Plan the contract's cover, and return the seconds between its paid calls."""
@@ -314,34 +358,57 @@ class _GasPlanner:
             )
         return interval_s
 
-    async def plan_reserves(self, covered: Sequence[Covered]) -> None:
-        """Plan a reserve for each guarded feed that aggregators update, and warn about those that are too small."""
-        payer = self.site.target
-        feeds = [
-            (feed, feed.rule.keys, await self.deposits.reserve(payer.address, feed.address() or ZERO_ADDRESS))
-            for feed in covered
-            if feed.rule is not None and await self._can_have_reserve(feed)
-        ]
-        if not feeds:
-            return
-        if self.deposits.address != GAS_DEPOSITS:
+    async def plan_reserves(self, covered: Sequence[Covered], targets: set[Address]) -> GasBudget:
+        """Plan the feeds' and all forwarders' reserves. Return the project's amounts, without others' reserves."""
+        owner, deposits, chain_id = self.site.target.address, self.deposits, self._chain_id
+        if not deposits.is_current:
             self.plan.notes.append(
-                f"! The gas deposit on chain {self._chain_id} is in an earlier release's contract, which has no "
-                f"reserve for halts. After the aggregators upgrade, run `hourglass gas move --chain {self._chain_id}`."
+                f"! The gas deposit on chain {chain_id} is in an earlier release's contract, and `hourglass doctor` "
+                f"names what that lacks. After the aggregators upgrade, run `hourglass gas move --chain {chain_id}`."
             )
-            return
-        unreserved = self.account.balance + _unpaid_wei(self.account, self.budget) - feeds[0][2].all_reserves
+        unreserved = self.account.balance + self._unpaid_wei(self.account)
+        unreserved -= (await deposits.reserve(owner, ZERO_ADDRESS)).all_reserves
+        own_wei, added_wei = await self._plan_feed_reserves(covered, unreserved)
+        unreserved -= added_wei
+        # A feed that the plan deploys has no address yet, and counts as another service.
+        addresses = {each.address() or ZERO_ADDRESS for each in covered}.union(targets)
+        chosen = await choose_action_reserves(deposits, owner, sorted(addresses), unreserved, self._limits[0])
+        for forwarder, reserve in chosen.items():
+            purpose = (
+                f"the actions of the forwarder {forwarder}, on top of the daily limit that services share"
+            )
+            self._plan_reserve(_constant(forwarder), reserve, purpose)
+            unreserved -= reserve.size - (await deposits.reserve(owner, forwarder)).size
+        for forwarder in filter(None, (each.address() for each in covered if each.actions)):
+            own_wei += (chosen.get(forwarder) or await deposits.reserve(owner, forwarder)).size
+        return self.budget.model_copy(update={"deposit": max(0, unreserved + own_wei), "reserve": own_wei})
+
+    async def _plan_feed_reserves(self, covered: Sequence[Covered], unreserved: int) -> tuple[int, int]:
+        """Plan a reserve for each guarded feed that aggregators update. Return their total size, and its growth."""
+        owner, own_wei, added_wei = self.site.target.address, 0, 0
+        feeds = [
+            (feed, feed.rule.keys, await self.deposits.reserve(owner, feed.address() or ZERO_ADDRESS))
+            for feed in covered
+            if self.deposits.has_reserves and feed.rule is not None and await self._can_have_reserve(feed)
+        ]
         new_count = sum(not current.is_set for *_, current in feeds)
         for feed, keys, current in feeds:
-            reserve = choose_reserve(current, self.budget.reserve, keys, unreserved, new_count)
-            if self.budget.reserve is not None:
-                unreserved -= reserve.size - current.size
+            if (wanted := self.budget.reserve) is None:
+                grown = current.grown_size(unreserved // len(feeds), len(keys))
+                reserve = choose_reserve(current, grown, keys, unreserved, new_count)
+            else:
+                reserve = choose_reserve(current, wanted, keys, unreserved - added_wei)
+            own_wei, added_wei = own_wei + reserve.size, added_wei + reserve.size - current.size
             if reserve != current:
-                self._plan_reserve(feed, reserve)
+                purpose = f"halts and large moves among {feed.label}, at any gas price and on top of the daily limit"
+                self._plan_reserve(feed.address, reserve, purpose)
             subject = f"{feed.label} on chain {self._chain_id}"
             cap_wei = plausible_cap_wei(self._chain_id, self._limits[1])
             if warning := describe_low_reserve(subject, reserve, keys, cap_wei):
-                self.plan.notes.append(f"{warning} Deposit more, and raise `reserve` in `funding`.")
+                self.plan.notes.append(
+                    f"{warning} Deposit more and publish again, or raise `reserve` in `funding`."
+                )
+        return own_wei, added_wei
 
     async def _can_have_reserve(self, feed: Covered) -> bool:
         # A declared feed can have an address and no code, while a multisig has yet to execute its batch.
@@ -349,13 +416,11 @@ class _GasPlanner:
             return feed.is_declared_positive
         return await can_have_reserve(self.site.target.chain, address)
 
-    def _plan_reserve(self, feed: Covered, reserve: GasReserve) -> None:
-        text = (
-            f"Reserve {ETHER.format_amount(reserve.size)} of the gas deposit for halts and large moves among "
-            f"{feed.label}, at any gas price and on top of the daily limit."
-        )
+    def _plan_reserve(self, target: Callable[[], Address | None], reserve: GasReserve, purpose: str) -> None:
+        payer, contract = self.site.target, self.deposits.address
+        text = f"Reserve {ETHER.format_amount(reserve.size)} of the gas deposit for {purpose}."
         self.plan.steps.append(
-            Step(self._chain_id, text, lambda: set_reserve(self.site.target, feed.address(), reserve))
+            Step(self._chain_id, text, lambda: set_reserve(payer, contract, target(), reserve))
         )
 
     async def note_low_limits(self, updates_per_day: int) -> None:
@@ -377,10 +442,9 @@ class _GasPlanner:
                 "its `per_day` in `funding`."
             )
 
-    async def note_actions(self, costs: ActionCosts) -> None:
+    async def note_actions(self, costs: ActionCosts, deposit: int) -> None:
         """Forecast the actions at a destination chain's gas price, which the balance's forecast does not know."""
         fees, chain_id = await self.site.target.chain.fees(), self._chain_id
-        deposit = self.account.balance + _unpaid_wei(self.account, self.budget)
         review = ActionReview(
             costs, chain_id, fees.base_fee_wei + fees.priority_fee_wei, deposit, self._limits[0]
         )

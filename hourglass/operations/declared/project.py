@@ -2,7 +2,7 @@
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from hourglass.certificate.digests import definition_hash, workflow_id
@@ -40,7 +40,7 @@ from hourglass.operations.feeds.site import DeploymentSite, open_site
 from hourglass.operations.pay.delivery_gas import explain_unpaid_deliveries
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.feed_settings import decode_payload
-from hourglass.operations.project.funding_settings import Budget, FundingConfig
+from hourglass.operations.project.funding_settings import Budget, FundingConfig, GasBudget
 from hourglass.operations.project.settings import ProjectConfig, load_project
 from hourglass.operations.review.forecast import Service
 from hourglass.operations.review.funding_review import FundingReview, forecast_on_network
@@ -333,7 +333,8 @@ class Declarations:
                 await forecast_on_network(vault, services), gas_share=gas_share, gas=split.gas
             )
         advised_wei = 0 if review is None else review.advised_gas_per_day
-        await self._plan_gas(plan, project, split, feeds, sites, advised_wei)
+        gas = await self._plan_gas(plan, project, split, feeds, sites, advised_wei)
+        review = review and replace(review, gas=gas)
         if split.balance is not None and vault is not None and review is not None:
             keys = part_keys(payer.chain, (*(each.name for each in self.definitions), *self.removed))
             balance = BalancePlanner(plan, payer, vault, split.balance, keys)
@@ -361,9 +362,11 @@ class Declarations:
         feeds: Sequence[DeclaredFeed],
         sites: Mapping[int, DeploymentSite],
         advised_wei: int,
-    ) -> None:
+    ) -> GasBudget | None:
+        """Plan each chain's gas deposit, and return the amounts that the project will have on the source chain."""
         # An unreachable chain has a warning of its own.
         funding, funded = project.funding, set(self._destinations(project, feeds)).difference(sites)
+        amounts = {}
         for chain_id, site in sites.items():
             is_source, stated = site.destination_id is None, funding.gas_on(chain_id)
             budget = split.gas if is_source else destination_budget(funding, chain_id)
@@ -371,11 +374,12 @@ class Declarations:
             if budget is None:
                 await note_uncovered(plan, site, covered)
             elif covered:
-                await plan_gas(
+                amounts[chain_id] = await plan_gas(
                     plan,
                     site,
                     budget,
                     covered,
+                    workflows=[*(each.name for each in self.definitions), *self.removed],
                     may_lower_limit=stated is not None and stated.per_day is not None,
                     advised_per_day=advised_wei if is_source else 0,
                 )
@@ -386,6 +390,7 @@ class Declarations:
             f"! `funding.{name}` is not applied, because no feed, forwarder or cross-chain consumer needs it."
             for name in (*unused, *(["gas"] if funding.gas and not funded else []))
         ]
+        return amounts.get(self.payer.chain.chain_id)
 
     def _note_unpaid_results(self, plan: Plan, feeds: Sequence[DeclaredFeed]) -> None:
         streams = {

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.fees.at_cost import AtCostVault
-from hourglass.chain.fees.gas_deposits import GasDeposits
+from hourglass.chain.fees.gas_deposits import GasDeposits, Relayers
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
@@ -14,8 +14,9 @@ from hourglass.extensions.schedules.contracts.port import ScheduleOverview, Spen
 from hourglass.extensions.schedules.contracts.renewals import open_renewals
 from hourglass.operations.declared.connected import find_workflow_feeds
 from hourglass.operations.declared.needs import find_deliveries, read_needs
+from hourglass.operations.declared.parts import Part, part_keys
 from hourglass.operations.declared.split import find_shares, share_top_up
-from hourglass.operations.gas_deposits import send_to_deposits
+from hourglass.operations.gas_deposits import send_terms, send_to_deposits
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.settings import load_project
 from hourglass.operations.releases.publishing import load_workflows
@@ -83,24 +84,28 @@ class _OwnDeposit:
 class _GasDeposit:
     contract: Address
     max_gas_price: int
-    relayers: tuple[Address, ...]
+    relayers: Relayers
     balance: int
+    other_parts: int
+    """The other projects' parts of the daily limit, which a project's new limit leaves in place."""
     label = "gas deposit"
 
     @classmethod
-    async def find(cls, payer: Payer) -> "_GasDeposit | None":
-        deposits = await GasDeposits.of_sponsor(payer.chain, payer.address)
-        found = await deposits.account(payer.address)
-        return (
-            cls(deposits.address, found.max_gas_price, found.relayers, found.balance)
-            if found.has_terms
-            else None
+    async def find(cls, payer: Payer, workflows: Sequence[str] = ()) -> "_GasDeposit | None":
+        deposits, owner = await GasDeposits.of_sponsor(payer.chain, payer.address), payer.address
+        if not (found := await deposits.account(owner)).has_terms:
+            return None
+        others = (
+            Part(*await deposits.part(owner, part_keys(payer.chain, workflows))).others if workflows else 0
+        )
+        return cls(
+            deposits.address, found.max_gas_price, await deposits.relayers(owner), found.balance, others
         )
 
     async def top_up(self, payer: Payer, wei: int, per_day: int | None) -> None:
         if per_day is not None:
-            await send_to_deposits(
-                payer, self.contract, "setTerms", per_day, self.max_gas_price, self.relayers
+            await send_terms(
+                payer, self.contract, per_day + self.other_parts, self.max_gas_price, self.relayers
             )
         if wei:
             await send_to_deposits(payer, self.contract, "deposit", payer.address, value_wei=wei)
@@ -190,7 +195,7 @@ async def _find_accounts(payer: Payer, folder: Path) -> list[tuple[_Account, int
     if deposit.renewals and renewal is not None and renewal.limits.runs:
         account = _OwnDeposit("renewal account", renewal.address, renewal.limits, renewal.balance_wei)
         accounts.append((account, scale * deposit.renewals, 0))
-    if deposit.gas and (gas := await _GasDeposit.find(payer)) is not None:
+    if deposit.gas and (gas := await _GasDeposit.find(payer, [each.name for each in workflows])) is not None:
         accounts.append((gas, scale * deposit.gas, scale * budget.gas))
     return accounts
 

@@ -43,7 +43,9 @@ async def test_the_new_account_is_listed_first_and_gets_all_once_the_former_one_
     with pytest.raises(ConfigError, match="create a new key"):
         await change(THIRD_PARTY.address)
     before = await chain.balance(THIRD_PARTY.address)
-    assert "stop the aggregator" in (await change())["next"]
+    listed = await change()
+    assert "stop the aggregator" in listed["next"]
+    assert "hourglass release publish" in listed["gas deposits"]
     assert await chain.aggregators() == (THIRD_PARTY.address, NEW.address)
     assert await chain.balance(NEW.address) == 0
 

@@ -91,7 +91,7 @@ async def test_two_numbers_per_chain_fund_an_oracle_and_one_command_tops_it_up(a
     declare_oracle(author)
     owner, user = author.account.address, author.user
     author.write()
-    author.stops_after, switch = ("setPart", "create", "sponsor", "deposit"), None
+    author.stops_after, switch = ("setPart", "create", "sponsor"), None
     async with connect(author) as payer:
         while switch is None:
             assert len(author.sent) < 40, author.sent
@@ -99,8 +99,8 @@ async def test_two_numbers_per_chain_fund_an_oracle_and_one_command_tops_it_up(a
                 options = SwitchOptions(force=True)
                 switch = await publish_project(payer, author.folder, options, mirrors=[author.mirror])
     author.stops_after = ()
-    paying = "setPart", "deposit", "create", "sponsor", "startNow"
-    assert [author.sent.count(function) for function in paying] == [1, 2, 2, 1, 1]
+    paying = "setPart", "create", "sponsor", "startNow"
+    assert [author.sent.count(function) for function in paying] == [3, 2, 1, 1]  # a balance, two gas deposits
 
     answer = await user.run_json(*author.write())
     assert (author.sent, answer["plan"]) == ([], [])

@@ -109,14 +109,14 @@ async def test_a_plan_needs_consent_and_shows_its_amounts_and_immutable_choices(
 
 async def test_an_interrupted_run_resumes_and_pays_nothing_twice(author: Author) -> None:
     author.write()
-    author.stops_after, switch = ("registerWorkflow", "setConsumer", "deposit", "create", "startNow"), None
+    author.stops_after, switch = ("registerWorkflow", "setConsumer", "setPart", "create", "startNow"), None
     async with open_silent_payer(load_network(author.user.folder / "network.yaml")) as payer:
         while switch is None:
             assert len(author.sent) < 30, author.sent
             with suppress(Interrupted):
                 options = SwitchOptions(force=True)
                 switch = await publish_project(payer, author.folder, options, mirrors=[author.mirror])
-    paying = "deposit", "create", "startNow", "setConsumer", "setStarter", "setTarget"
+    paying = "setPart", "create", "startNow", "setConsumer", "setStarter", "setTarget"
     assert [author.sent.count(function) for function in paying] == [2, 2, 1, 2, 2, 2]
     for feed in switch.declared.feeds:
         assert await author.gas(payer.address, feed.chain_id) == ("0.5 ETH", "0.1 ETH", [str(feed.address)])
@@ -156,7 +156,7 @@ async def test_a_deposit_that_is_still_pending_on_a_destination_is_not_paid_agai
     author.project["funding"] = {"gas_by_chain": {31_338: PROJECT["funding"]["gas"]}}
     await author.publish()
     assert (await author.gas(creator, 31_338))[:2] == ("0.5 ETH", "0.1 ETH")
-    assert author.sent == ["setTerms", "setTarget", "setReserve"]
+    assert author.sent == ["setPart", "setTerms", "setTarget", "setReserve"]
 
 
 async def test_with_fees_in_a_token_a_safe_gets_its_batch_and_the_first_start_waits_for_the_tokens(
@@ -251,18 +251,21 @@ async def test_changed_limits_are_applied_without_a_new_release(author: Author) 
     author.project["feeds"]["Price"] |= {"chains": [31_337], "gas_limit": 600_000}
     answer = await author.publish()
     assert answer["digest"] == first["digest"]
-    assert author.sent == ["setConsumer", "setConsumer", "setTerms", "setLimits", "setLimits"]
+    gas = "setPart", "setTermsWithAggregators"
+    assert author.sent == ["setConsumer", "setConsumer", *gas, "setLimits", "setLimits"]
     assert feeds_of(answer) == {31_337: feeds_of(first)[31_337]}
     assert (await author.gas(author.account.address, 31_337))[:2] == ("0.5 ETH", "0.05 ETH")
 
-    # A later aggregator is paid too. The former stays listed, because it could be the creator's own keeper.
+    # A later aggregator is paid at once. A copy is converted, and keeps the account that could be the creator's keeper.
     later = str(author.user.safe.address)
     async with open_silent_payer(load_network(author.user.folder / "network.yaml")) as payer:
         (former,) = await payer.chain.aggregators()
         change = payer.chain.machine.encode_call("setAggregators", [later])
         await payer.send(CallContract(payer.chain.state_machine, change))
+    assert (await author.user.run_json("gas", "show"))["relayers"] == later
+    await author.user.run_json("gas", "limit", "0.05", "--relayer", str(former))
     ran = await author.user.run(*author.write(), "--yes")
-    assert author.sent == ["setTerms"]
+    assert author.sent == ["setTermsWithAggregators"]
     assert f"not aggregators: {former}" in " ".join(ran.output.split())
     assert (await author.user.run_json("gas", "show"))["relayers"] == f"{former}, {later}"
 
@@ -295,7 +298,7 @@ async def test_a_changed_immutable_choice_is_rejected_until_the_feed_is_replaced
     new = feeds_of(await author.publish())
     assert tuple(new) == CHAINS
     assert not {*new.values()} & {*old.values()}
-    assert "deposit" not in author.sent
+    assert not {"deposit", "setPart"} & {*author.sent}
     await author.user.run_json("gas", "cover", old[31_337], "--max-gas", "0", "--chain", "31337")
     ran = await author.user.run(*author.write(), "-o", "json")
     assert (feeds_of(json.loads(ran.stdout)), author.sent) == (new, [])

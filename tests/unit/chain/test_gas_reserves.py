@@ -7,12 +7,12 @@ import pytest
 from hourglass.chain.fees.gas_reserves import (
     GasReserve,
     default_reserve_wei,
+    describe_low_reserve,
     halt_cost_wei,
     plausible_cap_wei,
 )
 from hourglass.common.amounts import WEI_PER_ETHER, WEI_PER_GWEI
 from hourglass.operations.gas_deposits import DEFAULT_GAS_PRICE_GWEI
-from hourglass.operations.gas_reserves import describe_low_reserve
 
 CAP_WEI = 250 * WEI_PER_GWEI
 

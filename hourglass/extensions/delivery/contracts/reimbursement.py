@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 
 from hourglass.chain.calls import CallContract, FeeQuote
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS, GasAccount, GasDeposits, GasTarget
-from hourglass.chain.fees.gas_reserves import COST_MARGIN_PERCENT, GasReserve
+from hourglass.chain.fees.gas_reserves import ACTION_KEYS, COST_MARGIN_PERCENT, GasReserve
 from hourglass.chain.port import Chain
 from hourglass.chain.transactions.pricing import reimbursable_price
 from hourglass.common.amounts import format_gwei
@@ -172,15 +172,21 @@ class Reimbursements:
         own = account if not account.relayers or self.relayer in account.relayers else None
         is_shared = is_feed and len(account.relayers) > 1 and self.relayer in account.relayers
         share = await deposits.feed_share(sponsor, target, self.relayer) if is_shared else None
-        if share is not None and account.available and not share.available:
+        reserve = await deposits.reserve(sponsor, target) if is_feed and own else GasReserve()
+        available = account.available if share is None else share.available
+        if deposits.is_current and reserve.keys == ACTION_KEYS:
+            # `updateFeed` itself draws on a forwarder's reserve, so the node counts it among the ordinary funds.
+            available += reserve.left
+            reserve = GasReserve(all_reserves=reserve.all_reserves - reserve.size)
+        if account.available and not available:
             terms = Offer("This relayer has spent its half of the gas deposit's daily limit.")
         else:
-            account = account if share is None else replace(account, available=share.available)
+            account = replace(account, available=available)
             terms = evaluate_terms(account, settings, self.relayer, quote, deposits.block.timestamp)
         return replace(
             terms,
             max_call_gas=settings.max_gas,
-            reserve=await deposits.reserve(sponsor, target) if is_feed and own else GasReserve(),
+            reserve=reserve,
             gas_price=reimbursable_price(quote),
             chain_id=self.chain.chain_id,
             deposits=deposits.address,

@@ -1,0 +1,114 @@
+"""One account publishes the keeper template, and then the oracle template. Both keep their `funding`."""
+
+from dataclasses import replace
+
+import pytest
+from integration.published_services import (
+    ETHER,
+    edit,
+    enter,
+    gas_deposit,
+    install_vault,
+    launch,
+    publish,
+    run,
+    service,
+)
+from support.chain.shared_chain import evm
+
+from hourglass.chain.contracts.builds import Build
+from hourglass.chain.contracts.create2 import deploy_if_missing
+from hourglass.chain.fees.gas_deposits import (
+    GAS_DEPOSITS,
+    GAS_DEPOSITS_0_8,
+    GasDeposits,
+    Relayers,
+    build_call,
+)
+from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.extensions.delivery.contracts.reimbursement import Reimbursements
+
+__all__ = ["service"]
+pytestmark = pytest.mark.usefixtures("cached_reads")
+KEEPER, ORACLE = (ETHER * 2 // 5, ETHER // 3), (ETHER * 15 // 4, ETHER)
+"""The deposit and the daily limit that each template's `funding` gives the gas deposit."""
+BOTH = KEEPER[0] + ORACLE[0], KEEPER[1] + ORACLE[1]
+
+
+async def amounts(service):
+    account, _ = await gas_deposit(service)
+    return account.balance, account.per_day
+
+
+async def deposits_of(service):
+    return await GasDeposits.of_sponsor(evm(service.world), service.world.admin.address)
+
+
+async def reserves(service):
+    deposits, owner = await deposits_of(service), service.world.admin.address
+    return [(await deposits.reserve(owner, each)).size for each in await deposits.targets(owner)]
+
+
+async def test_each_project_pays_its_part_once_and_gives_it_up_when_it_closes(service, monkeypatch):
+    chain, owner = evm(service.world), service.world.admin.address
+    await install_vault(service)
+    await launch(service, monkeypatch, "keeper")
+    assert (await amounts(service), await reserves(service)) == (KEEPER, [0])
+    launched = await launch(service, monkeypatch, "price-oracle", "oracle")
+    assert (await amounts(service), await reserves(service)) == (BOTH, [ETHER // 4, 2 * ETHER])
+    assert "3.9 ETH" in launched.output, "the forecast omits only the keeper's reserve"
+    for name in ("service", "oracle"):
+        enter(service, monkeypatch, name)
+        assert "Plan for chain" not in (await publish(service)).output
+
+    # The reserve pays for the keeper's action once the oracle has left nothing else.
+    forwarder, feed = await (await deposits_of(service)).targets(owner)
+    await service.command("gas withdraw 1.9")
+    aggregator = Reimbursements(chain, (await chain.aggregators())[0])
+    offers = [await aggregator.offer(owner, each, is_feed=True) for each in (forwarder, feed)]
+    assert [bool(each.refusal) for each in offers] == [False, True]
+
+    edit(service, "hourglass.yaml", "per_day: 2 ether", "per_day: 4 ether")
+    await publish(service)
+    assert await amounts(service) == (ETHER * 9 // 4, KEEPER[1] + 2 * ORACLE[1])
+    await service.command("fees deposit 0 --per-day 6")
+    assert (await amounts(service))[1] == KEEPER[1] + 3 * ORACLE[1]
+    await service.command("fees deposit 0 --per-day 4")
+    await run(service, "release close --yes")
+    assert (await amounts(service), await reserves(service)) == ((ETHER * 9 // 4, KEEPER[1]), [ETHER // 4])
+
+
+async def test_a_deposit_of_release_0_8_0_gets_the_second_part_and_moves_with_a_reserve_that_then_grows(
+    service, monkeypatch
+):
+    world, chain, owner = service.world, evm(service.world), service.world.admin.address
+    await install_vault(service)
+    released = Build("GasDeposits", "4362441f").contract.bytecode
+    await deploy_if_missing(chain, TransactionSender(chain, world.admin), released)
+    await world.send(build_call(GAS_DEPOSITS_0_8, "deposit", owner, value_wei=KEEPER[0]))
+    listed = service.third_party, *await chain.aggregators()
+    await world.send(build_call(GAS_DEPOSITS_0_8, "setTerms", KEEPER[1], 500 * 10**9, listed))
+    await launch(service, monkeypatch, "keeper")
+    assert "hourglass gas move" in (await launch(service, monkeypatch, "price-oracle", "oracle")).output
+    await publish(service)
+    assert (await amounts(service), await reserves(service)) == (BOTH, [0, 2 * ETHER])
+
+    _, feed = await (await deposits_of(service)).targets(owner)
+    await service.command(f"gas cover {feed} --reserve 0.2")
+    assert "0.2 ETH" in await (await deposits_of(service)).explain_low_reserve(owner, feed, frozenset())
+    before, _ = await gas_deposit(service)
+    await service.command("gas move")
+    moved = await deposits_of(service)
+    assert (moved.address, await moved.relayers(owner)) == (
+        GAS_DEPOSITS,
+        Relayers(listed[:1], chain.state_machine),
+    )
+    assert replace(await moved.account(owner), available=before.available) == before
+    assert await reserves(service) == [0, ETHER // 5]
+
+    for name in ("service", "oracle"):
+        enter(service, monkeypatch, name)
+        await publish(service)
+    assert await amounts(service) == BOTH
+    assert await reserves(service) == [ETHER // 4, ETHER * 39 // 20]
+    assert not await (await deposits_of(service)).explain_low_reserve(owner, feed, frozenset())
