@@ -10,6 +10,7 @@ from integration.published_services import (
     gas_deposit,
     install_vault,
     launch,
+    problems,
     publish,
     run,
     service,
@@ -32,6 +33,8 @@ __all__ = ["service"]
 pytestmark = pytest.mark.usefixtures("cached_reads")
 KEEPER, ORACLE = (ETHER * 2 // 5, ETHER // 3), (ETHER * 15 // 4, ETHER)
 """The deposit and the daily limit that each template's `funding` gives the gas deposit."""
+HALT_WEI = ETHER // 4
+"""The cost of one halt at 500 gwei."""
 BOTH = KEEPER[0] + ORACLE[0], KEEPER[1] + ORACLE[1]
 
 
@@ -47,6 +50,21 @@ async def deposits_of(service):
 async def reserves(service):
     deposits, owner = await deposits_of(service), service.world.admin.address
     return [(await deposits.reserve(owner, each)).size for each in await deposits.targets(owner)]
+
+
+@pytest.mark.parametrize(
+    "has_keeper", [pytest.param(False, marks=pytest.mark.soak), True], ids=["control", "after a keeper"]
+)
+async def test_a_published_oracle_can_pay_for_a_halt_or_status_says_that_it_cannot(
+    service, monkeypatch, has_keeper
+):
+    await install_vault(service)
+    if has_keeper:
+        await launch(service, monkeypatch, "keeper")
+    await launch(service, monkeypatch, "price-oracle", "oracle")
+    account, reserve = await gas_deposit(service)
+    is_reported = any("reserve" in text for text in (await problems(service)).values())
+    assert reserve >= HALT_WEI or is_reported, f"deposit {account.balance / ETHER}, reserve {reserve / ETHER}"
 
 
 async def test_each_project_pays_its_part_once_and_gives_it_up_when_it_closes(service, monkeypatch):

@@ -95,18 +95,14 @@ class _GasDeposit:
         deposits, owner = await GasDeposits.of_sponsor(payer.chain, payer.address), payer.address
         if not (found := await deposits.account(owner)).has_terms:
             return None
-        others = (
-            Part(*await deposits.part(owner, part_keys(payer.chain, workflows))).others if workflows else 0
-        )
-        return cls(
-            deposits.address, found.max_gas_price, await deposits.relayers(owner), found.balance, others
-        )
+        part = Part(*await deposits.part(owner, part_keys(payer.chain, workflows))) if workflows else Part()
+        relayers = await deposits.relayers(owner)
+        return cls(deposits.address, found.max_gas_price, relayers, found.balance, part.others)
 
     async def top_up(self, payer: Payer, wei: int, per_day: int | None) -> None:
         if per_day is not None:
-            await send_terms(
-                payer, self.contract, per_day + self.other_parts, self.max_gas_price, self.relayers
-            )
+            limit = per_day + self.other_parts
+            await send_terms(payer, self.contract, limit, self.max_gas_price, self.relayers)
         if wei:
             await send_to_deposits(payer, self.contract, "deposit", payer.address, value_wei=wei)
 
