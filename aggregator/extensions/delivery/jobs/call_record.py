@@ -66,6 +66,11 @@ class CallRecord:
         if not check.action:
             self.add_miss(error)
             self.actions, self.held_s, self._acted = 0, 0, []
+        elif self.latest.action.block >= self._acted_in_block and all(
+            each.work != self.latest.work for each in (check, *self._acted)
+        ):
+            # Other calls were due and never acted, as from `omit_failing`. The earlier needs had therefore ended.
+            self.held_s, self._acted, self._pending = 0, [], None
         self.latest = check
         self._judge_latest()
 

@@ -74,6 +74,17 @@ def test_the_backoff_ends_with_the_need(argument: int | None) -> None:
     assert act(record, range(HOUR + 60, HOUR + 61)) == [HOUR + 60]
 
 
+def test_a_stuck_call_between_served_needs_causes_no_backoff() -> None:
+    """`omit_failing` returns the stuck call whenever no other is due, so no tick is idle."""
+    record = CallRecord(60, HOUR)
+    for time in range(60, 4 * HOUR, 60):
+        is_stuck = bool(time % 300)
+        record.add_check(check_at(time, int(is_stuck)), b"")
+        assert (time, record.is_held, record.held_s) == (time, False, 0)
+        if not is_stuck:
+            record.set_acted_in_block(time + 1)
+
+
 def test_needs_without_an_action_are_counted_until_one_acts() -> None:
     record = CallRecord(60, HOUR)
     for time, argument in enumerate((0, 0, None, None, 0, None, None)):
