@@ -117,6 +117,7 @@ SECTIONS = (
             "consumers/KeyedFeed.sol",
             "consumers/AllowedCalls.sol",
             "consumers/StreamForwarder.sol",
+            "consumers/ResultForwarder.sol",
             "libraries/KeyedProofs.sol",
             "interfaces/IPythPrices.sol",
             "interfaces/IPythFeeds.sol",

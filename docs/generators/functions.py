@@ -113,7 +113,7 @@ SECTIONS = (
     Section("KeyedFeed", ("consumers/KeyedFeed.sol", *GUARDED_STREAM, "interfaces/IPythFeeds.sol")),
     Section("KeyedFeedAdapter", CHAINLINK),
     Section("StreamForwarder", ("consumers/StreamForwarder.sol", "consumers/AllowedCalls.sol")),
-    Section("ResultForwarder", ("consumers/AllowedCalls.sol", *CONSUMER)),
+    Section("ResultForwarder", ("consumers/ResultForwarder.sol", "consumers/AllowedCalls.sol", *CONSUMER)),
     Section("FixedCall", ("consumers/FixedCall.sol", *CONSUMER)),
     Section("RemotePriceFeed", ("consumers/RemotePriceFeed.sol", *CONSUMER), "PriceFeed"),
     Section("RemoteFixedCall", ("consumers/RemoteFixedCall.sol", *CONSUMER), "FixedCall"),

@@ -407,9 +407,10 @@ class ReceiverReader:
         if outcome.outcome is RefusalOutcome.DELIVERED or outcome.error.startswith(SUPERSEDED_ERRORS):
             return None
         outcome = explain_expiry(outcome, completed.result)
-        text = (
-            f"it reverts with {outcome.error}" if outcome.reason is Reason.CONSUMER_FAILED else outcome.error
-        )
+        is_bare = outcome.reason is Reason.CONSUMER_FAILED and not outcome.error.startswith("the call ")
+        text = f"it reverts with {outcome.error}" if is_bare else outcome.error
+        if outcome.outcome is RefusalOutcome.TRY_AGAIN and is_owed(completed.result):
+            text += ". These calls are owed, so aggregators retry them until they succeed."
         return replace(missing, refusal=Obstacle(outcome.reason, text))
 
     async def _is_void_there(self, run: Run, receiver: Receiver, result: bytes) -> bool:

@@ -13,8 +13,8 @@ from hourglass.workflow.conditions.trigger_conditions import (
     TimeThreshold,
     leaves_of,
 )
+from hourglass.workflow.conditions.waiting import awaited_conditions, is_awaited
 from hourglass.workflow.definition import UNTIL_FINALIZED, TriggerMode
-from hourglass.workflow.execution.watching import awaited_conditions, is_awaited
 from hourglass.workflow.handler.context import Context
 from hourglass.workflow.phase_arguments import Duration, parse_seconds
 from hourglass.workflow.streams.actions import CALL, CALLS, OWED, CallTerms

@@ -5,20 +5,17 @@ A definition does not record a `watch` function, and a rollback has no source. T
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.conditions.trigger_conditions import (
-    Always,
     BlockThreshold,
     Condition,
     DataHash,
     DynamicCondition,
     OracleValue,
     PriceThreshold,
-    ResultCompare,
     TimeThreshold,
     leaves_of,
 )
 from hourglass.workflow.conditions.trigger_encoding import decode
-from hourglass.workflow.definition import MAX_PHASES, PhaseDefinition, TriggerMode, WorkflowDefinition
-from hourglass.workflow.identifiers import PhaseIndex
+from hourglass.workflow.definition import PhaseDefinition, TriggerMode, WorkflowDefinition
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.streams.series import alarm_plan_of
 
@@ -60,27 +57,6 @@ def watches_present(phase: PhaseDefinition) -> bool:
     return alarm_plan_of(phase) is not None or (
         any(isinstance(leaf, _WATCHED) for leaf in leaves)
         and all(isinstance(leaf, _WATCHED | TimeThreshold | BlockThreshold) for leaf in leaves)
-    )
-
-
-def is_awaited(leaf: Condition) -> bool:
-    """Return False for a condition that earlier phases' results decide."""
-    return not isinstance(leaf, Always | ResultCompare)
-
-
-def awaited_conditions(condition: bytes) -> list[Condition]:
-    """Return the leaves of an encoded condition for which a phase may have to wait."""
-    try:
-        leaves = leaves_of(decode(condition, map(PhaseIndex, range(MAX_PHASES)))) if condition else ()
-        return [leaf for leaf in leaves if is_awaited(leaf)]
-    except DefinitionError:
-        return []
-
-
-def waits_for_condition(phase: PhaseDefinition) -> bool:
-    """Return True if the phase can be certified long after its start, on a state that it has only then seen."""
-    return phase.options.trigger_mode is TriggerMode.SOURCE or bool(
-        awaited_conditions(phase.trigger_condition)
     )
 
 

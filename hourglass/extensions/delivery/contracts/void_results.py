@@ -18,9 +18,10 @@ from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.forwarder import RESULT_FORWARDER
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments
 from hourglass.reasons import Reason
+from hourglass.workflow.conditions.waiting import waits_for_condition
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution.events import PhaseCompleted
-from hourglass.workflow.execution.watching import is_watcher, waits_for_condition
+from hourglass.workflow.execution.watching import is_watcher
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ExecutionId, PhaseIndex
 from hourglass.workflow.streams.actions import holds_calls, is_owed
 from hourglass.workflow.streams.alarms import decode_found
