@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 
 from hourglass.chain.fees.gas_deposits import (
     MAX_RELAYERS,
@@ -374,11 +375,10 @@ class _GasPlanner:
         addresses = {each.address() or ZERO_ADDRESS for each in covered}.union(targets)
         chosen = await choose_action_reserves(deposits, owner, sorted(addresses), unreserved, self._limits[0])
         for forwarder, reserve in chosen.items():
-            purpose = (
-                f"the actions of the forwarder {forwarder}, on top of the daily limit that services share"
-            )
-            self._plan_reserve(_constant(forwarder), reserve, purpose)
-            unreserved -= reserve.size - (await deposits.reserve(owner, forwarder)).size
+            purpose = f"the actions of the forwarder {forwarder}, on top of the shared daily limit"
+            current = await deposits.reserve(owner, forwarder)
+            self._plan_reserve(_constant(forwarder), reserve, purpose, is_growth=current.is_set)
+            unreserved -= reserve.size - current.size
         for forwarder in filter(None, (each.address() for each in covered if each.actions)):
             own_wei += (chosen.get(forwarder) or await deposits.reserve(owner, forwarder)).size
         return self.budget.model_copy(update={"deposit": max(0, unreserved + own_wei), "reserve": own_wei})
@@ -393,15 +393,15 @@ class _GasPlanner:
         ]
         new_count = sum(not current.is_set for *_, current in feeds)
         for feed, keys, current in feeds:
-            if (wanted := self.budget.reserve) is None:
-                grown = current.grown_size(unreserved // len(feeds), len(keys))
+            grown = current.grown_size(unreserved // len(feeds), len(keys))
+            if self.budget.reserve is None:
                 reserve = choose_reserve(current, grown, keys, unreserved, new_count)
             else:
-                reserve = choose_reserve(current, wanted, keys, unreserved - added_wei)
+                reserve = choose_reserve(current, self.budget.reserve, keys, unreserved - added_wei)
             own_wei, added_wei = own_wei + reserve.size, added_wei + reserve.size - current.size
             if reserve != current:
                 purpose = f"halts and large moves among {feed.label}, at any gas price and on top of the daily limit"
-                self._plan_reserve(feed.address, reserve, purpose)
+                self._plan_reserve(feed.address, reserve, purpose, is_growth=reserve.size == grown)
             subject = f"{feed.label} on chain {self._chain_id}"
             cap_wei = plausible_cap_wei(self._chain_id, self._limits[1])
             if warning := describe_low_reserve(subject, reserve, keys, cap_wei):
@@ -416,11 +416,14 @@ class _GasPlanner:
             return feed.is_declared_positive
         return await can_have_reserve(self.site.target.chain, address)
 
-    def _plan_reserve(self, target: Callable[[], Address | None], reserve: GasReserve, purpose: str) -> None:
-        payer, contract = self.site.target, self.deposits.address
+    def _plan_reserve(
+        self, target: Callable[[], Address | None], reserve: GasReserve, purpose: str, is_growth: bool
+    ) -> None:
+        """Add a step. Growth after a top-up is routine, so that it does not stop a script that publishes."""
         text = f"Reserve {ETHER.format_amount(reserve.size)} of the gas deposit for {purpose}."
+        send = partial(set_reserve, self.site.target, self.deposits.address)
         self.plan.steps.append(
-            Step(self._chain_id, text, lambda: set_reserve(payer, contract, target(), reserve))
+            Step(self._chain_id, text, lambda: send(target(), reserve), is_routine=is_growth)
         )
 
     async def note_low_limits(self, updates_per_day: int) -> None:

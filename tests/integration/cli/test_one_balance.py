@@ -122,7 +122,9 @@ async def test_two_numbers_per_chain_fund_an_oracle_and_one_command_tops_it_up(a
     assert (await author.gas(owner, 31_337))[:2] == ("3.75 ETH", "1.5 ETH")
     assert (await author.gas(owner, 31_338))[:2] == ("0.5 ETH", "0.2 ETH")
     assert "keeps its daily budget of 1.5 ETH" in await said(author, *author.write())
-    assert author.sent == []
+    assert author.sent == ["setReserve"], (
+        "the destination's reserve could not pay for a halt before the top-up"
+    )
     assert "from 1.5 ETH to 1 ETH" in await said(author, "fees", "deposit", "0", "--per-day", "2")
 
     await author.user.run_json(*author.write(2), "--yes", "--skip-policies")

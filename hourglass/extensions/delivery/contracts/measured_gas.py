@@ -9,7 +9,7 @@ Once every 256 executions, a delivery costs more because it needs a new storage 
 """
 SET_CONSUMER = GasCost(76_854, 1)
 """The gas cost of setting a phase's consumer contract, as measured by `hourglass bench gas`."""
-ACTION = GasCost(303_000, 0)
+ACTION = GasCost(310_000, 0)
 """The gas cost of a `StreamForwarder`'s action through a gas deposit, without the gas of its calls."""
-FEED_UPDATE = GasCost(301_000, 0)
+FEED_UPDATE = GasCost(311_000, 0)
 """The gas cost of updating a `GuardedStreamFeed` through a gas deposit, as measured by `hourglass bench gas`."""
