@@ -1123,6 +1123,12 @@ class Reason(Enum):
         "The creator's gas deposit does not cover the update, and the aggregator's `feeds_of` omits the creator.",
         "Check `hourglass gas show` on the feed's chain, or run `hourglass stream --feed` yourself.",
     )
+    RESERVE_LOW = (
+        "reserve_low", Fault.AUTHOR,
+        "A feed's reserve could not pay for a halt during a gas spike.",
+        "The gas deposit has no reserve for the feed, or too little of it is left.",
+        "Until the reserve is refilled, readers may get the price from before a crash.",
+    )
     PAUSED = (
         "paused", Fault.WORLD,
         "The state machine is paused.",

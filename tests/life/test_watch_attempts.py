@@ -1,9 +1,11 @@
 """A `watch` whose calls fail, change nothing or meet an outage, on production nodes with the template's settings."""
 
 from contextlib import nullcontext
+from dataclasses import replace
 
 import pytest
 
+from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
 from life.chain import now
 from life.launch import HOUR, MINUTE, UNTIL_KEEPER
 from life.scenarios import (
@@ -19,6 +21,14 @@ from life.scenarios import (
     stay_awake,
     target_reverts,
 )
+
+
+def hold_a_copy_of_the_aggregators(world):
+    """Make the gas deposit one of release 0.8.0, or one on a destination chain."""
+    state = world.chain.state
+    world.chain.set_models(
+        {GAS_DEPOSITS: replace(state.models[GAS_DEPOSITS], listed=state.aggregators, ledger=None)}
+    )
 
 
 def control(value):
@@ -44,6 +54,7 @@ def test_a_need_that_no_action_clears_is_slowed_down_or_reported(template):
 @pytest.mark.parametrize("rotated", [control(()), (0, 1)], ids=["control", "both rotated"])
 def test_a_keeper_that_status_calls_healthy_acts(rotated):
     async def script(world):
+        hold_a_copy_of_the_aggregators(world)
         for number in rotated:
             await change_account(world, number)
         health, work = await world.status.read(), demand(world)
@@ -92,6 +103,7 @@ def test_an_hourly_watch_acts_soon_after_a_short_outage(is_down):
 
 def test_status_reports_a_stale_list_of_aggregators_while_the_keeper_still_works():
     async def script(world):
+        hold_a_copy_of_the_aggregators(world)
         await change_account(world, 0)
         return await world.status.read()
 

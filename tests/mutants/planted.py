@@ -633,6 +633,22 @@ MUTANTS = (
         "            if False:",
         test="tests/unit/aggregator/extensions/delivery/test_forwarder_work.py::test_a_reverting_call_is_sent_once_the_target_accepts_it",
     ),
+    Mutant(
+        "watch: an idle tick erases a failure",
+        "a keeper whose every call reverts is healthy between needs",
+        "aggregator/extensions/delivery/jobs/call_record.py",
+        "            self.add_miss(error)\n",
+        "",
+        test="tests/unit/aggregator/extensions/delivery/test_call_record.py::test_needs_without_an_action_are_counted_until_one_acts",
+    ),
+    Mutant(
+        "watch: a useless call never waits",
+        "a call that changes nothing is paid for at every check",
+        "aggregator/extensions/delivery/jobs/tracked_forwarder.py",
+        "self.is_expired or self.record.is_held",
+        "self.is_expired",
+        test="tests/unit/aggregator/extensions/delivery/test_forwarder_work.py::test_a_useless_call_backs_off_on_both_aggregators_and_across_executions",
+    ),
     # Stream fees
     Mutant(
         "stream fees pay for a signature of another value",

@@ -108,6 +108,7 @@ class FeedFacts:
 
     heartbeat_s: int
     is_halted: bool
+    low_reserve: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -473,4 +473,8 @@ class ReceiverReader:
             effect = ServiceEffect(
                 time, f"updated {feed}" + ("" if self._is_source else f" on chain {receiver.chain_id}"), shown
             )
-        return replace(receiver, last_effect=effect, feed=FeedFacts(heartbeat_s, is_halted))
+        deposits = await GasDeposits.of_sponsor(window.chain, self.latest.creator)
+        reserve = (
+            "" if rule is None else await deposits.explain_low_reserve(self.latest.creator, feed, rule.keys)
+        )
+        return replace(receiver, last_effect=effect, feed=FeedFacts(heartbeat_s, is_halted, reserve))

@@ -70,7 +70,8 @@ class CallRecord:
             each.work != self.latest.work for each in (check, *self._acted)
         ):
             # Other calls were due and never acted, as from `omit_failing`. The earlier needs had therefore ended.
-            self.held_s, self._acted, self._pending = 0, [], None
+            self.held_s, self._acted = 0, []
+            self._pending = self._pending and Check(self._pending.time, check.action)
         self.latest = check
         self._judge_latest()
 

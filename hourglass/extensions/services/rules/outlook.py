@@ -24,6 +24,8 @@ def judge_outlook(facts: ServiceFacts, receiver: Receiver) -> Iterator[ServicePr
         unlisted = ", ".join(map(str, receiver.unlisted))
         detail = f"The gas deposit on chain {receiver.chain_id} has a stale list of aggregators, without {unlisted}."
         yield build_problem(AT_RISK, Reason.DELIVERY_UNPAID, detail, "Run `hourglass release publish` again.")
+    if receiver.feed is not None and receiver.feed.low_reserve:
+        yield build_problem(AT_RISK, Reason.RESERVE_LOW, receiver.feed.low_reserve)
     if receiver.retirement is not None:
         policy, admitted_at, retired_at = receiver.retirement
         detail = f"The policy {policy} retires version {facts.latest.version} at {format_time(retired_at)}."

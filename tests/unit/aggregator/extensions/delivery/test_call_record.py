@@ -95,6 +95,13 @@ def test_needs_without_an_action_are_counted_until_one_acts() -> None:
     assert (record.missed_needs, record.missed.time) == (0, 0)
 
 
+def test_a_miss_begins_with_the_first_of_its_changing_calls() -> None:
+    record = CallRecord(60, HOUR)
+    for argument in (1, 2, 3, None):
+        record.add_check(check_at(60 * (argument or 4), argument), b"no")
+    assert (record.missed_needs, record.missed_since, record.missed.time) == (1, EPOCH + 60, EPOCH + 180)
+
+
 def test_an_action_that_is_seen_late_is_no_miss() -> None:
     record = CallRecord(60, HOUR)
     record.add_check(check_at(60), b"")
