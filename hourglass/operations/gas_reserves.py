@@ -4,12 +4,7 @@ from collections.abc import Collection
 from dataclasses import replace
 
 from hourglass.chain.fees.gas_deposits import GasDeposits, read_view
-from hourglass.chain.fees.gas_reserves import (
-    ACTION_KEYS,
-    DEFAULT_ACTION_RESERVE_WEI,
-    GasReserve,
-    default_reserve_wei,
-)
+from hourglass.chain.fees.gas_reserves import ACTION_KEYS, ACTION_RESERVE_WEI, GasReserve, default_reserve_wei
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.port import Chain
 from hourglass.common.keccak import keccak
@@ -86,7 +81,7 @@ async def choose_action_reserves(
     if not forwarders or len({await read_view(chain, each, "workflowNameHash") for each in targets}) < 2:
         return {}
     spare_wei = unreserved_wei + sum(each.size for each in forwarders.values())
-    size = min(DEFAULT_ACTION_RESERVE_WEI, min(spare_wei // 4, per_day // 2) // len(forwarders))
+    size = min(ACTION_RESERVE_WEI, min(spare_wei // 4, per_day // 2) // len(forwarders))
     return {
         address: replace(current, size=size, keys=ACTION_KEYS)
         for address, current in forwarders.items()

@@ -29,7 +29,7 @@ first half.
 """
 ACTION_KEYS = frozenset({b"calls"})
 """The keys of a forwarder's reserve, which pays whatever the limit, the share or the unreserved balance cannot."""
-DEFAULT_ACTION_RESERVE_WEI = WEI_PER_ETHER // 4
+ACTION_RESERVE_WEI = WEI_PER_ETHER // 4
 """Pays for one action of 400,000 gas at the default gas price cap."""
 
 

@@ -6,14 +6,7 @@ from typing import Annotated, Any
 import typer
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.fees.gas_deposits import (
-    EARLIER_GAS_DEPOSITS,
-    GasAccount,
-    GasDeposits,
-    Relayers,
-    can_have_reserve,
-)
-from hourglass.chain.fees.gas_reserves import GasReserve
+from hourglass.chain.fees.gas_deposits import EARLIER_GAS_DEPOSITS, GasDeposits, Relayers, can_have_reserve
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.cli.common.amounts import parse_ether_to_wei
 from hourglass.cli.common.arguments import parse_address_argument
@@ -234,18 +227,6 @@ async def _payer(context: Context, chain: int | None) -> Payer:
     return await context.payer(None if chain == context.network.chain.chain_id else chain)
 
 
-async def _warn_about_reserves(
-    deposits: GasDeposits, sponsor: Address, account: GasAccount, reserves: dict[Address, GasReserve]
-) -> None:
-    for feed, reserve in reserves.items():
-        if problem := await deposits.explain_low_reserve(sponsor, feed, reserve.keys):
-            print_note(f"! {problem}")
-    if any(0 < account.balance <= reserve.all_reserves for reserve in reserves.values()):
-        print_note(
-            "! The whole balance is reserved, so ordinary updates are not paid. Run `hourglass gas deposit`."
-        )
-
-
 async def _show(chain: EvmChain, sponsor: Address, output: Format) -> None:
     with show_progress("Reading the gas deposit"):
         deposits = await GasDeposits.of_sponsor(chain, sponsor)
@@ -287,7 +268,13 @@ async def _show(chain: EvmChain, sponsor: Address, output: Format) -> None:
             "what it lacks. Its owner should run `hourglass gas move`."
         )
     if account.per_day:
-        await _warn_about_reserves(deposits, sponsor, account, reserves)
+        for feed, reserve in reserves.items():
+            if problem := await deposits.explain_low_reserve(sponsor, feed, reserve.keys):
+                print_note(f"! {problem}")
+        if any(0 < account.balance <= reserve.all_reserves for reserve in reserves.values()):
+            print_note(
+                "! The whole balance is reserved, so ordinary updates are not paid. Run `hourglass gas deposit`."
+            )
     steps = {"deposit": account.balance, "limit": account.per_day, "cover": len(targets)}
     if missing := [f"`hourglass gas {command}`" for command, is_done in steps.items() if not is_done]:
         print_note(f"→ This deposit pays for nothing until you run {' and '.join(missing)}.")

@@ -79,9 +79,7 @@ async def _plan_deposit(plan: ClosePlan, payer: Payer, deposits: GasDeposits, co
             released = f", and release its reserve of {ETHER.format_amount(reserve)}" if reserve else ""
             add(f"Stop paying for the calls to {target}{released}.", "setTarget", target, 0, 0)
     # The last service also gives up the parts of abandoned workflows.
-    keys = part_keys(
-        scope.payer.chain, scope.names if needing or unknown else (*scope.names, *scope.registered)
-    )
+    keys = part_keys(scope.payer.chain, scope.closed_projects if needing or unknown else scope.registered)
     if (part := Part(*await deposits.part(owner, keys))).own:
         add("Give up the project's part of the gas deposit's daily limit.", "setPart", keys, 0)
     if needing or unknown:
