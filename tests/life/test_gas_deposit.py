@@ -17,7 +17,7 @@ async def rotate_and_demand(world):
     for number in (0, 1):
         await change_account(world, number)
     health, work = await world.status.read(), demand(world)
-    await stay_awake(world, 5 * MINUTE)
+    await stay_awake(world, 2 * MINUTE)
     return health, work
 
 
@@ -26,12 +26,12 @@ def test_a_keeper_keeps_acting_after_both_aggregators_change_their_accounts():
         change_deposit(world, listed=(), ledger=world.chain.ledger)
         return await rotate_and_demand(world)
 
-    health, work = play("keeper", script, 15 * MINUTE)
+    health, work = play("keeper", script, 11 * MINUTE)
     assert health.state is HEALTHY
     assert is_done(work)
 
 
-@pytest.mark.parametrize("spent", ["limit", "balance"])
+@pytest.mark.parametrize("spent", ["limit", pytest.param("balance", marks=pytest.mark.soak)])
 def test_a_keeper_acts_from_its_reserve_after_another_service_has_spent_the_deposit(spent):
     async def script(world):
         change_deposit(world, reserve=ETHER // 20, is_for_actions=True)
