@@ -81,7 +81,9 @@ contract GasDepositsFeedTest is Streamed {
         uint256 onEthereum = _relay(proof);
         vm.revertToState(before);
         vm.chainId(8453);
-        vm.assertTrue(_relay(proof) + 6_000 * 2 gwei <= onEthereum, "paid");
+        // Only a rollup looks for the L1 fee oracle, and that access to a cold account is measured.
+        uint256 oracleGas = 2_600;
+        vm.assertTrue(_relay(proof) + 6_000 * 2 gwei <= onEthereum + oracleGas * 2 gwei, "paid");
     }
 
     function test_anIgnoredUpdateEarnsNothing() external {
