@@ -2,10 +2,14 @@
 
 from dataclasses import replace
 from math import inf
+from unittest.mock import patch
 
 import pytest
 
+from hourglass.extensions.delivery.contracts.port import DeliveryRefusal, RefusalOutcome
 from hourglass.testing.fakes.chain.consumers import ForwarderTerms
+from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
+from life.author import ACCOUNT
 from life.chain import now
 from life.scenarios import actions_for_one_need, codes, demand, play, stay_awake, timed_keeper, until_keeper
 
@@ -68,3 +72,27 @@ def test_a_timer_whose_calls_all_failed_stays_unhealthy_until_one_acts():
         {"call_expired"},
         set(),
     ]
+
+
+def test_a_result_that_its_author_delivers_by_hand_makes_the_next_void():
+    """Aggregators get the delivery's event only two blocks later. The forwarder is one of 0.8.0."""
+    prepare, results = MemoryDeliveries.prepare_delivery, []
+
+    async def script(world):
+        async def prepare_after_the_author(self, arguments, *rest, **options):
+            if arguments.result:
+                results.append((self, arguments))
+            if not arguments.result or world.service.results_at(world.chain.ledger.latest_block):
+                return await prepare(self, arguments, *rest, **options)
+            return DeliveryRefusal(RefusalOutcome.TRY_AGAIN, "paused")
+
+        with patch.object(MemoryDeliveries, "prepare_delivery", prepare_after_the_author):
+            demand(world)
+            await stay_awake(world, 300)
+            assert len({arguments for _, arguments in results}) > 2
+            world.chain.ledger.send(await prepare(*results[0], ACCOUNT.address), ACCOUNT)
+            await stay_awake(world, 120)
+        return actions_for_one_need(world)
+
+    with timed_keeper("1m"):
+        assert play("edited", script, 500) == 1

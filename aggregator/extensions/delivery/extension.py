@@ -171,7 +171,7 @@ def _build_local_job(core: NodeCore, deliveries: Deliveries) -> DeliveryWork:
         delivered=core.phases.on_result_delivered,
         request_rescan=core.missed_events.emit,
         is_stream=core.source.is_stream,
-        decisions=Decisions(core.chain, core.source.workflow),
+        decisions=Decisions(core.chain, core.chain, core.source.workflow),
     )
 
 
@@ -201,7 +201,7 @@ def _build_remote_job(
         delivered=local.delivered,
         request_rescan=local.request_rescan,
         is_stream=local.is_stream,
-        decisions=Decisions(core.chain, core.source.workflow),
+        decisions=Decisions(core.chain, destination.sender.chain, core.source.workflow),
     )
 
 

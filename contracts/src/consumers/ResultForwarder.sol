@@ -13,7 +13,8 @@ import {GuardedConsumer, IReportingQuorum} from "./GuardedConsumer.sol";
 /// need. Otherwise only equal calls do.
 /// @dev A result is packed calls. Terms may precede them: the byte 0xff, with which no chain ID begins (EIP-2294), the
 /// lifetime in seconds (uint16, or 0 for calls that are owed), and the time of the state that the operators read
-/// (uint40, or 0 for the phase's start). Without terms, calls are a decision if the payload is pinned.
+/// (uint40, or 0 for the phase's start). Without terms, calls are a decision if the payload is pinned
+/// and `maxResultAge` is at most an hour. A longer wait may have let the operators read a state long after the start.
 contract ResultForwarder is GuardedConsumer, AllowedCalls {
     /// @notice Another call for the same need has acted since the state on which this call was decided. Nothing needs
     /// to be done, because the next execution sees that action.
@@ -21,6 +22,7 @@ contract ResultForwarder is GuardedConsumer, AllowedCalls {
 
     struct Terms {
         bool isDecision;
+        bool isOwed;
         uint16 lifetime; // zero if only `maxResultAge` limits the calls
         uint64 observedAt;
         bytes32 need;
@@ -29,6 +31,7 @@ contract ResultForwarder is GuardedConsumer, AllowedCalls {
     bytes1 private constant TERMS_MARKER = 0xff;
     uint256 private constant TIME_START = 3;
     uint256 private constant TERMS_BYTES = 8;
+    uint256 private constant MAX_DECISION_AGE = 1 hours;
 
     /// @dev One second after each need's latest action. A phase that starts in the action's block may have been signed
     /// speculatively, before that block existed.
@@ -38,6 +41,12 @@ contract ResultForwarder is GuardedConsumer, AllowedCalls {
         GuardedConsumer(subscription)
         AllowedCalls(calls, _isOnSourceChain(subscription.deliveries))
     {}
+
+    /// @notice Returns true if this result's action would make the pending decisions about its need void.
+    function isDecision(bytes calldata result) external view returns (bool) {
+        (Terms memory terms,) = _split(result, 0);
+        return terms.isDecision;
+    }
 
     /// @notice Returns true if another call has served the need of this result since the result was decided.
     function isVoid(bytes calldata result, uint64 phaseStartedAt) external view returns (bool) {
@@ -62,10 +71,10 @@ contract ResultForwarder is GuardedConsumer, AllowedCalls {
         _forward(calls, ALL_GAS);
     }
 
-    /// @dev With a pinned payload, the latest execution's decision also replaces those that earlier ones make later.
+    /// @dev With a pinned payload, the latest execution's calls also replace those of earlier ones, unless they are owed.
     function _supersedes(CertifiedResult calldata certified) internal view override returns (bool) {
         (Terms memory terms,) = _split(certified.result, certified.phaseStartedAt);
-        return payloadHash != 0 && terms.isDecision;
+        return payloadHash != 0 && certified.result.length != 0 && !terms.isOwed;
     }
 
     function _isVoid(Terms memory terms) private view returns (bool) {
@@ -82,9 +91,10 @@ contract ResultForwarder is GuardedConsumer, AllowedCalls {
             uint40 readAt = uint40(bytes5(result[TIME_START:]));
             if (readAt != 0) terms.observedAt = readAt;
             (calls, terms.lifetime) = (result[TERMS_BYTES:], uint16(bytes2(result[1:])));
-            terms.isDecision = terms.lifetime != 0;
+            (terms.isDecision, terms.isOwed) = (terms.lifetime != 0, terms.lifetime == 0);
         } else {
-            terms.isDecision = payloadHash != 0 && result.length != 0;
+            bool isBrief = maxResultAge != 0 && maxResultAge <= MAX_DECISION_AGE;
+            terms.isDecision = payloadHash != 0 && result.length != 0 && isBrief;
         }
         if (terms.isDecision && payloadHash == 0) terms.need = keccak256(calls);
     }

@@ -398,6 +398,17 @@ contract ResultForwarderTest is Forwarding {
         _isVoid(forwarder, second);
     }
 
+    function test_callsWithoutTerms_thatMayHaveWaitedLong_onlyKeepTheirOrder() external {
+        for (uint32 age = 0; age <= 3_601; age += 3_601) {
+            address forwarder = _deploy(keccak256("payload"), age);
+            vm.assertTrue(!ResultForwarder(forwarder).isDecision(_upkeep("a")), "no decision");
+            vm.assertTrue(ResultForwarder(forwarder).isDecision(_stated(60, 0, "a")), "unless it is stated");
+            deliveries.deliver(forwarder, _result(1, _upkeep("a")));
+            deliveries.deliver(forwarder, _result(2, _upkeep("a")));
+        }
+        vm.assertEq(worker.calls(), 4, "each of them");
+    }
+
     function test_anEmptyResult_orACallThatReverts_voidsNothing() external {
         address forwarder = _deploy(keccak256("payload"), 600);
         CertifiedResult memory first = _result(1, _upkeep("a"));

@@ -15,17 +15,16 @@ from hourglass.operations.project.named_arguments import Parameter, find_stated,
 from hourglass.operations.project.outlines import Outline, Outlines
 from hourglass.operations.project.policy_settings import PolicyConfig
 from hourglass.operations.project.tiny_stakes import require_plausible_stake
-from hourglass.workflow.authoring.call_expiry import FINALITY_S, MAX_LIFETIME_S
+from hourglass.workflow.authoring.call_expiry import FINALITY_S
+from hourglass.workflow.conditions.waiting import waits_for_condition
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.streams.actions import OWED
+from hourglass.workflow.streams.actions import CALL_DELIVERY_TIME_S, MAX_LIFETIME_S, OWED
 from hourglass.workflow.streams.decimals import decimals_of
 from hourglass.workflow.streams.series import decode_continuous_metadata, is_price_stream, keyed_plan_of
 
 CALL_MAX_AGE_S, SLOW_CALL_MAX_AGE_S = 120, 600
 """The bounds on the life of a tick's calls, which otherwise last until the next tick."""
-CALL_DELIVERY_TIME_S = 300
-"""The time in which a result's calls must be delivered on the source chain after their phase's timeout."""
 SetKey = tuple[Address | None, int]
 """An operator set's AVS, or None for the state machine's, and its number."""
 
@@ -116,6 +115,10 @@ class ImpliedArguments:
             return 0 if lifetime_s == OWED else timeout_s + MAX_LIFETIME_S
         if self._outline.payloads is None:
             return timeout_s + DELIVERY_TIME_S  # Nothing repeats an event.
+        if waits_for_condition(self._phase):
+            return (
+                timeout_s + MAX_LIFETIME_S
+            )  # Beyond an hour, the forwarder does not date calls by the phase's start.
         return timeout_s + (FINALITY_S if self._phase.remote_consumers else CALL_DELIVERY_TIME_S)
 
     @cached_property

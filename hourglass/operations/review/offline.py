@@ -10,6 +10,7 @@ from hourglass.operations.project.forwarder_checks import (
 )
 from hourglass.operations.project.settings import unknown_contracts
 from hourglass.workflow.authoring.workflow import Workflow
+from hourglass.workflow.conditions.waiting import waits_for_condition
 from hourglass.workflow.definition import TriggerMode, WorkflowDefinition
 from hourglass.workflow.identifiers import Address, PhaseIndex
 from hourglass.workflow.review.code_review.review import review_code
@@ -20,9 +21,9 @@ NO_TRIGGER_SOURCE_MESSAGE = (
     "Only the state machine's own trigger sources can trigger this phase: add yours with --trigger-source."
 )
 UNSTATED_EXPIRY_MESSAGE = (
-    "An event starts its calls, and it does not state how long they last. A call that its target rejects can act up to "
-    'a day later, and is then lost. Write `calls_expire="5m"` for a response such as a pause, or '
-    '`calls_expire="never"` for work that must not be lost, such as a payout.'
+    "Its calls follow an event or a wait, and it does not state how long they last. A call that its target rejects can "
+    'act hours later, or be lost. Write `calls_expire="5m"` for a response such as a pause, or `calls_expire="never"` '
+    "for work that must not be lost, such as a payout."
 )
 
 
@@ -37,7 +38,7 @@ def offline_findings(
             findings.append(
                 Finding(Severity.WARNING, "no_trigger_source", NO_TRIGGER_SOURCE_MESSAGE, PhaseIndex(index))
             )
-    findings += _warn_unstated_expiry(workflow)
+    findings += _warn_unstated_expiry(workflow, definition)
     in_code = review_code(workflow, lambda file: "".join(linecache.getlines(file)))
     findings += [Finding(Severity.WARNING, issue.rule.name, str(issue), issue.phase) for issue in in_code]
     if project := find_project_of(workflow):
@@ -46,11 +47,15 @@ def offline_findings(
     return findings + unknown
 
 
-def _warn_unstated_expiry(workflow: Workflow) -> list[Finding]:
+def _warn_unstated_expiry(workflow: Workflow, definition: WorkflowDefinition) -> list[Finding]:
     return [
         Finding(Severity.WARNING, "unstated_expiry", UNSTATED_EXPIRY_MESSAGE, phase.index)
         for phase in workflow.phases
-        if (workflow.awaited or workflow.awaited_results)
+        if (
+            workflow.awaited
+            or workflow.awaited_results
+            or waits_for_condition(definition.phases[phase.index])
+        )
         and phase.value_type in (CALL, CALLS)
         and consumers_of(phase)
         and phase.settings.calls_expire_s is None

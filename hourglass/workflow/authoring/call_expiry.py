@@ -6,6 +6,7 @@ from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring.authored_phase import FixedCondition, Phase
 from hourglass.workflow.conditions.trigger_conditions import (
     BlockThreshold,
+    CallReturnsTrue,
     ChainEvent,
     Condition,
     DynamicCondition,
@@ -17,9 +18,8 @@ from hourglass.workflow.conditions.waiting import awaited_conditions, is_awaited
 from hourglass.workflow.definition import UNTIL_FINALIZED, TriggerMode
 from hourglass.workflow.handler.context import Context
 from hourglass.workflow.phase_arguments import Duration, parse_seconds
-from hourglass.workflow.streams.actions import CALL, CALLS, OWED, CallTerms
+from hourglass.workflow.streams.actions import CALL, CALLS, MAX_LIFETIME_S, MIN_LIFETIME_S, OWED, CallTerms
 
-MIN_LIFETIME_S, MAX_LIFETIME_S = 60, 3_600
 FINALITY_S = 1_800
 """The time to allow for Ethereum's finality, for which a delivery to a destination chain waits."""
 
@@ -82,4 +82,6 @@ def _is_dated(condition: Condition) -> bool:
     """Return True if the handler may read the block in which the condition came to hold."""
     if isinstance(condition, ResultDelivered):
         return condition.chain_id is None
-    return isinstance(condition, TimeThreshold | BlockThreshold | ChainEvent | DynamicCondition)
+    return isinstance(
+        condition, TimeThreshold | BlockThreshold | ChainEvent | CallReturnsTrue | DynamicCondition
+    )

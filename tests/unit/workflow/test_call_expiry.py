@@ -48,8 +48,9 @@ async def test_the_signed_result_has_the_stated_terms_and_decodes_as_calls(state
     assert await encode_result(phase, context_for(phase), None, False) == b""
 
 
-async def test_calls_after_a_wait_are_dated_by_the_block_that_the_handler_read():
-    _, phase = build("conditional", when=at_time(1_900_000_000), timeout="2d", calls_expire="5m")
+@pytest.mark.parametrize("when", [at_time(1_900_000_000), call_returns_true(FORWARDER, "isDue()(bool)")])
+async def test_calls_after_a_wait_are_dated_by_the_block_that_the_handler_read(when):
+    _, phase = build("conditional", when=when, timeout="2d", calls_expire="5m")
     context = context_for(phase, chain={})
     context = replace(context, reader=replace(context.chain, time=1_900_000_008))
     terms, _ = split_terms(await encode_result(phase, context, POOL.pause(), False))
@@ -71,15 +72,6 @@ def test_the_statement_does_not_change_the_definition():
         ({"calls_expire": "5m", "deliver_to": Consumer(FORWARDER, chain_id=8453)}, "finality"),
         (
             {"calls_expire": "5m", "decorator": "conditional", "when": price_above(5), "timeout": "1d"},
-            "from a later phase",
-        ),
-        (
-            {
-                "calls_expire": "5m",
-                "decorator": "conditional",
-                "when": call_returns_true(FORWARDER, "isDue()(bool)"),
-                "timeout": "1d",
-            },
             "from a later phase",
         ),
     ],
@@ -107,3 +99,10 @@ def test_other_results_are_not_taken_for_calls(result):
     if result:
         with pytest.raises(ValueError, match="call"):
             decode_calls(result)
+
+
+def test_a_wait_without_a_statement_is_warned_of():
+    workflow, _ = build("conditional", when=at_time(1_900_000_000))
+    assert "unstated_expiry" in [
+        finding.rule for finding in offline_findings(workflow, workflow.compile(), ())
+    ]

@@ -1,7 +1,7 @@
 """Keeps the delivery job from sending two decisions about one need. `docs/concepts/calls.md` has the rule."""
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from weakref import WeakValueDictionary
@@ -14,10 +14,12 @@ from hourglass.extensions.delivery.contracts.void_results import (
     MAX_COMPARED,
     Decision,
     PastDelivery,
-    is_decision,
+    call_forwarder,
+    is_monitor,
+    may_be_decision,
 )
 from hourglass.workflow.definition import RegisteredWorkflow
-from hourglass.workflow.identifiers import Address, BlockNumber, WorkflowId
+from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, WorkflowId
 from hourglass.workflow.starting_event import decode_event_payload
 from hourglass.workflow.streams.actions import split_terms
 
@@ -29,6 +31,7 @@ class Decisions:
     """The latest deliveries to each consumer, and the needs with one in flight. Coroutines may raise ChainError."""
 
     chain: Chain
+    consumers_chain: Chain
     read_workflow: Callable[[WorkflowId], Awaitable[RegisteredWorkflow]]
     _latest: BoundedCache[Address, list[PastDelivery]] = field(
         default_factory=lambda: BoundedCache(MAX_CONSUMERS)
@@ -51,9 +54,9 @@ class Decisions:
         """Return the consumer's latest deliveries after this block, in order."""
         return [each for each in self._latest.get(consumer, ()) if each.block > block]
 
-    async def is_decision(self, workflow_id: WorkflowId, result: bytes) -> bool:
+    async def may_be_void(self, workflow_id: WorkflowId, result: bytes) -> bool:
         """Return True if another delivery could make this result void."""
-        return is_decision(await self.read_workflow(workflow_id), result)
+        return may_be_decision((await self.read_workflow(workflow_id)).definition, result)
 
     @asynccontextmanager
     async def exclusive(self, delivery: PendingDelivery) -> AsyncIterator[None]:
@@ -75,9 +78,26 @@ class Decisions:
         error = f"the result is void, because execution 0x{voiding.execution.hex()} has served its need since"
         return DeliveryRefusal(RefusalOutcome.DECLINED, error, is_checked_on_chain=False)
 
+    async def find_newer(
+        self, delivery: PendingDelivery, later: Sequence[PendingDelivery], consumer: Address
+    ) -> PendingDelivery | None:
+        """Return the newest of these later results that differs from this one, and that its action would make void."""
+        result = delivery.arguments.result
+        different = [each for each in later if each.arguments.result not in (b"", result)][-MAX_COMPARED:]
+        if not different or (need := await self._find_need(delivery)) is None:
+            return None
+        if not is_monitor((await self.read_workflow(delivery.workflow_id)).definition):
+            answer = await call_forwarder(self.consumers_chain, consumer, "isDecision", result)
+            if answer != (1).to_bytes(WORD_BYTES):
+                return None  # The consumer takes both in their order, but the earlier one only first.
+        for each in reversed(different):
+            if await self._find_need(each) == need:
+                return each
+        return None
+
     async def _find_need(self, delivery: PendingDelivery) -> bytes | None:
         result = delivery.arguments.result
-        if not await self.is_decision(delivery.workflow_id, result):
+        if not await self.may_be_void(delivery.workflow_id, result):
             return None
         execution = await self.chain.execution(delivery.arguments.execution_id)
         if execution is None or decode_event_payload(execution.payload) is None:

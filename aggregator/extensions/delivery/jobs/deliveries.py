@@ -15,7 +15,7 @@ from typing import Any
 
 import structlog
 
-from aggregator.extensions.delivery.jobs.call_retries import OWED_POLL_S
+from aggregator.extensions.delivery.jobs.call_retries import queue_owed
 from aggregator.extensions.delivery.jobs.decisions import Decisions
 from aggregator.extensions.delivery.jobs.pending_results import (
     STREAM_RESULT_NOT_DELIVERED,
@@ -29,6 +29,7 @@ from aggregator.leader_rotation import (
     TERMINAL_STATES,
     TOP_UP_POLL_S,
     RetryPolicy,
+    RetryState,
     WorkState,
     retry_forever,
 )
@@ -296,7 +297,7 @@ class DeliveryWork(Work[PendingDelivery]):
         if isinstance(prepared, DeliveryRefusal):
             self._handle_refusal(delivery, prepared)
             return
-        if self.stopping.is_set():
+        if await self._defer_to_newer(delivery) or self.stopping.is_set():
             return
         self._in_flight_wei += cost_wei
         try:
@@ -381,7 +382,34 @@ class DeliveryWork(Work[PendingDelivery]):
         is_delivered = isinstance(prepared, DeliveryRefusal) and prepared.outcome is RefusalOutcome.DELIVERED
         if self.decisions is None or consumer is None or is_delivered:
             return prepared
+        if isinstance(prepared, DeliverResult) and await self._has_rivals(self.decisions, delivery):
+            # Anyone may have delivered one of them in a block that is not confirmed yet.
+            head = (await self.decisions.chain.head()).number
+            for logged in await self.deliveries.events(BlockNumber(min(self._head + 1, head)), head):
+                self._record_delivery(logged.block, logged.event)
         return await self.decisions.find_refusal(delivery, consumer.account) or prepared
+
+    async def _has_rivals(self, decisions: Decisions, delivery: PendingDelivery) -> bool:
+        is_decision = await decisions.may_be_void(delivery.workflow_id, delivery.arguments.result)
+        return is_decision and len(self.pending.waiting_with(delivery)) > 1
+
+    async def _defer_to_newer(self, delivery: PendingDelivery) -> bool:
+        """Let the newest decision about the need try first, because this one's action would make it void."""
+        decisions, consumer = self.decisions, self.pending.get_consumer(*delivery.workflow_phase)
+        if delivery.has_deferred or not (
+            decisions and consumer and await self._has_rivals(decisions, delivery)
+        ):
+            return False
+        later = [
+            each
+            for each in self.pending.waiting_with(delivery)
+            if each.arguments.number > delivery.arguments.number
+        ]
+        if (newer := await decisions.find_newer(delivery, later, consumer.account)) is None:
+            return False
+        delivery.has_deferred, delivery.progress.next_try = True, self.now + self.waits.initial_backoff_s
+        newer.progress.next_try = min(newer.progress.next_try, self.now)
+        return True
 
     async def deliver_in_same_block(self, send: SendCall, submitted: SubmitPhaseResult) -> None:
         """Send a delivery directly after the transaction that submits the result, so that both are mined in one block.
@@ -418,7 +446,7 @@ class DeliveryWork(Work[PendingDelivery]):
             return False
         since = max(started, self._head - self.pending.rewind_blocks)
         others = self.decisions.delivered_after(consumer.account, since)
-        return bool(others) and await self.decisions.is_decision(workflow, arguments.result)
+        return bool(others) and await self.decisions.may_be_void(workflow, arguments.result)
 
     def _reject_if_stale(
         self, delivery: PendingDelivery, prepared: DeliverResult | DeliveryRefusal
@@ -462,27 +490,16 @@ class DeliveryWork(Work[PendingDelivery]):
         """Record that the consumer has processed the result, whether this node or another account delivered it."""
         self.pending.mark_processed(delivery)
         if delivery.progress.state is WorkState.FAILING:
-            for other in self._iter_failing_owed(delivery.workflow_phase):
-                other.progress.next_try = self.now  # Their target has probably resumed.
+            for other in self._failing_owed(delivery):
+                other.next_try = self.now  # Their target has probably resumed.
         delivery.progress.mark_done(self.now)
 
-    def _iter_failing_owed(self, workflow_phase: WorkflowPhase) -> Iterator[PendingDelivery]:
-        return (
-            delivery
-            for delivery in self.pending.iter_undelivered()
-            if delivery.is_owed
-            and delivery.progress.state is WorkState.FAILING
-            and delivery.workflow_phase == workflow_phase
-            and not (delivery.progress.paid_failures or self.is_unsponsored(delivery))
-        )
-
-    def _poll_owed(self, delivery: PendingDelivery) -> None:
-        """Queue owed calls behind the others of their phase, so that one of them is retried every `OWED_POLL_S`."""
-        if delivery in (waiting := list(self._iter_failing_owed(delivery.workflow_phase))):
-            last = max(
-                (other.progress.next_try for other in waiting if other is not delivery), default=self.now
-            )
-            delivery.progress.next_try = min(delivery.progress.next_try, max(last, self.now) + OWED_POLL_S)
+    def _failing_owed(self, delivery: PendingDelivery) -> Iterator[RetryState]:
+        """Yield the state of the phase's other owed calls that only simulations have rejected."""
+        for other in self.pending.waiting_with(delivery):
+            is_failing = other.progress.state is WorkState.FAILING and not other.progress.paid_failures
+            if other.is_owed and is_failing and other is not delivery and not self.is_unsponsored(other):
+                yield other.progress
 
     def _handle_refusal(
         self, delivery: PendingDelivery, refusal: DeliveryRefusal, is_paid: bool = False
@@ -500,8 +517,8 @@ class DeliveryWork(Work[PendingDelivery]):
             if is_unsponsored:
                 progress.policy = replace(self.waits, max_paid_attempts=MAX_UNSPONSORED_REVERTS)
             progress.record_rejection(self.now, refusal.error, is_paid)
-            if delivery.is_owed:
-                self._poll_owed(delivery)
+            if delivery.is_owed and not (progress.paid_failures or is_unsponsored):
+                queue_owed(progress, self._failing_owed(delivery), self.now)
         else:
             is_declined = refusal.outcome is RefusalOutcome.DECLINED
             progress.mark_terminal(WorkState.DECLINED if is_declined else WorkState.GIVEN_UP, refusal.error)

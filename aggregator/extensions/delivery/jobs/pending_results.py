@@ -126,6 +126,8 @@ class PendingDelivery:
     """True for calls that never expire."""
     has_yielded: bool = False
     """True if the delivery has let older unpaid ones try first. It does so once, as they may stay too expensive."""
+    has_deferred: bool = False
+    """True if the delivery has let a newer decision try first. It does so once, as that one may revert."""
     started: BlockNumber = UNKNOWN_BLOCK
     """The block in which the execution started."""
     leader_term: int = 0
@@ -494,6 +496,12 @@ class PendingDeliveries:
     def iter_undelivered(self) -> Iterator[PendingDelivery]:
         """Iterate over the deliveries that have no `Delivered` event yet."""
         return (delivery for delivery in self.deliveries.values() if delivery.delivered is None)
+
+    def waiting_with(self, delivery: PendingDelivery) -> list[PendingDelivery]:
+        """Return the undelivered results of the same phase that are not abandoned, in order."""
+        place = delivery.workflow_phase
+        same = (each for each in self.iter_undelivered() if each.workflow_phase == place)
+        return [each for each in same if each.progress.state not in TERMINAL_STATES]
 
     def mark_processed(self, delivery: PendingDelivery) -> None:
         """Record that the consumer has processed the result, whether this node or another account delivered it."""

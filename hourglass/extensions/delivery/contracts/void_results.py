@@ -1,11 +1,11 @@
 """Applies the rule for calls to results whose consumer cannot: a decision is void once its need has been served.
 
 An alarm reaches any kind of consumer, and no consumer learns which state raised it. Forwarders of 0.8.0 do not know
-the rule. Aggregators and the verdict on a service therefore share this check.
+the rule. Aggregators and the verdict on a service therefore share this check. Such a consumer has not agreed to lose
+work, so the check covers only what a schedule would repeat: a monitor's response, or the very same result.
 """
 
 from collections.abc import Iterable
-from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import NamedTuple
@@ -19,9 +19,9 @@ from hourglass.extensions.delivery.contracts.forwarder import RESULT_FORWARDER
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments
 from hourglass.reasons import Reason
 from hourglass.workflow.conditions.waiting import waits_for_condition
-from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.execution.events import PhaseCompleted
-from hourglass.workflow.execution.watching import is_watcher
+from hourglass.workflow.execution.watching import is_watcher, watches_present
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ExecutionId, PhaseIndex
 from hourglass.workflow.streams.actions import holds_calls, is_owed
 from hourglass.workflow.streams.alarms import decode_found
@@ -42,9 +42,24 @@ class PastDelivery(NamedTuple):
     phase: PhaseIndex
 
 
-def is_decision(workflow: RegisteredWorkflow, result: bytes) -> bool:
-    """Return True if the result may be one that another execution's delivery makes void."""
-    return bool(result) and not is_owed(result) and (holds_calls(result) or is_watcher(workflow.definition))
+def may_be_decision(definition: WorkflowDefinition, result: bytes) -> bool:
+    """Return False if no other execution's delivery can make the result void."""
+    return bool(result) and not is_owed(result) and (holds_calls(result) or is_watcher(definition))
+
+
+def is_monitor(definition: WorkflowDefinition) -> bool:
+    """Return True if each execution watches the present state, and so finds again a need that remains."""
+    return is_watcher(definition) and any(map(watches_present, definition.phases))
+
+
+async def call_forwarder(chain: Chain, consumer: Address, view: str, *arguments: object) -> bytes | None:
+    """Return the data of a `ResultForwarder`'s view, or None if the call reverts. Raises ChainError."""
+    try:
+        return await chain.call_latest(
+            consumer, load_contract(RESULT_FORWARDER).encode_call(view, *arguments)
+        )
+    except RevertedError:
+        return None
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +76,7 @@ class Decision:
         """Return a delivery for the same need that the operators had not seen, given the deliveries in order."""
         execution_id, index = self.arguments.execution_id, self.arguments.phase_index
         others = [each for each in deliveries if each.execution != execution_id and each.phase == index]
-        if not others or not is_decision(self.workflow, self.arguments.result):
+        if not others or not may_be_decision(self.workflow.definition, self.arguments.result):
             return None
         phase, definition = await self._read_phase(execution_id, index), self.workflow.definition
         first_unseen = phase.started_block
@@ -105,27 +120,30 @@ class Decision:
         return 0
 
     async def _serves_same_need(self, other: PastDelivery) -> bool:
-        if (await self._read_phase(other.execution, other.phase)).result_hash == keccak(b""):
-            return False
-        own, theirs = [
-            await self._read_execution(each) for each in (self.arguments.execution_id, other.execution)
-        ]
-        version = await self.chain.workflow(theirs.workflow_id)
-        if version is None or own.payload != theirs.payload:
-            return False
-        if (version.creator, version.definition.name) != (
-            self.workflow.creator,
-            self.workflow.definition.name,
+        workflow, definition = self.workflow, self.workflow.definition
+        result_hash = (await self._read_phase(other.execution, other.phase)).result_hash
+        if result_hash == keccak(b"") or not (
+            is_monitor(definition) or result_hash == keccak(self.arguments.result)
         ):
             return False
-        return is_watcher(self.workflow.definition) or not await self._accepts_any_payload()
+        own = await self._read_execution(self.arguments.execution_id)
+        theirs = await self._read_execution(other.execution)
+        # A creator who starts two executions by hand means both.
+        if own.payload != theirs.payload or own.initiator == workflow.creator:
+            return False
+        version = await self.chain.workflow(theirs.workflow_id)
+        if version is None or (version.creator, version.definition.name) != (
+            workflow.creator,
+            definition.name,
+        ):
+            return False
+        return is_watcher(definition) or await self._is_pinned_forwarder()
 
-    async def _accepts_any_payload(self) -> bool:
-        """Return True for a consumer to which each execution is work of its own, even with an equal payload."""
-        data = load_contract(RESULT_FORWARDER).encode_call("payloadHash")
-        with suppress(RevertedError):
-            return await self.chain.call_latest(self.consumer, data) == bytes(WORD_BYTES)
-        return False
+    async def _is_pinned_forwarder(self) -> bool:
+        """Return False for a result that only looks like calls, and if each execution is work of its own."""
+        call = partial(call_forwarder, self.chain, self.consumer)
+        is_forwarder = await call("isAllowed", str(self.consumer), b"") is not None
+        return is_forwarder and await call("payloadHash") != bytes(WORD_BYTES)
 
     async def _read_phase(self, execution_id: ExecutionId, index: PhaseIndex) -> PhaseView:
         if (view := await self.chain.phase(execution_id, index)) is None:

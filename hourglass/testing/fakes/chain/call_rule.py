@@ -8,9 +8,10 @@ from hourglass.testing.fakes.chain.consumers import ConsumerReverted, ForwarderT
 from hourglass.testing.fakes.chain.rules import AttemptStart
 from hourglass.testing.fakes.chain.transitions import CallState
 from hourglass.workflow.identifiers import WORD_BYTES, Address
-from hourglass.workflow.streams.actions import split_terms
+from hourglass.workflow.streams.actions import MAX_LIFETIME_S, split_terms
 
 IS_ALLOWED = keccak(b"isAllowed(address,bytes)")[:SELECTOR_BYTES]
+IS_DECISION = keccak(b"isDecision(bytes)")[:SELECTOR_BYTES]
 
 
 def apply_call_rule(
@@ -19,7 +20,7 @@ def apply_call_rule(
     """Record that the result's calls act now. Raises ConsumerReverted if they are void or have expired."""
     state, revert = progress.state, load_contract("ResultForwarder").encode_revert
     terms, calls = split_terms(certified.result)
-    is_decision = limits.is_pinned and bool(calls) if terms is None else not terms.is_owed
+    is_decision = _is_decision(limits, certified.result)
     start = state.attempt_starts[certified.execution_id, certified.phase_index]
     observed_at, need = (terms and terms.read_at) or start.at, (forwarder, b"" if limits.is_pinned else calls)
     # A test's clock may stand still, so blocks decide between equal times.
@@ -39,6 +40,16 @@ def read_result_forwarder(limits: ForwarderTerms | None, data: bytes) -> bytes:
     contract = load_contract("ResultForwarder")
     if limits is not None and data.startswith(IS_ALLOWED):
         return contract.encode_result("isAllowed", True)
+    if limits is not None and data.startswith(IS_DECISION):
+        return contract.encode_result(
+            "isDecision", _is_decision(limits, *contract.decode_arguments("isDecision", data))
+        )
     if limits is not None and not limits.is_pinned and data == contract.encode_call("payloadHash"):
         return bytes(WORD_BYTES)
     return b""
+
+
+def _is_decision(limits: ForwarderTerms, result: bytes) -> bool:
+    if (terms := split_terms(result)[0]) is not None:
+        return not terms.is_owed
+    return limits.is_pinned and bool(result) and 0 < limits.max_result_age_s <= MAX_LIFETIME_S

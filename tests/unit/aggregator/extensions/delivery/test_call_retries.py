@@ -4,7 +4,7 @@ from itertools import pairwise
 
 import pytest
 
-from aggregator.extensions.delivery.jobs.call_retries import retry_policy_for
+from aggregator.extensions.delivery.jobs.call_retries import queue_owed, retry_policy_for
 from aggregator.leader_rotation import DELIVERY_RETRY_POLICY, RetryState, WorkState
 from hourglass import Call
 from hourglass.workflow.streams.actions import OWED, CallTerms, encode_calls
@@ -37,3 +37,14 @@ def test_calls_without_terms_are_still_retried_for_a_day_and_owed_calls_for_ever
 
 def test_other_results_keep_their_policy():
     assert retry_policy_for(bytes(31) + b"\x01", DELIVERY_RETRY_POLICY) is DELIVERY_RETRY_POLICY
+
+
+def test_a_signed_lifetime_cannot_buy_more_steady_retries_than_an_hour_has():
+    assert retry_policy_for(CallTerms(65_535).encode() + CALLS, DELIVERY_RETRY_POLICY).steady_attempts == 240
+
+
+def test_owed_calls_are_retried_one_a_minute_however_many_wait():
+    waiting = [RetryState(0, DELIVERY_RETRY_POLICY, tries=20) for _ in range(200)]
+    for progress in waiting:
+        queue_owed(progress, (other for other in waiting if other is not progress), 0)
+    assert [progress.next_try for progress in waiting] == [60 * number for number in range(1, 201)]

@@ -1,0 +1,242 @@
+"""Reads what a service's consumers on one chain have received, and which results they still lack."""
+
+from collections.abc import AsyncIterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from itertools import takewhile
+
+from hourglass.chain.executions.report_finality import last_final_block
+from hourglass.chain.fees.gas_deposits import GasDeposits
+from hourglass.chain.port import ChainLog
+from hourglass.errors import ChainError
+from hourglass.extensions.delivery.contracts.consumer_errors import explain_expiry
+from hourglass.extensions.delivery.contracts.forwarder import RESULT_FORWARDER
+from hourglass.extensions.delivery.contracts.port import DeliveryArguments, DeliveryRefusal, RefusalOutcome
+from hourglass.extensions.delivery.contracts.void_results import Decision, PastDelivery
+from hourglass.extensions.schedules.contracts.port import ScheduleOverview
+from hourglass.extensions.services.facts import Obstacle, Receiver, Run, Undelivered
+from hourglass.extensions.services.health import ServiceEffect
+from hourglass.extensions.services.runs import EDGE_RUNS, MACHINE, RunReader, Start, recent_events, thin_out
+from hourglass.extensions.services.sources import ServiceSources, Window, fields_of
+from hourglass.reasons import Reason
+from hourglass.records.progress import Progress
+from hourglass.records.typed_results import decode_result
+from hourglass.workflow.definition import Consumer, RegisteredWorkflow
+from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex
+from hourglass.workflow.starting_event import decode_event_payload
+from hourglass.workflow.streams.actions import holds_calls, is_owed
+
+SUPERSEDED_ERRORS = ("OldResult", "OldAnswer", "CallVoid")
+"""The errors of a consumer that no longer needs a result."""
+
+
+@dataclass(frozen=True, slots=True)
+class ConsumerReader:
+    """Reads the deliveries to the latest version's consumers on one chain. Every coroutine may raise ChainError."""
+
+    sources: ServiceSources
+    window: Window
+    deliveries: Address
+    """The deliveries contract on the window's chain."""
+    latest: RegisteredWorkflow
+    starts: Sequence[Start]
+    runs: Sequence[Run]
+    payloads: Sequence[bytes]
+    """The payloads whose results are judged separately."""
+    schedules: Sequence[ScheduleOverview]
+    reader: RunReader
+    window_of_source: Window
+    reports: Sequence[Progress] = ()
+
+    @property
+    def _is_source(self) -> bool:
+        return self.window.chain.chain_id == self.sources.chain.chain_id
+
+    async def _consumer_of(self, version: RegisteredWorkflow, index: PhaseIndex) -> Consumer | None:
+        deliveries, reports = self.sources.deliveries, self.sources.reports
+        if self._is_source:
+            return None if deliveries is None else await deliveries.get_consumer(version.workflow_id, index)
+        chain_id = self.window.chain.chain_id
+        return None if reports is None else await reports.get_consumer(version.workflow_id, index, chain_id)
+
+    async def _is_covered(self, target: Address) -> bool:
+        deposits = await GasDeposits.of_sponsor(self.window.chain, self.latest.creator)
+        return bool((await deposits.target(self.latest.creator, target)).max_gas)
+
+    async def delivered_logs(self, receiver: Receiver) -> list[ChainLog]:
+        """Return the deliveries of the service's results to a consumer, oldest first."""
+        logs = await self.window.logs(
+            "Deliveries", self.deliveries, "Delivered", None, None, receiver.address
+        )
+        own = {start.execution for start in self.starts}
+        return [log for log in logs if log.topics[1] in own]
+
+    async def _add_deliveries(self, receiver: Receiver, consumer: Consumer) -> Receiver:
+        logs = await self.delivered_logs(receiver)
+        if not self._is_source:
+            is_paid = await self._is_covered(self.deliveries)
+            receiver = replace(receiver, needs_confirmations=bool(consumer.confirmations), is_paid=is_paid)
+        if logs:
+            execution, index = logs[-1].topics[1], PhaseIndex(int.from_bytes(logs[-1].topics[2]))
+            run = next((run for run in self.runs if run.state.execution_id == execution), None)
+            completed = run and run.state.phase(index).completed
+            result = (
+                decode_result(completed.result, run.version.definition.phases[index]).text
+                if run and completed
+                else ""
+            )
+            description = f"delivered to {receiver.address}" + (
+                "" if self._is_source else f" on chain {receiver.chain_id}"
+            )
+            receiver = replace(
+                receiver,
+                last_effect=ServiceEffect(await self.window.time_of(logs[-1].block), description, result),
+            )
+        delivered = {
+            log.topics[1]: log.block for log in logs if int.from_bytes(log.topics[2]) == receiver.phase
+        }
+        ordered = self._order_by_result(receiver, delivered)
+        # Nothing makes up for a lost event, so later deliveries must not hide it.
+        read = {run.state.execution_id for run in self.runs}
+        undelivered = [start for start in self.starts if start.execution not in delivered]
+        lost = (start for start in undelivered if start.execution not in read)
+        groups = [
+            ordered,
+            *([start] for start in await recent_events(self.window_of_source, lost)),
+            *([start for start in ordered if start.payload == payload] for payload in self.payloads),
+        ]
+        pending = dict.fromkeys(
+            tuple(takewhile(lambda start: start.execution not in delivered, group)) for group in groups
+        )
+        missing = [
+            each for starts in pending if (each := await self._find_undelivered(starts, receiver, consumer))
+        ]
+        if undelivered and await self._is_result_forwarder(receiver):
+            missing += [each async for each in self._find_unserved_calls(undelivered, receiver, consumer)]
+        worst = min(
+            missing,
+            key=lambda each: (each.refusal is None, each.awaits_finality, each.completed_at),
+            default=None,
+        )
+        return replace(receiver, undelivered=worst)
+
+    async def _is_result_forwarder(self, receiver: Receiver) -> bool:
+        address = receiver.address
+        return await self.window.view(RESULT_FORWARDER, address, "isAllowed", str(address), b"") is not None
+
+    async def _find_unserved_calls(
+        self, undelivered: Sequence[Start], receiver: Receiver, consumer: Consumer
+    ) -> AsyncIterator[Undelivered]:
+        """Yield the calls that later deliveries do not make up for: a timer's may be empty, and a debt remains."""
+        source, executions = self.window_of_source, {start.execution for start in undelivered}
+        logs = await source.logs(
+            MACHINE, source.chain.state_machine, "PhaseCompleted", None, receiver.phase.to_bytes()
+        )
+        results = {
+            log.topics[1]: fields_of(MACHINE, log)["result"] for log in logs if log.topics[1] in executions
+        }
+        calls = [start for start in undelivered if results.get(start.execution)]
+        owed = [start for start in calls if is_owed(results[start.execution])]
+        timed = [start for start in calls if decode_event_payload(start.payload) is None][:EDGE_RUNS]
+        for start in dict.fromkeys((*thin_out(owed), *timed)):
+            result = results[start.execution]
+            # On a destination chain, only a forwarder that knows the rule can tell whether a later call replaced it.
+            is_known = self._is_source or is_owed(result)
+            is_known = is_known or await self.window.view(
+                RESULT_FORWARDER, receiver.address, "isDecision", result
+            )
+            if is_known and (missing := await self._find_undelivered([start], receiver, consumer)):
+                yield missing
+
+    def _order_by_result(self, receiver: Receiver, delivered: Mapping[bytes, BlockNumber]) -> list[Start]:
+        """Return the starts with the latest result first. A long vote ends after a short one that started later."""
+        ends = dict(delivered) if self._is_source else {}
+        for run in self.runs:
+            if end := run.completions.get(receiver.phase):
+                ends[run.state.execution_id] = end.block
+        starts, superseded = [], set[bytes]()
+        for start in self.starts:
+            # On the source chain, a simulation tells whether the consumer still needs an earlier execution's result.
+            if self._is_source or start.payload not in superseded or start.execution in delivered:
+                starts.append(start)
+            if start.execution in delivered:
+                superseded.add(start.payload)
+        return sorted(starts, key=lambda start: ends.get(start.execution, start.block), reverse=True)
+
+    async def _find_undelivered(
+        self, starts: Sequence[Start], receiver: Receiver, consumer: Consumer
+    ) -> Undelivered | None:
+        """Examine the executions since a delivered one. The oldest result shows whether a busy service is overdue."""
+        known = {run.state.execution_id: run for run in self.runs}
+        chosen = {*known, *(start.execution for start in thin_out(starts))}
+        runs = [
+            known.get(start.execution) or await self.reader.read(self.window_of_source, start)
+            for start in starts
+            if start.execution in chosen
+        ]
+        results = [
+            run
+            for run in runs
+            if receiver.phase in run.completions and await self._is_receiver_of(run, receiver)
+        ]
+        results.sort(key=lambda run: run.completions[receiver.phase].block, reverse=True)
+        if not results or (latest := await self._examine(results[0], receiver)) is None:
+            return None
+        oldest = results[-1].completions[receiver.phase]
+        if self._is_source:
+            return replace(latest, completed_at=oldest.at)
+        final = await last_final_block(
+            self.sources.chain, consumer.confirmations or 0, self.window_of_source.head.number
+        )
+        return replace(latest, completed_at=oldest.at, awaits_finality=oldest.block > final)
+
+    async def _is_receiver_of(self, run: Run, receiver: Receiver) -> bool:
+        consumer = (
+            None if run.version == self.latest else await self._consumer_of(run.version, receiver.phase)
+        )
+        return run.version == self.latest or (consumer is not None and consumer.account == receiver.address)
+
+    async def _examine(self, run: Run, receiver: Receiver) -> Undelivered | None:
+        """Return why a result is not delivered, or None if the consumer does not need it."""
+        chain, deliveries, end = self.sources.chain, self.sources.deliveries, run.completions[receiver.phase]
+        execution, completed = run.state.execution_id, run.state.phase(receiver.phase).completed
+        missing = Undelivered(execution, end.at)
+        if deliveries is None or completed is None:
+            return missing
+        if not self._is_source:
+            return None if await self._is_void_there(run, receiver, completed.result) else missing
+        number = await deliveries.get_execution_number(execution)
+        arguments = DeliveryArguments(
+            execution, receiver.phase, number, completed.result, run.state.workflow_id
+        )
+        past = [
+            PastDelivery(log.block, ExecutionId(log.topics[1]), PhaseIndex(int.from_bytes(log.topics[2])))
+            for log in await self.delivered_logs(receiver)
+        ]
+        if await Decision(chain, run.version, arguments, end.block, receiver.address).find_voiding(past):
+            return None
+        try:
+            outcome = await deliveries.prepare_delivery(
+                arguments, next(iter(await chain.aggregators()), self.latest.creator)
+            )
+        except ChainError as error:
+            if error.reason is not Reason.DELIVERY_UNPAID:
+                raise
+            return replace(missing, refusal=Obstacle(error.reason, error.detail))
+        if not isinstance(outcome, DeliveryRefusal):
+            return missing
+        if outcome.outcome is RefusalOutcome.DELIVERED or outcome.error.startswith(SUPERSEDED_ERRORS):
+            return None
+        outcome = explain_expiry(outcome, completed.result)
+        is_bare = outcome.reason is Reason.CONSUMER_FAILED and not outcome.error.startswith("the call ")
+        text = f"it reverts with {outcome.error}" if is_bare else outcome.error
+        if outcome.outcome is RefusalOutcome.TRY_AGAIN and is_owed(completed.result):
+            text += ". These calls are owed, so aggregators retry them until they succeed."
+        return replace(missing, refusal=Obstacle(outcome.reason, text))
+
+    async def _is_void_there(self, run: Run, receiver: Receiver, result: bytes) -> bool:
+        """Ask a forwarder on a destination chain, where a delivery cannot be simulated without signatures."""
+        phase = holds_calls(result) and await self.sources.chain.phase(run.state.execution_id, receiver.phase)
+        return bool(
+            phase
+            and await self.window.view(RESULT_FORWARDER, receiver.address, "isVoid", result, phase.started_at)
+        )

@@ -1,0 +1,138 @@
+"""Calls that a timer starts, and results that only resemble them, after their consumer has been paused."""
+
+import asyncio
+from dataclasses import dataclass, replace
+
+import pytest
+from support.waiting import on_virtual_time
+
+from hourglass import Call, Context, Workflow, chain_event, contract
+from hourglass.testing.network import memory_network
+from hourglass.workflow.identifiers import Address
+
+FORWARDER = Address(b"\xf0" * 20)
+POOL = contract(
+    "0x" + "11" * 20, abi="event Drained(uint256 id); function pause(); function pay(uint256 id);"
+)
+QUORUM = {"operator_set": 1, "threshold": "66.67%"}
+
+
+class Target:
+    def __init__(self, is_open=False):
+        self.is_open, self.served = is_open, []
+
+    def __call__(self, delivered):
+        if not self.is_open:
+            raise RuntimeError("paused")
+        self.served.append(delivered.value)
+
+
+async def pass_time(network, seconds):
+    network.ledger.advance(seconds)
+    await asyncio.sleep(30)
+
+
+def mined(network):
+    return network.ledger.latest_block.state.processed_results.get(FORWARDER, ())
+
+
+def as_of_0_8_0(network):
+    network.ledger.code[FORWARDER] = replace(network.ledger.code[FORWARDER], forwarder=None)
+
+
+@pytest.mark.parametrize("cents", [2_100_000, 2_250_000], ids=["control", "looks like a call"])
+def test_a_struct_for_an_own_consumer_is_not_a_call(cents):
+    @dataclass(frozen=True)
+    class Quote:
+        cents: int
+        round: int
+
+    @on_virtual_time
+    async def run():
+        workflow = Workflow("quotes", **QUORUM)
+
+        @workflow.immediate(timeout="5m", deliver_to=FORWARDER)
+        async def quote(ctx: Context) -> Quote:
+            return Quote(cents, ctx.chain.block)
+
+        async with memory_network(workflow, consumers={FORWARDER: (target := Target())}) as network:
+            for _ in range(2):
+                await network.completed(await network.execute(), quote)
+            await asyncio.sleep(1)
+            target.is_open = True
+            for _ in range(2):
+                await pass_time(network, 12)
+        assert len(mined(network)) == 2
+
+    run()
+
+
+@on_virtual_time
+async def test_timed_payments_through_a_forwarder_of_0_8_0_all_act():
+    workflow = Workflow("payroll", **QUORUM)
+    workflow.every("1m")
+
+    @workflow.immediate(timeout="5m", deliver_to=FORWARDER)
+    async def pay(ctx: Context) -> Call:
+        return POOL.pay(ctx.chain.block)
+
+    async with memory_network(workflow, consumers={FORWARDER: (target := Target())}) as network:
+        as_of_0_8_0(network)
+        for _ in range(2):
+            await network.completed(await network.execute(), pay)
+        await asyncio.sleep(1)
+        target.is_open = True
+        await network.restart_aggregators()  # both results now wait in order, as after an outage
+        await pass_time(network, 12)
+    assert [each.execution_number for each in mined(network)] == [1, 2]
+
+
+@pytest.mark.parametrize("is_old", [True, False], ids=["control: 0.8.0", "new forwarder"])
+def test_a_call_for_an_event_an_hour_after_the_last_action_acts(is_old):
+    @on_virtual_time
+    async def run():
+        workflow = Workflow("waiter", **QUORUM)
+        workflow.every("1m")
+
+        @workflow.conditional(when=chain_event(POOL, POOL.Drained), timeout="1d", deliver_to=FORWARDER)
+        async def pay(ctx: Context) -> Call:
+            return POOL.pay(ctx.chain.block)
+
+        async with memory_network(workflow, consumers={FORWARDER: (target := Target())}) as network:
+            if is_old:
+                as_of_0_8_0(network)
+            first = await network.execute()
+            network.log(POOL, POOL.Drained, 1)
+            await network.completed(first, pay)
+            second = await network.execute()  # the timer, just before the delivery
+            target.is_open = True
+            await pass_time(network, 12)
+            assert len(mined(network)) == 1
+            await pass_time(network, 3_600)
+            network.log(POOL, POOL.Drained, 2)
+            await network.completed(second, pay)
+            await pass_time(network, 12)
+        assert len(mined(network)) == 2
+
+    run()
+
+
+@on_virtual_time
+async def test_the_newest_of_two_waiting_decisions_is_the_one_in_effect():
+    workflow = Workflow("rate", **QUORUM)
+    workflow.every("1m")
+    rates = [1]
+
+    @workflow.immediate(timeout="5m", deliver_to=FORWARDER)
+    async def set_rate(ctx: Context) -> Call:
+        return POOL.pay(rates[0])
+
+    async with memory_network(workflow, consumers={FORWARDER: (target := Target())}) as network:
+        await network.completed(await network.execute(), set_rate)
+        rates[0] = 2
+        await network.completed(await network.execute(), set_rate)
+        await asyncio.sleep(1)
+        target.is_open = True
+        await network.restart_aggregators()  # both results now wait in order, as after an outage
+        await pass_time(network, 12)
+    assert mined(network)[-1].result[-1] == 2
