@@ -6,7 +6,7 @@ import pytest
 
 from life.author import ACCOUNT
 from life.launch import DAY, ETHER, GWEI, HOUR, MINUTE
-from life.scenarios import demand, is_done, play, stay_awake, vault_amounts
+from life.scenarios import codes, demand, is_done, play, stay_awake, vault_amounts
 
 
 @pytest.mark.parametrize("rebate_wei", [pytest.param(0, marks=pytest.mark.soak), ETHER // 100])
@@ -38,12 +38,13 @@ def test_a_service_acts_twice_in_a_gas_spike_although_another_has_spent_the_budg
         today = world.chain.ledger.head.timestamp // DAY
         accounts = {**vault.accounts, ACCOUNT.address: replace(account, spent=account.budget, day=today)}
         world.chain.change_state(at_cost=replace(vault, accounts=accounts))
+        assert "balance_spent" not in codes(await world.status.read())
         world.chain.ledger.base_fee_wei = 50 * GWEI
         works = []
         for _ in range(2):
             works.append(demand(world))
-            await stay_awake(world, 4 * MINUTE)
+            await stay_awake(world, 2 * MINUTE)
         assert world.author.account.day == today
         return [is_done(work) for work in works]
 
-    assert play(template, script, 10 * MINUTE) == [True, True]
+    assert play(template, script, 5 * MINUTE) == [True, True]

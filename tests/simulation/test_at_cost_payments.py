@@ -82,7 +82,7 @@ def miss_an_operator(patch: pytest.MonkeyPatch, operator_set: int = BN254_SET) -
 
 
 def spend_the_budget(patch: pytest.MonkeyPatch) -> SeedResult:
-    return play(patch, SCRIPT._replace(per_day_wei=ETHER // 20), streams=3, operators=1)
+    return play(patch, SCRIPT._replace(per_day_wei=ETHER // 20), streams=5, operators=1)
 
 
 def test_payer_is_refunded_for_ticks_lost_in_an_outage(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -136,7 +136,7 @@ def test_a_spent_budget_starts_nothing_and_the_oracle_detects_a_vault_that_forge
     monkeypatch.setattr(Account, "spent_on", lambda *_: 0)
     violations = " ".join(spend_the_budget(monkeypatch).violations)
     assert "after its daily budget was spent" in violations
-    assert "above twice its budget" in violations
+    assert "above three times its budget" in violations
 
 
 def return_a_lock_twice(give_back: Any, books: Balances, execution: Any) -> None:

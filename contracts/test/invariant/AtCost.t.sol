@@ -71,11 +71,13 @@ contract AtCostInvariant is AtCostVaults {
         vm.prank(payer);
         atCost.setBudget(DAILY);
         (clock, baseFee) = (START, BASE_FEE);
-        // Begin with a rebate, which few runs would be long enough to earn.
+        // Begin with a rebate, and a stream without a quorum that it has paid for. Few runs are long enough for that.
         this.rush();
         _pass(8 days);
         _payOut(false);
         _pass(3 days);
+        this.start(1, 1);
+        this.advance(0, 2, 0, 255);
     }
 
     function targetSenders() external pure returns (address[] memory senders) {

@@ -181,6 +181,8 @@ class ServiceFacts:
     """The reports of the aggregators that responded."""
     presence: OperatorPresence | None = None
     unread: tuple[str, ...] = ()
+    is_budget_exposed: bool = False
+    """True if the account has other services, and a fee vault in which they can leave this one no budget."""
 
 
 def separate_payloads(schedules: Iterable[ScheduleOverview], runs: Sequence[Run], now: int) -> list[bytes]:

@@ -37,7 +37,7 @@ from hourglass.extensions.services.runs import (
     find_trusted_starters,
 )
 from hourglass.extensions.services.sources import ServiceSources, Window
-from hourglass.extensions.services.triggers import read_schedules, read_trigger
+from hourglass.extensions.services.triggers import is_budget_exposed, read_schedules, read_trigger
 from hourglass.extensions.services.verdict import judge_service
 from hourglass.records.progress import MAX_PROGRESS_EXECUTIONS
 from hourglass.workflow.definition import RegisteredWorkflow
@@ -155,7 +155,8 @@ class _Survey:
         asked = [run.state.execution_id for run in runs if run.state.open_phases or run in runs[:2]]
         reports = tuple(await sources.read_progress(asked[:MAX_PROGRESS_EXECUTIONS]))
         triggers = tuple([await read_trigger(sources, window, latest, each, runs) for each in schedules])
-        self.facts = replace(self.facts, reports=reports, triggers=triggers)
+        is_exposed = await is_budget_exposed(sources, schedules)
+        self.facts = replace(self.facts, reports=reports, triggers=triggers, is_budget_exposed=is_exposed)
         await self._read_chains(window, latest, days, schedules, renewal)
         with self.noting_failure("The operator tables"):
             tables = tuple(await self._read_tables(latest))

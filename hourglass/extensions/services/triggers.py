@@ -42,6 +42,18 @@ async def read_schedules(sources: ServiceSources, creator: Address, name: str) -
     return [await _add_payload(schedules, each) for each in share_balances(refined)[: len(own)]]
 
 
+async def is_budget_exposed(sources: ServiceSources, own: Sequence[ScheduleOverview]) -> bool:
+    """Return True if another service spends these schedules' budget in a vault without an overdraft."""
+    paid = next(
+        (each for each in own if each.is_active and each.sponsor and not each.sponsor.has_overdraft), None
+    )
+    return paid is not None and any(
+        each.owner == paid.owner and each.sponsor and each.is_active
+        for each in await sources.list_schedules()
+        if (each.creator, each.workflow) != (paid.creator, paid.workflow)
+    )
+
+
 async def _add_payload(schedules: Schedules, overview: ScheduleOverview) -> ScheduleOverview:
     """Complete a timer's terms, because the contract's overview omits the payload."""
     if not overview.is_active or (usage := overview.usage) is None or usage.timing is None:

@@ -40,11 +40,15 @@ class TopUp:
 class _Balance:
     vault: AtCostVault
     balance: int
+    other_parts: int
+    """The other projects' parts of the budget, which a project's new budget leaves in place."""
     label = "balance in the fee vault"
 
     async def top_up(self, payer: Payer, wei: int, per_day: int | None) -> None:
         if per_day is not None:
-            await payer.send(self.vault.build_set_budget_call(per_day, wei), "Depositing")
+            # The vault cannot stop one project, so zero stops them all.
+            budget = per_day + self.other_parts if per_day else 0
+            await payer.send(self.vault.build_set_budget_call(budget, wei), "Depositing")
         elif wei:
             await payer.send(self.vault.build_deposit_call(wei, payer.address), "Depositing")
 
@@ -135,7 +139,7 @@ async def top_up_project(payer: Payer, folder: Path, wei: int, per_day: int | No
         limit = None if per_day is None or not share else per_day * share // budget_shares
         if isinstance(account, _Balance) and per_day is not None and limit is not None:
             # `fees show` prints only the balance's share, so a larger number can be meant as a raise.
-            current = (await account.vault.account(payer.address)).budget
+            current = (await account.vault.account(payer.address)).budget - account.other_parts
             if limit < current <= per_day:
                 payer.progress.note(
                     f"! This lowers the balance's daily budget from {ETHER.format_amount(current)} to "
@@ -178,7 +182,8 @@ async def _find_accounts(payer: Payer, folder: Path) -> list[tuple[_Account, int
     if deposit.balance:
         balance: _Account | None = None
         if (vault := await AtCostVault.current(chain)) is not None:
-            balance = _Balance(vault, await vault.credit(None, owner))
+            part = Part(*await vault.part_of(owner, part_keys(chain, (each.name for each in workflows))))
+            balance = _Balance(vault, await vault.credit(None, owner), part.others)
         elif (deliveries := find_deliveries(payer, definitions, feeds)) is not None:
             earlier = await FeeVault.find_or_raise(chain)
             balance = _DeliveryCredit(earlier, deliveries, await earlier.credit(None, owner))

@@ -1,5 +1,6 @@
 """`funding.deposit` and `per_day` pay for a whole project, on two chains without nodes."""
 
+import json
 from contextlib import AbstractAsyncContextManager, suppress
 from typing import Any
 from unittest.mock import AsyncMock
@@ -18,6 +19,7 @@ from hourglass.chain.transactions.storage_costs import AMSTERDAM
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.sending import open_silent_payer
 from hourglass.errors import ChainError, ConfigError
+from hourglass.extensions.services.rules.outlook import NO_OVERDRAFT
 from hourglass.operations.payer import Payer
 from hourglass.operations.releases.publishing import publish_project
 from hourglass.operations.releases.switching import SwitchOptions
@@ -196,6 +198,9 @@ async def test_a_second_project_adds_its_deposit_and_budget_once_and_gives_up_it
     declare_second_project(author, deposit="1.5 ether", per_day="1 ether")
     await author.publish()
     assert (await standing(author, owner))[0] == PayerAccount(5 * ETHER // 2, 4 * ETHER, 0, 0)
+    for per_day, budget in (("2", 5 * ETHER), ("0", 0), ("1", 4 * ETHER)):
+        await author.user.run_json("fees", "deposit", "0", "--per-day", per_day)
+        assert (await standing(author, owner))[0].budget == budget
     await author.user.run_json("release", "close", "other", "--yes")
     assert (await standing(author, owner))[0] == PayerAccount(5 * ETHER // 2, 3 * ETHER, 0, 0)
 
@@ -220,11 +225,14 @@ async def test_two_projects_share_the_budget_in_the_vault_of_0_8_0_until_the_avs
     owner = author.account.address
     declare_keeper(author, per_day="3 ether")
     first = (await author.publish())["schedules"][0]["schedule"]
+    assert await notes_of(author) == []
     declare_second_project(author, deposit="1.5 ether", per_day="0.001 ether")
     shown = await said(author, *author.write(), "--yes")
     assert "Pay 0.5 ETH into the balance" in shown
     assert "keeps its daily budget of 3 ETH" in shown
     assert (await standing(author, owner))[0] == PayerAccount(3 * ETHER // 2, 3 * ETHER, 0, 0, False)
+    (note,) = await notes_of(author)
+    assert note.startswith(NO_OVERDRAFT)
 
     await install_vault(author)
     second = (await author.publish())["schedules"][0]["schedule"]
@@ -232,6 +240,12 @@ async def test_two_projects_share_the_budget_in_the_vault_of_0_8_0_until_the_avs
     await author.publish()
     expected = PayerAccount(5 * ETHER // 2, 3_001 * ETHER // 1_000, 0, 0), [True, True]
     assert await standing(author, owner, first, second) == expected
+    assert await notes_of(author) == []
+
+
+async def notes_of(author: Author) -> list[str]:
+    (health,) = json.loads((await author.user.run("status", "--check", "-o", "json")).stdout)
+    return list(health["notes"])
 
 
 async def test_the_numbers_fund_separate_accounts_until_the_avs_moves_to_the_new_vault(

@@ -297,13 +297,13 @@ def _debts(vault: VaultState) -> Iterator[int]:
 
 
 def _check_budgets(books: VaultBooks) -> Iterator[str]:
-    """Check the daily bound: a spent budget starts nothing, and running executions add at most one more budget."""
+    """Check the daily bound: a spent budget admits only quiet spenders, and a day costs at most three budgets."""
     for entry in books.overdrafts:
         yield f"The balance of {entry.fields['payer']} paid for more after its daily budget was spent."
     for (payer, _), amount in books.spent.items():
         largest = max((lock.fields["amount"] for lock in books.locks_from_balance(payer)), default=0)
-        if amount > (budget := books.budgets.get(payer, 0)) + max(budget, largest):
-            yield f"The balance of {payer} paid {amount} wei on one day, above twice its budget of {budget}."
+        if amount > 2 * (budget := books.budgets.get(payer, 0)) + max(budget, largest):
+            yield f"The balance of {payer} paid {amount} wei on one day, above three times its budget of {budget}."
 
 
 def _amount_of(entry: Entry) -> int:

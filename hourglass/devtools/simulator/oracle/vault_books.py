@@ -57,12 +57,13 @@ def ether_moved(mined: MinedBlock, entries: list[Entry]) -> int:
     return total
 
 
+def _initiator_of(locked: Entry) -> Address:
+    return locked.mined.state.executions[locked.fields["executionId"]].initiator
+
+
 def is_from_balance(locked: Entry) -> bool:
     """Return True if a start sent no ether: either a sponsor paid, or the initiator's own balance."""
-    call, initiator = (
-        locked.transaction.call,
-        locked.mined.state.executions[locked.fields["executionId"]].initiator,
-    )
+    call, initiator = locked.transaction.call, _initiator_of(locked)
     return not call.value_wei if isinstance(call, ExecuteWorkflow) else locked.fields["payer"] != initiator
 
 
@@ -91,7 +92,7 @@ class VaultBooks:
     """Each balance's spending by day. An execution's fees belong to the day of its start."""
     budgets: dict[Address, int] = field(default_factory=dict)
     overdrafts: list[Entry] = field(default_factory=list)
-    """The starts and spenders' payments that a balance made although its budget was spent."""
+    """The starts and spenders' payments that a balance made beyond its budget, and that no overdraft allows."""
     pools: dict[bytes, PoolBooks] = field(default_factory=dict)
     counts: Counter[str] = field(default_factory=Counter)
     """The number of events, by name."""
@@ -109,13 +110,14 @@ class VaultBooks:
             case "BudgetSet":
                 self.budgets[fields["account"]] = fields["perDay"]
             case "Locked":
-                self.locks[fields["executionId"]] = entry
-                if is_from_balance(entry) and self._budget_left(entry) <= 0:
+                if is_from_balance(entry) and self._budget_left(entry) <= 0 and not self._may_be_quiet(entry):
                     self.overdrafts.append(entry)
+                self.locks[fields["executionId"]] = entry
             case "PhaseMissed" | "PhaseSigned":
                 self._certificate = entry
             case "Spent":
-                if fields["amount"] > self._budget_left(entry):
+                allowance = entry.mined.state.at_cost.allowance(fields["payer"], fields["spender"])
+                if fields["amount"] > self._budget_left(entry) and not allowance.is_sponsored:
                     self.overdrafts.append(entry)
                 self.spent[fields["payer"], entry.at // DAY_S] += fields["amount"]
             case "GasPaid":
@@ -171,6 +173,16 @@ class VaultBooks:
     def _budget_left(self, entry: Entry) -> int:
         payer = entry.fields["payer"]
         return self.budgets.get(payer, 0) - self.spent[payer, entry.at // DAY_S]
+
+    def _may_be_quiet(self, start: Entry) -> bool:
+        """Return False for the payer's own start, and if the initiator has already locked a budget today."""
+        payer, initiator = start.fields["payer"], _initiator_of(start)
+        locked = sum(
+            lock.fields["amount"]
+            for lock in self.locks_from_balance(payer)
+            if lock.at // DAY_S == start.at // DAY_S and _initiator_of(lock) == initiator
+        )
+        return initiator != payer and locked < self.budgets.get(payer, 0)
 
     def locks_from_balance(self, payer: Address) -> Iterator[Entry]:
         """Yield the starts that a payer's balance paid for."""

@@ -1,4 +1,4 @@
-"""The rules for what does not stop a receiver yet."""
+"""The rules for what does not stop a service yet."""
 
 from collections.abc import Iterator
 
@@ -15,6 +15,17 @@ LACKS = {
     "StreamForwarder": "It cannot be simulated between needs, and by default its calls outlast no outage of 2 minutes.",
     "ResultForwarder": "It accepts a call whose need another call has served, and rejects `calls_expire`.",
 }
+NO_OVERDRAFT = (
+    "The fee vault of release 0.8.0 has no overdraft. If another service of this account spends the daily budget, this "
+    "one's starts and deliveries wait for midnight UTC."
+)
+
+
+def judge_shared_budget(facts: ServiceFacts) -> Iterator[ServiceProblem]:
+    """Yield a note if the vault lets another service use up this one's budget."""
+    if facts.is_budget_exposed:
+        advice = "Ask the AVS to replace the vault, or publish this service from an account of its own."
+        yield build_problem(NOTE, Reason.BALANCE_SPENT, NO_OVERDRAFT, advice)
 
 
 def judge_outlook(facts: ServiceFacts, receiver: Receiver) -> Iterator[ServiceProblem]:
