@@ -102,7 +102,7 @@ abstract contract VaultBalances is VaultLedger, IFeeCredits, ISponsoredStarts {
         uint256 balance = _accounts[payer].balance;
         if (amount > balance) revert BalanceTooLow(amount, balance);
         uint256 available = _available(payer, msg.sender);
-        if (_overdrawer == msg.sender && _allowances[payer][msg.sender].isSponsored) {
+        if (amount > available && _overdrawer == msg.sender && _allowances[payer][msg.sender].isSponsored) {
             (available, _overdrawer) = (_limitToFinish(payer), address(0));
         }
         if (amount > available) revert BudgetSpent(amount, available);

@@ -176,8 +176,8 @@ class VaultBooks:
 
     def _may_be_quiet(self, start: Entry) -> bool:
         """Return False for the payer's own start, and if the initiator has already locked a budget today."""
-        payer, initiator = start.fields["payer"], _initiator_of(start)
-        locked = sum(
+        payer, initiator = Address(start.fields["payer"]), _initiator_of(start)
+        locked: int = sum(
             lock.fields["amount"]
             for lock in self.locks_from_balance(payer)
             if lock.at // DAY_S == start.at // DAY_S and _initiator_of(lock) == initiator

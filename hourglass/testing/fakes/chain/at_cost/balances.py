@@ -111,7 +111,7 @@ class Balances:
         if amount > (balance := self.vault.account(payer).balance):
             raise revert_error("BalanceTooLow", amount, balance)
         available = self.vault.available(payer, spender, self.today)
-        if self.vault.overdrawer == spender:
+        if self.vault.overdrawer == (spender, self.call.now):
             available = self.vault.account(payer).limit_to_finish(self.today)
             self.change(overdrawer=None)
         if amount > available:

@@ -70,7 +70,7 @@ class Executions(Balances):
             )
             if payer != initiator:
                 self.count_spending_by(payer, initiator, estimate)
-            self.change(overdrawer=initiator if may_overdraw else None)
+            self.change(overdrawer=(initiator, self.call.now) if may_overdraw else None)
             self.adjust(payer, balance=-fees - gas, running=running)
         elif value_wei < terms.quote(definition):
             raise revert_error("FeeNotPaid", terms.quote(definition), value_wei)

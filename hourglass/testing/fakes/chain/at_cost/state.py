@@ -196,8 +196,8 @@ class VaultState:
     """The ether that the vault has transferred to each account. The fake chain keeps no balances."""
     next_payer: Address | None = None
     """The sponsor of the next start. Set only within a transaction."""
-    overdrawer: Address | None = None
-    """The spender whose next payment may use the overdraft. Set only within a transaction."""
+    overdrawer: tuple[Address, int] | None = None
+    """The spender whose next payment may use the overdraft, and the time of the block in which it may."""
     timing_out: ExecutionId | None = None
     """The execution whose escrow must still pay for the running call. Set only within a transaction."""
 
