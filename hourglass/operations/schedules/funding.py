@@ -7,8 +7,10 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.tokens import balance_of, read_currency
 from hourglass.chain.fees.vault import FeeVault, Price
+from hourglass.chain.transactions.storage_costs import read_storage_prices_or_default
 from hourglass.common.amounts import format_gwei
 from hourglass.errors import RevertedError
+from hourglass.extensions.costs.executions import Tariff
 from hourglass.extensions.fees.earlier.meter import StreamMeter
 from hourglass.extensions.schedules.contracts.budget import START_GAS, peak_starts
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
@@ -76,7 +78,9 @@ async def estimate_start(
     fees = await chain.fees()
     gas_price_wei = fees.base_fee_wei + fees.priority_fee_wei
     fee_wei = await quote_ether_fee(chain, workflow, initiator, b"" if schedule is None else schedule.payload)
-    return START_GAS * min(gas_price_wei, limits.max_gas_price_wei) + fee_wei, gas_price_wei
+    tariff = Tariff(await read_storage_prices_or_default(chain.rpc), has_vault=bool(fee_wei))
+    gas = max(START_GAS, tariff.start_gas(is_for_event=schedule is None))
+    return gas * min(gas_price_wei, limits.max_gas_price_wei) + fee_wei, gas_price_wei
 
 
 async def quote_ether_fee(

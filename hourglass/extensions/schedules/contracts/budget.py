@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from hourglass.extensions.fees.earlier.meter import StreamRate
 
 START_GAS = 400_000
-"""The gas that a default daily limit allows for each start."""
+"""The least gas that a daily limit is expected to allow for each start."""
 MIN_START_GAS = 100_000
 """The minimum gas that a schedule needs to start an execution."""
 DEFAULT_DEPOSIT_DAYS = 10
