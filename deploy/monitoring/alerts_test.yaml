@@ -367,6 +367,24 @@ tests:
               description: "It runs out within three days, or one day at its daily limit would empty it. The creator can add ether with `hourglass gas deposit`."
       - {eval_time: 25m, alertname: HourglassGasDepositLow, exp_alerts: []}
 
+  - name: a gas deposit above its daily limit runs out within three days
+    interval: 1m
+    input_series:
+      - series: hourglass_aggregator_gas_deposit_limit_ratio{instance="a", chain="8453", creator="0xc0"}
+        values: "2x25"
+      - series: hourglass_aggregator_gas_deposit_dry_timestamp_seconds{instance="a", chain="8453", creator="0xc0"}
+        values: "900000x4 200000x10 900000x10"
+    alert_rule_test:
+      - {eval_time: 7m, alertname: HourglassGasDepositLow, exp_alerts: []}
+      - eval_time: 12m
+        alertname: HourglassGasDepositLow
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, chain: "8453", creator: "0xc0"}
+            exp_annotations:
+              summary: "The gas deposit of 0xc0 on chain 8453 is low."
+              description: "It runs out within three days, or one day at its daily limit would empty it. The creator can add ether with `hourglass gas deposit`."
+      - {eval_time: 25m, alertname: HourglassGasDepositLow, exp_alerts: []}
+
   - name: an event is given up
     interval: 1m
     input_series:

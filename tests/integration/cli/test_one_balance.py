@@ -2,6 +2,7 @@
 
 import json
 from contextlib import AbstractAsyncContextManager, suppress
+from datetime import UTC, datetime
 from typing import Any
 from unittest.mock import AsyncMock
 
@@ -175,6 +176,25 @@ async def test_a_keeper_gets_the_advised_budget_and_only_ended_schedules_lose_it
 def declare_second_project(author: Author, **funding: Any) -> None:
     declare_keeper(author, **funding)
     author.source = author.source.replace('Workflow("ticker")', 'Workflow("other")')
+
+
+async def test_the_commands_agree_on_how_long_a_balance_lasts_for_two_projects(author: Author) -> None:
+    await install_vault(author)
+    user, forecasts = author.user, []
+    for declare in (declare_keeper, declare_second_project):
+        declare(author, deposit="0.1 ether")
+        author.source = author.source.replace(
+            ', interval="1m", timeout="2d"', ', interval="1m", timeout="1h"'
+        )
+        forecasts.append((await author.publish())["forecast"])
+    days = forecasts[1]["idle days"]
+    assert days < 1.5 * forecasts[0]["idle days"], "twice the ether pays for twice the services"
+    async with connect(author) as payer:
+        now = (await payer.chain.head()).timestamp
+    rows = await user.run_json("schedule", "list")
+    for row in (*rows, await user.run_json("schedule", "show", rows[0]["schedule"])):
+        until = datetime.fromisoformat(row["lasts until"]).replace(tzinfo=UTC).timestamp()
+        assert (until - now) / 86_400 == pytest.approx(days, rel=0.1, abs=1)
 
 
 async def test_a_second_project_adds_its_deposit_and_budget_once_and_gives_up_its_budget(
