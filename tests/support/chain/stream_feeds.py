@@ -4,6 +4,7 @@ from dataclasses import dataclass, field
 from types import SimpleNamespace
 
 from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.loop_time import loop_time
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
@@ -29,6 +30,9 @@ class FeedChain:
 
     limits: dict[str, int] = field(default_factory=dict)
     """The feed's limits on operator tables, by view."""
+
+    def clock(self) -> float:
+        return loop_time()
 
     def store(self, new: TimedPrice) -> None:
         if self.allowed is None or new.price in self.allowed:
