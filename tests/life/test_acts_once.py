@@ -9,6 +9,7 @@ import pytest
 from hourglass.extensions.delivery.contracts.port import DeliveryRefusal, RefusalOutcome
 from hourglass.testing.fakes.chain.consumers import ForwarderTerms
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
+from hourglass.testing.memory_settings import aggregator_settings
 from life.author import ACCOUNT
 from life.chain import now
 from life.scenarios import actions_for_one_need, codes, demand, play, stay_awake, timed_keeper, until_keeper
@@ -94,5 +95,8 @@ def test_a_result_that_its_author_delivers_by_hand_makes_the_next_void():
             await stay_awake(world, 120)
         return actions_for_one_need(world)
 
-    with timed_keeper("1m"):
+    def confirming(chain, **options):
+        return aggregator_settings(chain | {"confirmations": 2}, **options)
+
+    with timed_keeper("1m"), patch("life.nodes.aggregator_settings", confirming):
         assert play("edited", script, 500) == 1
