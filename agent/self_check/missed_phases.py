@@ -98,8 +98,17 @@ class MissedPhases:
                     del self._unsigned[response.slot]
             case Refusal():
                 reason = reason_by_code(response.reason_code)
-                if reason is not None and _counts_as_miss(reason, response.slot in self._release_slots):
+                if reason is Reason.NOT_A_MEMBER:
+                    self._forget_misses(response.slot)
+                elif reason is not None and _counts_as_miss(reason, response.slot in self._release_slots):
                     self._record_miss(response.slot, reason)
+
+    def _forget_misses(self, slot: ObservationSlot) -> None:
+        """Forget the misses of an attempt whose table lacks the operator. No later tick of it could clear them."""
+        attempt = slot.execution_id, slot.phase_index, slot.attempt
+        for missed, reason in list(self._unsigned.items()):
+            if reason is not None and (missed.execution_id, missed.phase_index, missed.attempt) == attempt:
+                del self._unsigned[missed]
 
     def _record_miss(self, slot: ObservationSlot, reason: Reason) -> None:
         """Record the slot as missed, unless it has already been signed."""

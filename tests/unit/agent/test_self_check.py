@@ -13,7 +13,7 @@ from hourglass.errors import HourglassError
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.logs import raw_log
 from hourglass.workflow.execution.events import LoggedEvent, PhaseCompleted, PhaseStarted
-from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, OperatorSetId, TxHash
+from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, OperatorSetId, Tick, TxHash
 from messages.types import Refusal
 
 OTHER_SET = OperatorSetId(samples.SET.avs, samples.SET.number + 1)
@@ -155,3 +155,16 @@ async def test_phases_that_others_complete_and_that_never_came_are_missed() -> N
     assert await why_not(missed) is None, "a request may be on its way"
     await missed.poll([samples.SET])
     assert await why_not(missed) is Reason.NOT_RECEIVED
+
+
+@pytest.mark.parametrize(("outside_of", "reason"), [(1, None), (2, Reason.CHAIN_UNREACHABLE)])
+async def test_ticks_missed_in_an_outage_do_not_count_if_the_streams_table_lacks_the_operator(
+    outside_of: int, reason: Reason | None
+) -> None:
+    missed = MissedPhases(Logged())
+    for tick in range(1, 4):
+        failed = refusal(1, Reason.CHAIN_UNREACHABLE)
+        missed.record_response(replace(failed, slot=failed.slot._replace(tick=Tick(tick))))
+    assert await why_not(missed) is Reason.CHAIN_UNREACHABLE
+    missed.record_response(refusal(outside_of, Reason.NOT_A_MEMBER))
+    assert await why_not(missed) is reason
