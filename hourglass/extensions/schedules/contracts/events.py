@@ -184,8 +184,9 @@ class LogBasedSchedules(ABC):
                 schedule, BlockNumber(max(earliest, schedule.since)), head
             )
             through = min(through, last)
+            topics = dict(logs)
             by_transaction: dict[TxHash, list[ChainLog]] = {}
-            for log in logs:
+            for log, _ in logs:
                 by_transaction.setdefault(log.tx_hash, []).append(log)
             known = self._transaction_logs.get(schedule.address, {})
             self._transaction_logs[schedule.address] = kept = {}
@@ -193,7 +194,7 @@ class LogBasedSchedules(ABC):
                 kept[tx_hash] = all_logs = await self._logs_of_transaction(tx_hash, wanted, known)
                 for index, log in enumerate(all_logs):
                     if log in wanted:
-                        event = StartingEvent(log.emitter, tx_hash, index, logs[log], log.data)
+                        event = StartingEvent(log.emitter, tx_hash, index, topics[log], log.data)
                         found.append(Occurrence(schedule.address, log.block, event))
         return EventScan(through, tuple(found), earliest)
 
@@ -228,17 +229,17 @@ class LogBasedSchedules(ABC):
 
     async def _scan_trigger_events(
         self, schedule: EventSchedule, first: BlockNumber, head: BlockNumber
-    ) -> tuple[dict[ChainLog, tuple[bytes, ...]], BlockNumber]:
+    ) -> tuple[list[tuple[ChainLog, tuple[bytes, ...]]], BlockNumber]:
         """Scan a block range for the events that trigger a schedule.
 
-        Returns the matching logs and the last block that was scanned. Each log maps to the topics that the schedule's
-        `start` function needs.
+        Returns the matching logs and the last block that was scanned. Each log comes with the topics that the
+        schedule's `start` function needs. Logs of one block compare equal even if their transactions differ.
 
         The scan stops after `MAX_EVENTS_PER_SCAN` events, because anyone can create a schedule for a very busy
         contract.
         """
         is_result_trigger, trust = is_phase_result_log(schedule.topics), upstream_trust_of(schedule.topics)
-        found: dict[ChainLog, tuple[bytes, ...]] = {}
+        found: list[tuple[ChainLog, tuple[bytes, ...]]] = []
         while first <= head and len(found) < MAX_EVENTS_PER_SCAN:
             last = BlockNumber(min(head, first + self._blocks.get(schedule.address, INITIAL_BLOCK_RANGE) - 1))
             logs = await self.logs(
@@ -253,11 +254,11 @@ class LogBasedSchedules(ABC):
                 if not _meets_minimum(schedule.at_least, log):
                     continue
                 if not is_result_trigger:
-                    found[log] = log.topics
+                    found.append((log, log.topics))
                     continue
                 topics = await self._topics_with_origin(log)
                 if topics[LOGGED_TOPIC_COUNT:] == schedule.topics[LOGGED_TOPIC_COUNT:EXTENDED_TOPIC_COUNT]:
-                    found[log] = topics + (trust.topics if trust else ())
+                    found.append((log, topics + (trust.topics if trust else ())))
         return found, BlockNumber(first - 1)
 
     async def _topics_with_origin(self, result: ChainLog) -> tuple[bytes, ...]:
