@@ -37,6 +37,8 @@ from hourglass.workflow.identifiers import ExecutionId, PhaseIndex, WorkflowId
 from hourglass.workflow.streams.observation_limits import has_room_for_certificates
 from messages.fields import MAX_SPECULATIVE_CERTIFICATES
 
+CONTESTED_HOOK_DELAY_S = 1.0
+"""The time for a backup's simulation to find the leader's result in the mempool. A second delivery would revert."""
 MIN_BLOCK_TIME_S = 2.0
 """Minimum block time for speculation. With faster blocks it saves no time."""
 BATCH_WINDOW_FRACTION = 0.5
@@ -149,7 +151,8 @@ class SpeculativeExecutor:
                     "An earlier phase started on-chain with different parameters than were forecast.",
                 )
             position = [*speculative.certified].index(call.phase_index)
-            return await self._send_with_hooks(replace(call, is_contested=batch.is_contested, place=position))
+            placed = replace(call, is_contested=batch.is_contested, place=position)
+            return await self._send_with_hooks(placed, CONTESTED_HOOK_DELAY_S * call.is_contested)
         finally:
             if speculative.certified.get(call.phase_index) is call:
                 del speculative.certified[call.phase_index]
@@ -171,11 +174,15 @@ class SpeculativeExecutor:
         self._blocks_are_fast = are_fast
         return block_s >= MIN_BLOCK_TIME_S
 
-    async def _send_with_hooks(self, call: SubmitPhaseResult) -> Receipt:
+    async def _send_with_hooks(self, call: SubmitPhaseResult, delay_s: float) -> Receipt:
+        async def run_hook(index: int) -> None:
+            await asyncio.sleep(delay_s)
+            await self._companions[index](call)
+
         if not self._companions:
             return await self.send(call)
         async with asyncio.TaskGroup() as group:
-            tasks = [group.create_task(companion(call)) for companion in self._companions]
+            tasks = [group.create_task(run_hook(index)) for index in range(len(self._companions))]
             try:
                 outcome: Receipt | ChainError = await self.send(call)
             except ChainError as error:
