@@ -62,10 +62,10 @@ class StreamRecord:
         last_tick = 0 if before is None else before.tick
         if proof.tick <= last_tick:
             return
-        # A count that is higher than the gap cannot have restarted in it.
+        # A count that is higher than the gap cannot have restarted in it, and one near its tick hides too little.
         if (
             proof.count <= proof.tick - last_tick
-            and proof.count < proof.tick
+            and proof.count + RETAINED_TICKS < proof.tick
             and self._was_down_after(last_tick, watching_since)
             and not (before is not None and _resumes(before.count, proof.count))
         ):

@@ -270,3 +270,12 @@ def test_a_folder_that_cannot_be_used_leaves_the_records_in_memory(tmp_path: Pat
     (tmp_path / "file").touch()
     assert saved_records(tmp_path / "file").streams
     assert not loaded(tmp_path / "file").streams
+
+
+@pytest.mark.parametrize(("count", "expected"), [(197, -403), (150, 0)])
+def test_a_node_without_a_record_lowers_a_charge_if_its_first_count_lacks_only_a_few_ticks(
+    count: int, expected: int
+) -> None:
+    back = START + 190
+    record = add(record_of({}), {200: count, 600: count + 400}, watching_since=back)
+    assert change(record, last_tick=600, count=count + 400, watching_since=back) == expected
