@@ -19,23 +19,28 @@ from hourglass.cli.common.signals import GC_THRESHOLDS
 from hourglass.operations.project.templates import templates
 from life.events import run_life
 from life.old_faults import OLD_FAULTS
-from life.services import SERVICES
+from life.responders import RESPONDERS
+from life.services import SERVICES as TEMPLATE_SERVICES
 
+SERVICES = TEMPLATE_SERVICES | RESPONDERS
 TRACES = Path(__file__).parents[2] / "build" / "lives"
 COLUMNS = (
     "lives",
     "due",
     "on time",
     "held up",
+    "passed",
     "late",
     "missed",
     "expired",
     "unwanted",
     "unannounced",
     "false alerts",
+    "false status",
+    "wrong bill",
     "unpaid",
 )
-COLUMNS += ("crashes", "top-ups", "payouts", "simulated s", "CPU s")
+COLUMNS += ("events", "transactions", "reverted", "crashes", "top-ups", "payouts", "simulated s", "CPU s")
 
 
 def write(line):

@@ -10,6 +10,7 @@ from hourglass.chain.calls import CallContract, RegisterWorkflow
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
 from hourglass.chain.fees.gas_reserves import default_reserve_wei
+from hourglass.chain.transactions.pricing import refunded_tip
 from hourglass.devtools.simulator.consumers import set_consumer_call
 from hourglass.devtools.simulator.network import derive_account
 from hourglass.extensions.schedules.contracts.calls import build_create_call, build_create_for_events_call
@@ -27,8 +28,8 @@ from hourglass.workflow.schedules.terms import occurrences_per_day
 from life import oracle
 from life.feed import GasDeposit
 from life.forwarder import ACTION_GAS
-from life.launch import BLOCK_S, DAY, FEES, GWEI, HOUR, MINUTE
-from life.nodes import AGGREGATOR_ACCOUNTS
+from life.launch import DAY, FEES, GWEI, HOUR, MINUTE
+from life.policy import POLICY
 
 ACCOUNT = derive_account("author")
 TOP_UP_DELAY_S = 12 * HOUR
@@ -39,18 +40,20 @@ LOW_FUNDS_ALERTS = {"ScheduleRunsDry": AT_COST_VAULT, "GasDepositLow": GAS_DEPOS
 
 
 class Author:
-    def __init__(self, world):
-        self.world, self.chain = world, world.chain
-        self.workflow = world.service.project.workflow
+    """The author of one service. The authors of all services in a life share an account."""
+
+    def __init__(self, world, service):
+        self.world, self.chain, self.service = world, world.chain, service
+        self.workflow = service.project.workflow
         self._definition = self.workflow.compile()
         needs = Needs(
             schedules=1,
             renewals=self._definition.has_only_streams,
-            deliveries=bool(self._definition.consumers) and world.service.forwarder is None,
-            feeds=world.service.has_paid_feed,
-            forwarders=world.service.forwarder is not None,
+            deliveries=bool(self._definition.consumers) and service.forwarder is None,
+            feeds=service.has_paid_feed,
+            forwarders=service.forwarder is not None,
         )
-        self.split = split_funding(world.service.project.funding, needs, self.chain.ledger.home.chain_id)
+        self.split = split_funding(service.project.funding, needs, self.chain.ledger.home.chain_id)
         is_long_running = is_watcher(self._definition) or self._definition.has_only_streams
         self._timed_starts_per_day = (
             0 if is_long_running else sum(map(occurrences_per_day, self.workflow.schedules))
@@ -61,12 +64,14 @@ class Author:
         self._topping_up, self._spent, self._spike_day, self._has_withdrawn = set(), {}, None, False
 
     async def launch(self):
-        self._install_fees()
+        if not self.chain.state.at_cost.is_installed:
+            self._install_fees()
+        earlier = set(self.chain.state.schedules)
         self._register()
-        await self.world.sleep(BLOCK_S)
+        await self.world.until(self.chain.next_slot + 1)
         self._create_accounts()
-        await self.world.sleep(BLOCK_S)
-        (self.schedule,) = self.chain.state.schedules
+        await self.world.until(self.chain.next_slot + 1)
+        (self.schedule,) = self.chain.state.schedules.keys() - earlier
         starters = self.schedule, *self.chain.state.renewal_accounts
         self._call("AtCostVault", AT_COST_VAULT, "sponsor", [*starters, DELIVERIES])
         for starter in starters:
@@ -98,8 +103,8 @@ class Author:
             self.world.wake_at(firing.at + TOP_UP_DELAY_S)
             self.world.spawn(self._top_up_later(account, firing.at + TOP_UP_DELAY_S))
 
-    def top_up(self):
-        self._call("AtCostVault", AT_COST_VAULT, "deposit", value_wei=self.split.balance.deposit)
+    def top_up(self, wei=None):
+        self._call("AtCostVault", AT_COST_VAULT, "deposit", value_wei=wei or self.split.balance.deposit)
 
     def set_budget(self, per_day, deposit_wei):
         self._call("AtCostVault", AT_COST_VAULT, "setBudget", per_day, value_wei=deposit_wei)
@@ -108,6 +113,10 @@ class Author:
         self._has_withdrawn = True
         self._call("AtCostVault", AT_COST_VAULT, "withdraw", ZERO_ADDRESS)
 
+    def set_gas_deposit(self, wei):
+        self._has_withdrawn = True
+        self.chain.set_models({GAS_DEPOSITS: replace(self.chain.state.models[GAS_DEPOSITS], balance=wei)})
+
     @property
     def account(self):
         return self.chain.state.at_cost.account(ACCOUNT.address)
@@ -115,6 +124,11 @@ class Author:
     @property
     def has_seen_spike_today(self):
         return self._spike_day == self.chain.ledger.head.timestamp // DAY
+
+    @property
+    def may_lack_funds(self):
+        """At the usual gas price, the template's funding must suffice."""
+        return self.has_seen_spike_today or self._has_withdrawn
 
     def causes(self):
         if self.schedule is None:
@@ -137,9 +151,17 @@ class Author:
         if base_fee >= SPIKE_WEI and account.balance < 3 * self._timed_starts_per_day * lock // 2:
             yield oracle.DEPOSIT_LOW
         is_short = account.balance < lock or account.budget_left(today) < start_gas * (base_fee + 3 * GWEI)
-        # At the usual gas price, the template's funding must suffice.
-        if is_short and (self.has_seen_spike_today or self._has_withdrawn):
+        if self.world.neighbour and self.world.neighbour.noisy_day == today:
+            is_short = account.balance < lock
+            yield oracle.NEIGHBOUR_NOISY
+        if account.balance < lock // 2:
+            yield oracle.NEARLY_DRY
+        if is_short and self.may_lack_funds:
             yield oracle.FUNDS_SPENT
+        if base_fee + refunded_tip(base_fee) >= MAX_GAS_PRICE:
+            yield oracle.GAS_AT_LIMIT
+        if POLICY in state.models and 0 < state.models[POLICY].admitted_at <= ledger.head.timestamp:
+            yield oracle.UPGRADE_UNFINISHED
         if base_fee > TERMS.max_gas_price_wei:
             yield oracle.GAS_ABOVE_CAP
         gas = state.models.get(GAS_DEPOSITS)
@@ -174,7 +196,9 @@ class Author:
     def _register(self):
         version, home = len(self.published) + 1, self.chain.ledger.home
         definition = with_release(self.workflow.compile(), sha256(bytes([version])).digest())
-        self.published[definition_hash(definition)] = self.workflow
+        self.published[definition_hash(definition)] = self.world.published[definition_hash(definition)] = (
+            self.workflow
+        )
         registered = workflow_id(home.chain_id, home.state_machine, ACCOUNT.address, definition.name, version)
         self._send(RegisterWorkflow(definition))
         for index, consumer in definition.consumers.items():
@@ -186,7 +210,7 @@ class Author:
             (SCHEDULES, ACCOUNT.address, workflow.name),
             SpendingLimits(NO_DAILY_LIMIT, MAX_GAS_PRICE),
         )
-        self.set_budget(balance.per_day, balance.deposit)
+        self.set_budget(self.account.budget + balance.per_day, balance.deposit)
         for schedule in workflow.schedules:
             self._send(build_create_call(*head, schedule, limits, self.chain.ledger.head.timestamp, 0))
         for event in workflow.awaited:
@@ -198,12 +222,13 @@ class Author:
                 budget.deposit,
                 budget.per_day,
                 budget.max_gas_price or gas_deposits.DEFAULT_GAS_PRICE_GWEI * GWEI,
-                tuple(account.address for account in AGGREGATOR_ACCOUNTS),
+                (),
                 budget.max_gas or gas_deposits.DEFAULT_MAX_GAS,
                 budget.interval_s,
                 default_reserve_wei(budget.deposit // 2, 0) if budget.reserve is None else budget.reserve,
+                ledger=self.chain.ledger,
             )
-            if self.world.service.forwarder is not None:
+            if self.service.forwarder is not None:
                 deposit = replace(deposit, interval_s=0, reserve=0, update_gas=ACTION_GAS)
             self.chain.set_models({GAS_DEPOSITS: deposit})
 

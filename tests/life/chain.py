@@ -93,9 +93,11 @@ class Chain:
         self.ledger.publish_table(OPERATOR_SET, first_table, STALENESS_S, BLOCK_S)
         self.ledger.skip_empty_blocks(table_age_s // BLOCK_S, BLOCK_S)
         self.epoch = self.ledger.head.timestamp
-        self.next_table = None
+        self.next_table, self.is_congested = None, False
         self.describe_contracts = lambda _block: {}
         self.missed_slots, self.orphaned_slots = set(), set()
+        self.dropped_slots = set()
+        """The orphaned slots whose transactions do not return to the mempool."""
         self._logs, self._contracts = [], {}
 
     @property
@@ -131,14 +133,17 @@ class Chain:
 
     def mine(self, slot: int):
         ledger, is_orphaned = self.ledger, slot in self.orphaned_slots
-        if self.time_of(ledger.latest_block) in self.orphaned_slots:
-            ledger.reorg(1, keep_transactions=True, grow=-1)
+        if (previous := self.time_of(ledger.latest_block)) in self.orphaned_slots:
+            ledger.reorg(1, keep_transactions=previous not in self.dropped_slots, grow=-1)
         after_s = self.epoch + slot - ledger.head.timestamp
+        waiting = ledger._pool if self.is_congested else []
+        ledger._pool = [] if self.is_congested else ledger._pool
         if self.next_table and not is_orphaned:
             ledger.publish_table(OPERATOR_SET, self.next_table, STALENESS_S, after_s)
             self.next_table = None
         else:
             ledger.mine(after_s)
+        ledger._pool += waiting
         logs = [
             ChainLog(ledger.head.number, *log, keccak(ledger.head.hash + bytes([index])))
             for index, (for_orphan, log) in enumerate(self._logs)

@@ -4,23 +4,26 @@ from contextlib import contextmanager
 from random import Random
 
 from hourglass.testing.fakes.chain.chain import PRIORITY_FEE_WEI
+from life import call_events as calls
 from life.chain import now
 from life.launch import BLOCK_S, DAY, GWEI, HOUR, MINUTE, OPERATORS, WEEK
 from life.oracle import GAS_UNPAID, NOTICE_S
-from life.services import CRASH_TIMES_S, RECOVERY, PriceOracle, PriceService
+from life.responders import Guard, Payer, Responder, Timer
+from life.services import CRASH_TIMES_S, RECOVERY, Keeper, Monitor, PriceOracle, PriceService, UntilKeeper
 from life.world import LAUNCHED_S, run_world
 
 TABLE_DELAYS_S = (0, 0, 0, 0, 10 * MINUTE, 25 * HOUR, 25 * HOUR, WEEK)
 """How late a weekly table can be. The last one is missed."""
-MEAN_GAP_S = 4 * DAY
+ROUND_S = 56 * DAY
+"""The mean sum of the gaps between all kinds of events."""
 CRASH_FEE_WEI = 500 * GWEI - PRIORITY_FEE_WEI
 """The base fee at which gas costs 500 gwei. Above that price, a default schedule does not start the next stream."""
 
 
-async def lasting(world, random, shortest_s, longest_s):
-    """Let an event last. Work arrives during half of the events."""
+async def lasting(world, random, shortest_s, longest_s, chance=1.0):
+    """Let an event last, and let work arrive during it."""
     end = now() + random.uniform(shortest_s, longest_s)
-    if random.random() < 0.5:
+    if random.random() < chance:
         await world.until(random.uniform(now(), end))
         world.service.demand(random)
     await world.until(end)
@@ -142,6 +145,25 @@ async def market_slides_and_crashes(world, random):
         await crash(world, random)
 
 
+async def price_drifts(world, random):
+    """Only the second step takes the price beyond the feed's threshold."""
+    await calls.serve(world, random)
+    for _ in range(2):
+        world.service.dollars = world.service.dollars * 1_003 // 1_000
+        await world.watch(MINUTE)
+    await calls.settle(world)
+    await world.sleep(HOUR + 2 * MINUTE)
+    await calls.settle(world)
+
+
+async def heartbeat_is_not_mined(world, random):
+    await calls.serve(world, random)
+    with calls.changed(world.chain, is_congested=True):
+        await world.sleep(HOUR - MINUTE)
+        await world.watch(8 * MINUTE)
+    await calls.settle(world)
+
+
 async def operators_leave(world, random):
     leaving = random.sample(world.operators, random.choice((1, 2, 2)))
     for operator in leaving:
@@ -197,37 +219,79 @@ EVENTS = (
     day_is_busy,
     release_is_published,
 )
-SOURCE_EVENTS = (source_is_slow, sources_fail)
-CRASH_EVENTS = (market_crashes, market_slides_and_crashes)
+WATCHERS = (UntilKeeper, Monitor)
+CALLERS = (*WATCHERS, Responder)
+FURTHER_EVENTS = {
+    PriceService: (source_is_slow, sources_fail),
+    PriceOracle: (market_crashes, market_slides_and_crashes, price_drifts, heartbeat_is_not_mined),
+    (*CALLERS, PriceOracle): (
+        calls.leader_fails_when_work_is_due,
+        calls.outage_when_work_is_due,
+        calls.blocks_are_full,
+        calls.call_is_orphaned,
+        calls.aggregators_change_accounts,
+        calls.author_runs_out_of_money,
+    ),
+    CALLERS: (
+        calls.target_is_paused_briefly,
+        calls.target_is_paused_for_minutes,
+        calls.target_is_paused_for_hours,
+        calls.aggregators_restart_while_a_call_waits,
+        calls.neighbour_spends_the_budget,
+    ),
+    (*WATCHERS, Timer, Guard): (
+        calls.every_call_reverts,
+        calls.rival_is_faster,
+        calls.need_passes_during_an_outage,
+    ),
+    WATCHERS: (calls.need_remains, calls.quorum_is_lost_for_days),
+    (Keeper, Payer): (calls.needs_come_in_a_burst,),
+    Keeper: (calls.upgrade_is_left_unfinished,),
+    Guard: (calls.two_events_for_one_need,),
+    Payer: (calls.one_payout_is_stuck,),
+}
+"""The events that concern only some services."""
 
 
-async def transport_tables(world, random, table_age_s):
+async def transport_tables(world, random, table_age_s, delays_s=TABLE_DELAYS_S):
     due = -table_age_s
     while True:
         due += WEEK
-        delay_s = random.choice(TABLE_DELAYS_S)
+        delay_s = random.choice(delays_s)
         await world.until(due + delay_s)
         world.log(f"event: a weekly table, {delay_s / HOUR:.1f} h late")
         world.publish_table()
         due += delay_s // WEEK * WEEK
 
 
+async def run_event(world, event, random):
+    world.log(f"event: {event.__name__}")
+    world.events.append(event.__name__)
+    await event(world, Random(random.random()))
+
+
 async def run_events(world, random, mean_gap_s):
     """Run every kind of event once, in random order, and then again. Work arrives between half of them."""
-    kinds = EVENTS + SOURCE_EVENTS * isinstance(world.service, PriceService)
+    kinds = [
+        *EVENTS,
+        *(
+            event
+            for kind, events in FURTHER_EVENTS.items()
+            if isinstance(world.service, kind)
+            for event in events
+        ),
+    ]
+    mean_gap_s = mean_gap_s or ROUND_S / len(kinds)
     await world.until(LAUNCHED_S)
     if isinstance(world.service, PriceOracle):
-        kinds += CRASH_EVENTS
-        world.log(f"event: {market_slides_and_crashes.__name__}")
-        await market_slides_and_crashes(world, Random(random.random()))
+        await run_event(world, market_slides_and_crashes, random)
     while True:
         for event in random.sample(kinds, len(kinds)):
-            await lasting(world, random, 10 * MINUTE, 2 * mean_gap_s)
-            world.log(f"event: {event.__name__}")
-            await event(world, Random(random.random()))
+            await lasting(world, random, 10 * MINUTE, 2 * mean_gap_s, chance=0.5)
+            await run_event(world, event, random)
 
 
-def run_life(template, seed, days, mean_gap_s=MEAN_GAP_S, trace=None, operators=OPERATORS):
+def run_life(template, seed, days, mean_gap_s=None, trace=None, operators=OPERATORS):
     random = Random(f"{template} {seed}")
     table_age_s = random.randrange(2 * HOUR, WEEK - HOUR, BLOCK_S)
 

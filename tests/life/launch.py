@@ -52,15 +52,17 @@ class Project:
 
 
 @cache
-def load_template(name: str, file: str = "workflow.py") -> Project:
-    """Load a template unchanged, with its `funding`, and with its declared feed connected."""
+def load_template(name: str, file: str = "workflow.py", edit: tuple = ()) -> Project:
+    """Load a template with its `funding`, and with its declared feed connected. `edit` replaces a text."""
     with TemporaryDirectory() as parent:  # only a new project has the contracts' ABIs
         folder = copy = Path(parent, NAME_PLACEHOLDER)
         if name == UNTIL_KEEPER:
             write_guarded_upkeep_project(copy)
         else:
             write_project(copy, name)
-            folder = TEMPLATES / name
+            folder = copy if edit else TEMPLATES / name
+        if edit:
+            (copy / file).write_text((copy / file).read_text().replace(*edit))
         with fresh_imports(folder, LOCAL_CHAIN):
             module = load_file(folder / file)
         funding = yaml.safe_load(uncomment_funding((folder / PROJECT).read_text()))["funding"]

@@ -80,7 +80,7 @@ class Operator(Machine):
         service, settings = self.world.service, self.settings | {"confirmations": CONFIRMATIONS}
         config = agent_settings(settings, [OPERATOR_SET], committed_to_judge=True)
         egress = mock_egress(service.project.workflow.permissions, service.serve_http, {})
-        performer = DirectPerformer(self.world.author.published, egress=egress)
+        performer = DirectPerformer(self.world.published, egress=egress)
         handlers = Handlers(performer, config.handler_timeout_s, releases=ApprovedReleases(performer))
         signer, initiators = (
             Signer(self.journal, self.keys, self.endpoint.clock),

@@ -6,13 +6,15 @@
 4. Every alert has a cause.
 5. Operators are paid without sending a transaction (`pay.py`).
 6. `hourglass status` says what is true (`status.py`).
+7. The author pays for certified work and needed gas, and for nothing else (`bill.py`).
+8. A need that has passed is no longer owed. A call for it comes soon or not at all (`target.py`).
 
 One loss is a stated limit, and is counted as "expired": an event that a missed table delays for more than a day.
 """
 
 import re
 from collections import Counter
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from math import inf
 
 from life.launch import DAY, HOUR, MINUTE
@@ -28,64 +30,191 @@ LINGER_FACTOR = 3
 
 @dataclass(frozen=True)
 class Cause:
-    """Something that is wrong. The patterns match an alert's name, followed by its reason code."""
+    """Something that is wrong. The first two patterns match an alert's name, followed by its reason code."""
 
     name: str
-    named_by: str
+    named_by: str | None
+    """None if only `status` reports the cause, because no node's owner could repair it."""
     symptoms: str = "$"
     is_obstacle: bool = False
     is_foreseeable: bool = False
+    codes: str = ""
+    """The reason codes with which `status` names the cause."""
+    side_codes: str = ""
+    """The reason codes of its consequences."""
+    shown_within_s: float = inf
+    """The time from which `status` must name the cause, plus one interval of a slow stream."""
+    is_unhealthy: bool = False
+    """True if `status` must then say "unhealthy", and not only name a risk."""
+    is_in_target: bool = False
+    """True if nodes keep working, and notice its end only by retrying."""
+    linger_s: int = 0
+    """The time for which its alerts look back."""
+
+    @property
+    def changes_pace(self) -> bool:
+        """True if a service spends more or less than usual."""
+        return self.is_obstacle or self in (GAS_SPIKE, NEIGHBOUR_NOISY)
 
 
 ABSENCE = "StreamOperatorAbsent|AgentMissesTicks|OperatorSilent|ThresholdAtRisk|PhaseAtRisk"
 STALL = f"EventAbandoned|StreamStalled|StreamNotStarted|{ABSENCE}"
+LATE_CODES = "call_overdue call_expired delivery_overdue feed_overdue"
+QUORUM_CODES = (
+    "stream_stalled stream_not_started operator_absent quorum_not_reached health_unknown chain_unreachable "
+    "below_watermark"
+)
+NO_START_CODES = f"service_stopped schedule_unserved {LATE_CODES}"
+SHOWN_S = 6 * MINUTE
+"""The manual allows a tick or a result three minutes, and takes one of the last five as a sign of life."""
 NODE_DOWN = Cause("a node is down", "NodeDown", ABSENCE)
 ENDPOINT_DOWN = Cause(
     "an endpoint is down",
     "NodeNotReady chain_unreachable",
     f"ChainLags|FeedStands|ScheduleStands chain_unreachable|{STALL}",
 )
-BUS_DOWN = Cause("the bus is down", "NodeNotReady bus_unreachable", f"BusLags|{STALL}", is_obstacle=True)
-NO_QUORUM = Cause(
-    "too few nodes are online", f"{NODE_DOWN.named_by}|{ENDPOINT_DOWN.named_by}", STALL, is_obstacle=True
+BUS_DOWN = Cause(
+    "the bus is down",
+    "NodeNotReady bus_unreachable",
+    f"BusLags|{STALL}",
+    is_obstacle=True,
+    codes=f"bus_unreachable {QUORUM_CODES}",
+    side_codes=NO_START_CODES,
+    shown_within_s=SHOWN_S,
 )
-OPERATORS_LEFT = Cause("operators have left", "StreamOperatorAbsent", STALL, is_obstacle=True)
+NO_QUORUM = Cause(
+    "too few nodes are online",
+    f"{NODE_DOWN.named_by}|{ENDPOINT_DOWN.named_by}",
+    STALL,
+    is_obstacle=True,
+    codes=QUORUM_CODES,
+    side_codes=NO_START_CODES,
+    shown_within_s=SHOWN_S,
+)
+OPERATORS_LEFT = Cause(
+    "operators have left", "StreamOperatorAbsent", STALL, is_obstacle=True, codes=QUORUM_CODES
+)
 OPERATOR_GONE = Cause("a running stream's table has an operator that has left", "StreamOperatorAbsent")
 VOTE_UNCOVERED = Cause("operators are missing from a vote that has yet to end", "PhaseAtRisk")
 VOTE_STRANDED = Cause(
-    "a vote has no quorum until its next daily attempt", "PhaseAtRisk", ABSENCE, is_obstacle=True
+    "a vote has no quorum until its next daily attempt",
+    "PhaseAtRisk",
+    ABSENCE,
+    is_obstacle=True,
+    codes=QUORUM_CODES,
 )
-TABLE_LATE = Cause("the weekly table is overdue", "TableOverdue|TableGoingStale")
+TABLE_LATE = Cause(
+    "the weekly table is overdue",
+    "TableOverdue|TableGoingStale",
+    codes="table_overdue table_stale",
+    shown_within_s=HOUR,
+)
 TABLE_TOO_OLD = Cause(
     "the latest table would expire during a new phase",
     TABLE_LATE.named_by,
     "(ScheduleStands|TableRejected) table_stale|EventAbandoned",
     is_obstacle=True,
     is_foreseeable=True,
+    codes="table_overdue table_stale",
+    side_codes=NO_START_CODES,
+    shown_within_s=SHOWN_S,
 )
-DEPOSIT_LOW = Cause("a deposit is low", "ScheduleRunsDry|GasDepositLow")
+LOW_CODES = "schedule_runs_dry feed_unpaid balance_spent"
+DEPOSIT_LOW = Cause("a deposit is low", "ScheduleRunsDry|GasDepositLow", codes=LOW_CODES)
+NEARLY_DRY = Cause("the balance cannot pay for the next start", None, codes=LOW_CODES, shown_within_s=SHOWN_S)
 UNCOVERED = "ResultUncovered|DeliveryUnpaid"
 FUNDS_SPENT = Cause(
     "the author's balance or budget cannot pay for a start",
     f"ScheduleStands balance_spent|ScheduleRunsDry|{UNCOVERED}",
     f"EventAbandoned|{STALL}",
     is_obstacle=True,
+    codes="balance_spent schedule_unpaid schedule_runs_dry delivery_unpaid",
+    side_codes=f"quorum_not_reached {NO_START_CODES}",
 )
-GAS_ABOVE_CAP = Cause("gas costs more than the fee vault reimburses", f"ScheduleRunsDry|{UNCOVERED}")
-RESERVE_LOW = Cause("the reserve could not pay for a halt", "FeedReserveLow")
+GAS_ABOVE_CAP = Cause(
+    "gas costs more than the fee vault reimburses",
+    f"ScheduleRunsDry|{UNCOVERED}",
+    codes=f"fee_too_low schedule_unpaid {LOW_CODES}",
+)
+NEIGHBOUR_NOISY = Cause(
+    "another service has spent today's budget",
+    None,
+    "ScheduleStands|ScheduleRunsDry|EventAbandoned",
+    codes="schedule_runs_dry",
+)
+GAS_AT_LIMIT = Cause("gas costs the most that a schedule pays", None, codes="schedule_unpaid")
+UPGRADE_UNFINISHED = Cause(
+    "the policy will retire the running version", None, codes="version_not_trusted", shown_within_s=MINUTE
+)
+GAS_SPIKE = Cause("gas is expensive", None)
+ENDPOINT_LAGS = Cause("an endpoint lags", None)
+RESERVE_LOW = Cause("the reserve could not pay for a halt", "FeedReserveLow", codes="reserve_low")
 AGGREGATORS_POOR = Cause("the aggregators could not advance the gas of a halt", "HaltUnaffordable")
 GAS_UNPAID = Cause(
-    "a due update costs more than the author has agreed to pay", "FeedUnpaid", is_obstacle=True
+    "a due update costs more than the author has agreed to pay",
+    "FeedUnpaid",
+    is_obstacle=True,
+    codes="feed_unpaid",
+    side_codes=LATE_CODES,
+    shown_within_s=SHOWN_S,
 )
-HALTED = Cause("the price is beyond the bounds of the halted feed", "FeedHalted", is_obstacle=True)
+HALTED = Cause(
+    "the price is beyond the bounds of the halted feed",
+    "FeedHalted",
+    is_obstacle=True,
+    codes="feed_halted",
+    side_codes="feed_overdue",
+    shown_within_s=MINUTE,
+)
 SOURCES_DOWN = Cause(
     "most price sources are down",
     "StreamOperatorAbsent handler_failed|AgentMissesTicks|StreamIdle",
     STALL,
     is_obstacle=True,
+    codes=f"no_values handler_failed {QUORUM_CODES}",
+    side_codes=LATE_CODES,
+    shown_within_s=SHOWN_S,
 )
-RISKS = (TABLE_LATE, DEPOSIT_LOW, GAS_ABOVE_CAP, RESERVE_LOW)
-"""The causes that will stop a service if they last."""
+FAILED_CALL_CODES = "call_fails call_expired consumer_failed"
+FAILED_CALL_ALERTS = "FeedStands|DeliveryGivenUp|AlarmNotCleared"
+TARGET_REVERTS = Cause(
+    "the target reverts",
+    None,
+    FAILED_CALL_ALERTS,
+    is_obstacle=True,
+    codes=FAILED_CALL_CODES,
+    side_codes="alarm_not_cleared",
+    is_in_target=True,
+    linger_s=HOUR,
+)
+CALL_FAILED = Cause(
+    "the latest call failed, and none has succeeded since",
+    None,
+    codes=f"call_overdue {FAILED_CALL_CODES}",
+    shown_within_s=0,
+)
+CALLS_FAIL = replace(
+    CALL_FAILED, name="two needs in a row were not served", shown_within_s=2 * MINUTE, is_unhealthy=True
+)
+NEED_REMAINS = Cause(
+    "the target accepts calls without an effect",
+    None,
+    "AlarmNotCleared|FeedStands",
+    is_obstacle=True,
+    codes="call_ineffective alarm_not_cleared",
+    shown_within_s=25 * MINUTE,
+    is_unhealthy=True,
+    is_in_target=True,
+    linger_s=HOUR,
+)
+TRANSACTIONS_LOST = Cause(
+    "no transaction is mined",
+    None,
+    "FeedStands|DeliveryGivenUp|ScheduleStands|PhaseAtRisk|StreamStalled",
+    is_obstacle=True,
+    codes=f"quorum_not_reached stream_stalled {NO_START_CODES}",
+    linger_s=HOUR,
+)
 
 
 @dataclass
@@ -93,6 +222,11 @@ class Period:
     cause: Cause
     start: float
     end: float = inf
+
+    @property
+    def backoff_s(self) -> float:
+        """The longest wait that can have built up, if it doubles."""
+        return min(HOUR, self.end - self.start)
 
 
 @dataclass
@@ -108,6 +242,12 @@ class Work:
     """The stated time, if it differs from the service's."""
     despite: tuple = ()
     """The obstacles that are no excuse."""
+    backed_off_by: tuple = ()
+    """The obstacles during which the wait before the next call doubles, up to an hour."""
+    is_hidden: bool = False
+    """True if no chain or report shows `status` that the work is due."""
+    has_passed: bool = False
+    """True if the need ended at `done_at` without the service's action."""
 
 
 @dataclass(frozen=True)
@@ -140,7 +280,8 @@ def deadline_of(work: Work, within_s: int, periods) -> float:
     deadline = work.due_at + within_s
     for period in periods:
         if period.cause.is_obstacle and period.cause not in work.despite and period.start <= deadline:
-            deadline = max(deadline, period.end + RESUME_S + within_s + work.retry_s)
+            wait_s = period.backoff_s if period.cause in work.backed_off_by else 0
+            deadline = max(deadline, period.end + RESUME_S + within_s + work.retry_s + wait_s)
     return deadline
 
 
@@ -161,11 +302,13 @@ def judge(works, within_s, unwanted, periods, firings, end) -> Verdict:
         if work.done_at == inf and deadline > end:
             continue
         verdict.counts["due"] += 1
-        if work.done_at <= deadline:
+        if work.has_passed and work.done_at <= deadline:
+            verdict.counts["passed"] += 1
+        elif work.done_at <= deadline:
             verdict.counts["on time" if work.done_at <= deadline_of(work, within_s, ()) else "held up"] += 1
         elif work.done_at == inf and has_expired(work, periods):
             verdict.counts["expired"] += 1
-        elif work.done_at == inf:
+        elif work.done_at == inf or work.has_passed:
             verdict.add_fault("missed", work.due_at, work.what)
         else:
             verdict.add_fault("late", work.due_at, f"{work.what}, done on {format_time(work.done_at)}")
@@ -173,7 +316,8 @@ def judge(works, within_s, unwanted, periods, firings, end) -> Verdict:
         verdict.add_fault("unwanted", time, what)
     for period in periods:
         held_up = works if period.cause is TABLE_TOO_OLD else possible
-        if period.cause.is_obstacle and not _is_announced(period, held_up, within_s, firings, end):
+        needs_alert = period.cause.is_obstacle and period.cause.named_by is not None
+        if needs_alert and not _is_announced(period, held_up, within_s, firings, end):
             verdict.add_fault("unannounced", period.start, period.cause.name)
     latest = {}
     for firing in firings:
@@ -198,5 +342,5 @@ def _is_announced(period, works, within_s, firings, end) -> bool:
 
 def _explains(period, firing, linger_s) -> bool:
     cause = period.cause
-    is_current = period.start <= firing.at <= period.end + linger_s
-    return is_current and bool(re.match(f"{cause.named_by}|{cause.symptoms}", firing.text))
+    is_current = period.start <= firing.at <= period.end + linger_s + cause.linger_s
+    return is_current and bool(re.match(f"{cause.named_by or '$'}|{cause.symptoms}", firing.text))

@@ -21,12 +21,16 @@ WAKE_S = 2 * BLOCK_S
 """The time that nodes get to catch up after a skip. Alerts are not evaluated meanwhile."""
 SETTLE_S = 3 * BLOCK_S
 """The time for which nodes keep running after an event or a transaction."""
+CATCH_UP_S = 3 * MINUTE
+"""The time that the manual allows a tick. If its leader is down, it needs a second round."""
 MAX_SKIP_S = 24 * HOUR
 
 
 def skippable_s(world) -> int:
     """Return the length of the quiet stretch that begins now, in whole slots."""
     if now() < max(world.woke_at + WAKE_S, world.changed_at + SETTLE_S) or world.chain.ledger._pool:
+        return 0
+    if is_catching_up(world) or world.awake_until > now():
         return 0
     is_blocked = _is_blocked(world)
     calm_s, service = now() - world.changed_at, world.service
@@ -43,8 +47,18 @@ def skippable_s(world) -> int:
     return seconds if seconds > WAKE_S else 0
 
 
+def is_catching_up(world) -> bool:
+    """Return True while nodes still work on the tick of a slow stream that began before they woke."""
+    if now() > world.woke_at + CATCH_UP_S or world.latest_value is None or _is_blocked(world):
+        return False
+    age_s = world.chain.epoch + now() - world.latest_value.time
+    streams = (ticks for _, _, ticks in _open_phases(world.chain.state) if ticks is not None)
+    return any(RESUME_S < ticks.interval_s < age_s for ticks in streams)
+
+
 def _is_blocked(world) -> bool:
-    return any(cause.is_obstacle for cause in world.current)
+    """Return True if nodes can do nothing. They keep trying a call that does not help."""
+    return any(cause.is_obstacle and not cause.is_in_target for cause in world.current)
 
 
 def _awaited_work(world):
@@ -118,6 +132,10 @@ def _due_times(world):
     phases = list(_open_phases(state))
     yield world.chain.table.reference_timestamp + world.usable_table_age_s
     yield from pay.due_times(state)
+    for escrow in state.at_cost.escrows.values():
+        # A backup's turn for a recount comes after the leader's.
+        for ended_at in filter(None, (*escrow.result_times.values(), escrow.ended_at)):
+            yield from range(ended_at + MINUTE, ended_at + 3 * MINUTE, MINUTE)
     for _, phase, ticks in phases:
         yield phase.started.deadline
         if ticks is not None:

@@ -3,9 +3,9 @@
 import asyncio
 from abc import ABC, abstractmethod
 from contextlib import nullcontext, suppress
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from itertools import count
-from math import inf
+from math import ceil, inf
 from unittest.mock import patch
 
 import httpx
@@ -22,9 +22,11 @@ from hourglass.extensions.delivery.contracts.stream_feed import prices_in
 from hourglass.project.contract_addresses import placeholder_address
 from hourglass.testing.fakes.chain.at_cost.state import RESULT_GAS, START_GAS
 from hourglass.testing.fakes.chain.consumers import ConsumerReverted, MemoryConsumer
+from hourglass.testing.fakes.chain.delivery_rules import DeliveriesReverted
 from hourglass.workflow.encoding import abi
 from hourglass.workflow.execution.events import PhaseCompleted
 from hourglass.workflow.execution.state import ExecutionStatus
+from hourglass.workflow.schedules.terms import occurrences_per_day
 from hourglass.workflow.starting_event import decode_event_payload
 from hourglass.workflow.streams.actions import decode_action
 from life import oracle
@@ -32,8 +34,9 @@ from life.author import ACCOUNT
 from life.chain import now
 from life.feed import UPDATE_GAS, Feed
 from life.forwarder import ACTION_GAS, Forwarder
-from life.launch import DAY, GWEI, HOUR, MINUTE, OPERATOR_SET, UNTIL_KEEPER, load_template
+from life.launch import AGGREGATORS, DAY, GWEI, HOUR, MINUTE, OPERATOR_SET, UNTIL_KEEPER, load_template
 from life.oracle import Work
+from life.target import Target
 
 SOURCE_S = 0.1
 CURRENT_PRICE, HALT, RECOVERY = "a current price", "no price from before the crash", "a price after the crash"
@@ -41,6 +44,7 @@ CRASH_TIMES_S = {HALT: MINUTE, RECOVERY: 42 * MINUTE}
 """The stated times after a fall by half. The template's bounds admit it after eight periods of five minutes."""
 HALT_FUNDS_WEI = 2 * UPDATE_GAS * 500 * GWEI
 """Funds below the cost of a halt and its end may raise an alert."""
+PAUSED = ConsumerReverted.with_message("paused").data
 ERC20_TRANSFER = "Transfer(address indexed,address indexed,uint256)"
 
 
@@ -52,16 +56,22 @@ class Service:
     """The demands on a busy day."""
     is_thinned = False
     """True if the schedule's occurrences are too many to simulate them all."""
-    has_paid_feed = False
-    forwarder = None
+    backed_off_by = ()
+    next_demand_at = checked_after_s = 0
+    """The time from which `demand` makes new work, and the time from then until just before its check."""
+    has_paid_feed = has_empty_results = False
+    forwarder = target = None
     serve_http = None
 
     def __init__(self, world):
         self.world, self.chain = world, world.chain
-        self.project = load_template(*self.template)
+        self.project = self.load_project()
         self.code, self.first_phase = self.project.module, self.project.workflow.compile().phases[0]
         self.works, self.unwanted = [], []
         self.chain.describe_contracts = self.contracts_at
+
+    def load_project(self):
+        return load_template(*self.template)
 
     @property
     def outstanding(self):
@@ -73,6 +83,9 @@ class Service:
 
     def demand(self, random):
         """Do what the service's users or their adversaries do to make work due."""
+
+    def repeat_event(self):
+        """Emit another event for the latest need, if events start the service."""
 
     def feign_demand(self):
         """Do the same, but only in the next block, which will be orphaned."""
@@ -92,11 +105,16 @@ class Service:
     def causes(self):
         return ()
 
+    def most_starts(self, seconds):
+        """Return the executions that the service's triggers and needs call for, without any fault."""
+        timed = sum(map(occurrences_per_day, self.project.workflow.schedules))
+        return 1 + ceil(timed * seconds / DAY)
+
     def sharing_fetches(self):
         return nullcontext()
 
     def add_work(self, what, due_at, event_at=inf):
-        self.works.append(Work(what, due_at, event_at=event_at))
+        self.works.append(Work(what, due_at, event_at=event_at, backed_off_by=self.backed_off_by))
         self.world.wake_at(due_at)
 
     def finish(self, work, time):
@@ -149,16 +167,21 @@ class ConsumerService(Service, ABC):
     """The effect is a call of a guarded consumer."""
 
     takes_old_results = False
+    tried_within_s = 2 * MINUTE
+    """The time from a need to the first try of its call."""
+    call_life_s = 10 * MINUTE
+    """The time after a need's end in which a call that was decided before may still act."""
 
     def __init__(self, world):
         super().__init__(world)
         (consumer,) = self.project.workflow.compile().consumers.values()
         self.consumer, self._seen = consumer.account, 0
+        self.target = Target(self)
         self.deploy()
 
     def deploy(self):
         ((_, subscription, *_),) = self.project.contracts.values()
-        self.max_result_age_s = subscription[-1]
+        self.max_result_age_s = self.call_life_s = subscription[-1]
         self.chain.ledger.code[self.consumer] = MemoryConsumer(self._check_result)
 
     def results_at(self, block):
@@ -170,6 +193,8 @@ class ConsumerService(Service, ABC):
             raise ConsumerReverted(revert("OldResult", before[-1].execution_number, result.execution_number))
         if result.phase_started_at + self.max_result_age_s < self.chain.epoch + now():
             raise ConsumerReverted(revert("ResultExpired", result.phase_started_at, self.max_result_age_s))
+        if self.target.rejects(self.describe(result.result)):
+            raise ConsumerReverted(PAUSED)
 
     @abstractmethod
     def describe(self, result) -> str:
@@ -182,15 +207,13 @@ class ConsumerService(Service, ABC):
     def on_block(self, block):
         results, time = self.results_at(block), self.chain.time_of(block)
         for what in map(self.describe, results[self._seen :]):
-            if work := next((work for work in self.outstanding if work.what == what), None):
-                self.finish(work, time)
-            else:
-                self.unwanted.append((time, what))
+            self.target.record_call(what, time)
         self._seen = len(results)
 
 
 class Watcher(ConsumerService):
     action: str
+    backed_off_by = (oracle.NEED_REMAINS, oracle.TARGET_REVERTS)
 
     def __init__(self, world):
         super().__init__(world)
@@ -204,6 +227,13 @@ class Watcher(ConsumerService):
 
     def describe(self, result):
         return self.action
+
+    def most_starts(self, seconds):
+        """Each alarm ends an execution."""
+        alarms = (
+            len(self.target.called_at) + sum(work.has_passed for work in self.works) + len(self.outstanding)
+        )
+        return 1 + seconds // self.first_phase.timeout_s + alarms
 
     def is_needed_at(self, block):
         return bool(self.pending_at(block)) or self.chain.time_of(block) in self._feigned
@@ -235,10 +265,24 @@ class UntilKeeper(Watcher):
         return {self.code.TARGET: {"checkUpkeep(bytes)(bool,bytes)": (self.is_needed_at(block), b"batch")}}
 
 
+@dataclass(frozen=True)
+class ForwarderWithTarget(Forwarder):
+    service: object = field(default=None, compare=False, repr=False)
+
+    def updated(self, state, encoded, now):
+        acted = super().updated(state, encoded, now)
+        if self.service.target.rejects(self.service.action):
+            call = decode_action(acted.values[-1]).calls[0]
+            raise DeliveriesReverted("StreamForwarder", "CallReverted", call.to, call.data[:4], PAUSED)
+        return acted
+
+
 class Keeper(UntilKeeper):
     """The same batches, which a forwarder takes straight from the ticks."""
 
-    template, within_s = ("keeper",), 3 * MINUTE
+    template, within_s, call_life_s = ("keeper",), 3 * MINUTE, 3 * MINUTE
+    backed_off_by = (oracle.NEED_REMAINS,)
+    most_starts = Service.most_starts
 
     def deploy(self):
         self.forwarder, name = self.consumer, self.project.workflow.name
@@ -248,7 +292,9 @@ class Keeper(UntilKeeper):
             "phaseIndex": 0,
             "threshold": self.first_phase.consensus_threshold,
         }
-        model = Forwarder(*self.project.feeds["Forwarder"], ledger=self.chain.ledger, identity=identity)
+        model = ForwarderWithTarget(
+            *self.project.feeds["Forwarder"], ledger=self.chain.ledger, identity=identity, service=self
+        )
         self.chain.set_models({self.forwarder: model})
 
     def results_at(self, block):
@@ -266,7 +312,7 @@ class Keeper(UntilKeeper):
     def causes(self):
         deposit, time = self.chain.state.models.get(GAS_DEPOSITS), self.chain.ledger.head.timestamp
         # At the usual gas price, the template's funding must suffice, also for one aggregator.
-        if deposit is None or not self.world.author.has_seen_spike_today:
+        if deposit is None or not self.world.author.may_lack_funds:
             return
         # Without a need, only the forwarder's own gas is known.
         gas = ACTION_GAS if self.outstanding else ACTION.gas
@@ -281,6 +327,10 @@ class Monitor(Watcher):
 
     template, action, within_s, busy_day = ("security-monitor",), "a pause", 3 * MINUTE, 3
     is_flapping = False
+
+    @property
+    def next_demand_at(self):
+        return max((work.done_at + 10 * MINUTE + 1 for work in self.works if work.done_at < inf), default=0)
 
     def demand(self, random):
         if not self.works or self.works[-1].done_at < now() - 10 * MINUTE:
@@ -330,6 +380,9 @@ class Governance(ConsumerService):
     template, busy_day, takes_old_results = ("governance",), 2, True
     within_s = 15 * MINUTE
     proposals = 0
+
+    def most_starts(self, seconds):
+        return self.proposals
 
     def causes(self):
         """Find the votes that the limits in the template's README apply to."""
@@ -390,6 +443,9 @@ class FraudDesk(ConsumerService):
     template, busy_day, takes_old_results = ("fraud-desk",), 8, True
     suspects = 0
 
+    def most_starts(self, seconds):
+        return self.suspects
+
     def demand(self, random, is_orphaned=False):
         self.suspects += 1
         code, suspect, is_thief = self.code, f"0x7e{self.suspects:038x}", self.suspects % 3
@@ -449,6 +505,7 @@ class PriceService(Service):
         self.dollars = self.dollars * percent // 100
         if not self.awaits(CURRENT_PRICE):
             self.add_work(CURRENT_PRICE, now())
+            self.works[-1].is_hidden = True
 
     def awaits(self, what):
         return [work for work in self.outstanding if work.what == what]
@@ -467,12 +524,14 @@ class PriceService(Service):
             for work in self.outstanding:
                 self.finish(work, time)
         elif not self.awaits(CURRENT_PRICE) and block.state.executions:
-            self.works.append(Work(CURRENT_PRICE, time))
+            self.works.append(
+                Work(CURRENT_PRICE, time, is_hidden=block.header.timestamp - signed_at <= self.max_age_s)
+            )
 
 
 class PriceOracle(PriceService):
     template, feed_name, max_age_s = ("price-oracle",), "Feed", HOUR
-    has_paid_feed, crashed_at = True, -inf
+    has_paid_feed, crashed_at, _stored, _follow_ups = True, -inf, (0, 0), 0
 
     def __init__(self, world):
         super().__init__(world)
@@ -490,6 +549,7 @@ class PriceOracle(PriceService):
 
     def on_block(self, block):
         feed = block.state.models[self.feed.address]
+        self._judge_update(feed, block)
         if feed.rejected_at:
             for work in self.awaits(HALT):
                 self.finish(work, self.chain.time_of(block))
@@ -497,6 +557,18 @@ class PriceOracle(PriceService):
             allowed_at = next(time for time in times if feed.allows(self.true_price, time))
             self.world.wake_at(allowed_at - self.chain.epoch)
         self.compare(*feed.stored, block)
+
+    def _judge_update(self, feed, block):
+        """The template pays for an update after a move of 0.5 %, or shortly before the price is an hour old."""
+        (old, old_at), (new, new_at), self._stored = self._stored, feed.stored, feed.stored
+        if new_at != old_at and old and abs(new - old) * 20 > old:
+            self._follow_ups = (
+                AGGREGATORS  # Each supersedes the outliers that it saw, so nobody can submit them.
+            )
+        elif old and new_at > old_at and abs(new - old) * 200 < old and new_at - old_at < HOUR - 5 * MINUTE:
+            self._follow_ups -= 1
+            if self._follow_ups < 0:
+                self.unwanted.append((self.chain.time_of(block), "an update that was not due"))
 
     def on_skip(self, start, end):
         """Charge the gas deposit for the heartbeats that a working feed would have had."""
@@ -519,6 +591,8 @@ class PriceOracle(PriceService):
             yield oracle.AGGREGATORS_POOR
         if feed.rejected_at and not feed.allows(self.true_price, time):
             yield oracle.HALTED
+        elif not deposit.balance:
+            yield oracle.GAS_UNPAID
         elif self.outstanding:
             left = deposit.available(time)
             # Only a crash on top of a whole daily limit may empty the deposit before the author's top-up.

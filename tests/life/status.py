@@ -1,12 +1,18 @@
 """Runs `hourglass status` beside a life, from the author's own endpoint, and compares its verdicts with the truth.
 
-1. A service is not healthy while an obstacle has lasted, or work has been overdue, for more than NOTICE_S.
-2. A service needs attention only if something is wrong, or if its last work failed and none has succeeded since.
+1. A cause that has lasted is named by its reason code, and a service with overdue work is unhealthy.
+2. Each problem has a cause that fits its reason code, or the last work failed and none has succeeded since.
 3. The last effect is the latest delivery that really happened.
+4. The money and its forecast are true (`money.py`).
 
-One gap is a stated limit: while no phase is open, an operator that has lost its endpoint counts as online.
+Three gaps are stated limits:
+
+- While no phase is open, an operator that has lost its endpoint counts as online.
+- A feed's update that is paid for but not mined shows only at the heartbeat.
+- A monitor's alarm that does not clear is not shown between two executions.
 """
 
+from collections import defaultdict
 from dataclasses import replace
 from functools import partial
 from math import inf
@@ -24,19 +30,23 @@ from hourglass.testing.fakes.chain.initiators import MemoryInitiators
 from hourglass.testing.fakes.chain.renewals import MemoryRenewals
 from hourglass.testing.fakes.chain.schedules import MemorySchedules
 from hourglass.testing.fakes.chain.table_facts import read_memory_table
-from life import oracle
+from hourglass.workflow.streams.series import interval_of
+from life import money, oracle
 from life.author import ACCOUNT
 from life.chain import now
 from life.launch import BLOCK_S, DAY, MINUTE, OPERATOR_SET, WEEK
 
-INTERVAL_S = 5 * MINUTE
-AFTERMATH = {Reason.QUORUM_NOT_REACHED, Reason.CONSUMER_FAILED}
+INTERVAL_S = 2 * MINUTE
+GRACE_S = 3 * MINUTE
+"""The time for which the manual lets a tick, a call or a delivery be late."""
+AFTERMATH = {"quorum_not_reached", *oracle.FAILED_CALL_CODES.split()}
 """The reasons that describe the latest outcome, which stays the latest until the service next has work."""
 
 
 class Status:
     def __init__(self, world):
         self.world, self.readings, self._blind_at = world, [], set()
+        self._unreported_at, self._money_faults = set(), defaultdict(list)
         chain = replace(world.chain.connect(), latency_s=0)
         self._schedules = MemorySchedules(chain)
         sources = ServiceSources(
@@ -65,11 +75,18 @@ class Status:
                 f"status: {health.state.value} {' '.join(each.detail for each in health.problems)}"
             )
         self.readings.append((now(), health))
+        self._money_faults[now()] += money.judge_reading(self.world, health)
+        if not any(each.is_online for each in self.world.aggregators):
+            self._unreported_at.add(now())
         if self._seems_online() and not any(
             each.open_phases for each in self.world.chain.state.executions.values()
         ):
             self._blind_at.add(now())
         return health
+
+    def add_fault(self, text):
+        """Add a fault to the latest reading."""
+        self._money_faults[self.readings[-1][0]].append(text)
 
     def _seems_online(self):
         """Return True if only operators' endpoints can be down."""
@@ -111,42 +128,89 @@ class Status:
                 verdict.add_fault("false status", time, f"{world.author.workflow.name} is idle")
 
     def _find_faults(self, time, health):
+        for text in (
+            *self._find_omissions(time, health),
+            *self._find_false_alarms(time, health),
+            *self._judge_last_effect(time, health),
+            *self._money_faults[time],
+        ):
+            yield "false status", text
+
+    def _find_omissions(self, time, health):
         service, periods = self.world.service, self.world.periods
-        if health.state is ServiceState.HEALTHY:
-            for period in periods:
-                is_hidden = period.cause is oracle.NO_QUORUM and time in self._blind_at
-                if (
-                    period.cause.is_obstacle
-                    and period.start + oracle.NOTICE_S < time < period.end
-                    and not is_hidden
-                ):
-                    yield "false status", f"healthy while {period.cause.name}"
-            for work in service.works:
-                is_overdue = (
-                    oracle.deadline_of(work, service.within_s, periods) + oracle.NOTICE_S
-                    < time
-                    < work.done_at
+        codes = {problem.reason.code for problem in health.problems}
+        phase, is_blind = service.first_phase, time in self._blind_at
+        interval_s = interval_of(phase) if phase.is_stream else 0
+        if oracle.NEED_REMAINS in (
+            period.cause for period in periods if period.start < time < period.end
+        ) and (service.forwarder is None and any(abs(time - each) < MINUTE for each in self._effects)):
+            return
+        # Without an aggregator that follows the chain, nothing is known about ticks and their calls.
+        is_unknown = Reason.HEALTH_UNKNOWN.code in codes and time in self._unreported_at
+        for period in (period for period in periods if period.start < time < period.end):
+            cause, age_s = period.cause, time - period.start
+            if cause is oracle.NO_QUORUM:
+                age_s = min(
+                    age_s, time - max((each for each in self._blind_at if each <= time), default=-inf)
                 )
-                if is_overdue and not oracle.has_expired(work, periods):
-                    yield "false status", f"healthy without {work.what}"
-        done_at = max((work.done_at for work in service.works if work.done_at <= time), default=-inf)
-        linger_s = oracle.LINGER_FACTOR * service.within_s + oracle.RESUME_S
-        for problem in health.problems:
-            since = (
-                min(done_at, time - linger_s - DAY * bool(service.project.workflow.awaited))
-                if problem.reason in AFTERMATH
-                else time - linger_s
+            if (cause is oracle.NO_QUORUM and is_blind) or is_unknown:
+                continue
+            if cause.is_obstacle and cause.named_by and age_s > oracle.NOTICE_S and not codes:
+                yield f"healthy while {cause.name}"
+            wait_s = cause.shown_within_s + (interval_s if interval_s > oracle.RESUME_S else 0)
+            is_named = any(
+                problem.reason.code in cause.codes.split()
+                and (problem.state is ServiceState.UNHEALTHY or not cause.is_unhealthy)
+                for problem in health.problems
             )
+            if age_s > wait_s and not is_named:
+                yield f"{health.state.value} for {sorted(codes)} while {cause.name}"
+        if health.state not in (ServiceState.UNHEALTHY, ServiceState.UNKNOWN) and not is_blind:
+            for work in service.works:
+                shown_at = oracle.deadline_of(work, service.within_s, ()) + GRACE_S
+                if work.is_hidden:
+                    shown_at = oracle.deadline_of(work, service.within_s, periods) + oracle.NOTICE_S
+                is_overdue = shown_at < time < work.done_at
+                is_resuming = any(
+                    period.cause.is_obstacle
+                    and period.end <= time <= period.end + oracle.RESUME_S + work.retry_s
+                    for period in periods
+                )
+                is_ineffective = codes & set(oracle.NEED_REMAINS.codes.split()) or any(
+                    time - GRACE_S - service.within_s < each <= time for each in self._effects
+                )
+                if is_overdue and not (is_resuming or is_ineffective or oracle.has_expired(work, periods)):
+                    yield f"{health.state.value} without {work.what}"
+
+    def _find_false_alarms(self, time, health):
+        service = self.world.service
+        done_at = max((each for each in self._effects if each <= time - MINUTE), default=-inf)
+        for problem in health.problems:
+            since = time - service.within_s - oracle.RESUME_S
+            if problem.reason.code in AFTERMATH:
+                since = min(done_at, time - MINUTE - DAY * bool(service.project.workflow.awaited))
             if not any(
-                period.start <= time and since <= period.end and may_explain(period.cause, problem)
-                for period in periods
+                period.start <= time
+                and since <= period.end + period.backoff_s * (period.cause in service.backed_off_by)
+                and may_explain(period.cause, problem)
+                for period in self.world.periods
             ):
-                yield "false status", f"{problem.state.value} without a cause: {problem.reason.code}"
-        if hasattr(service, "consumer") and done_at > health.searched_since - self.world.chain.epoch:
-            shown = health.last_effect and health.last_effect.at - self.world.chain.epoch
-            # A delivery in a block that is about to be orphaned is shown too.
-            if shown is None or not (shown == done_at or shown >= time - BLOCK_S):
-                yield "false status", "the last effect is not the latest delivery"
+                yield f"{problem.state.value} without a cause: {problem.reason.code}"
+
+    @property
+    def _effects(self):
+        service = self.world.service
+        return service.target.called_at if service.target else [work.done_at for work in service.works]
+
+    def _judge_last_effect(self, time, health):
+        world = self.world
+        done_at = max((each for each in self._effects if each <= time), default=-inf)
+        if world.service.target and done_at > health.searched_since - world.chain.epoch:
+            shown = health.last_effect and health.last_effect.at - world.chain.epoch
+            # A delivery in a block that is about to be orphaned is shown too. So is that of an empty result.
+            is_later = shown is not None and (shown >= time - BLOCK_S or world.service.has_empty_results)
+            if shown is None or shown < done_at or (shown > done_at and not is_later):
+                yield "the last effect is not the latest delivery"
 
 
 def codes_of(health):
@@ -154,7 +218,8 @@ def codes_of(health):
 
 
 def may_explain(cause, problem):
-    """An obstacle explains any problem. Other causes explain only a risk."""
-    if problem.reason is Reason.FEE_TOO_LOW:
-        return cause is oracle.GAS_ABOVE_CAP
-    return cause.is_obstacle or (problem.state is ServiceState.AT_RISK and cause in oracle.RISKS)
+    """A cause explains only its own reason codes, and only an obstacle explains more than a risk."""
+    is_grave_enough = (
+        cause.is_obstacle or problem.state is ServiceState.AT_RISK or problem.reason is Reason.FEE_TOO_LOW
+    )
+    return is_grave_enough and problem.reason.code in f"{cause.codes} {cause.side_codes}".split()

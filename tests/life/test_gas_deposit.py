@@ -5,8 +5,9 @@ from dataclasses import replace
 import pytest
 
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
+from life.call_events import change_account
 from life.launch import ETHER, MINUTE
-from life.scenarios import HEALTHY, change_account, demand, is_done, play, stay_awake
+from life.scenarios import HEALTHY, demand, is_done, play, stay_awake
 
 
 def change_deposit(world, **changes):

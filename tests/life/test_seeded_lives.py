@@ -11,7 +11,7 @@ from life.launch import HOUR
     [
         ("fraud-desk", 9, 4),
         ("security-monitor", 1, 5),
-        ("yield", 5, 5),
+        ("yield", 5, 4),
         ("price-oracle", 0.4, 2),  # Its only event is the crash, in which no operator fails.
         ("keeper", 1, 5),
     ],

@@ -6,11 +6,11 @@ from dataclasses import replace
 import pytest
 
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
+from life.call_events import change_account
 from life.chain import now
 from life.launch import HOUR, MINUTE, UNTIL_KEEPER
 from life.scenarios import (
     HEALTHY,
-    change_account,
     codes,
     demand,
     first_start,

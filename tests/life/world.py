@@ -15,9 +15,9 @@ from hourglass.certificate import ecdsa
 from hourglass.testing.fakes.bus import MemoryHub
 from hourglass.testing.memory_settings import operator_table_rows
 from hourglass.testing.virtual_time import run_simulated
-from life import oracle, pay, quiet
+from life import bill, oracle, pay, quiet
 from life.alerts import Alerts
-from life.author import ACCOUNT, Author
+from life.author import ACCOUNT, SPIKE_WEI, Author
 from life.chain import Chain, now
 from life.launch import (
     AGGREGATORS,
@@ -32,6 +32,7 @@ from life.launch import (
     WEEK,
 )
 from life.nodes import AGGREGATOR_ACCOUNTS, OPERATOR_KEYS, Aggregator, Operator
+from life.responders import RESPONDERS
 from life.services import HALT, SERVICES
 from life.status import Status
 
@@ -45,16 +46,22 @@ class World:
     def __init__(self, template, group, table_age_s, trace, operators):
         self._group, self._tasks, self._trace = group, set(), trace
         self.moments, self.periods, self.current, self.crashes = set(), [], {}, []
-        self.changed_at = self.woke_at = self.skipped_s = 0
-        self.latest_value = None
+        self.changed_at = self.woke_at = self.skipped_s = self.awake_until = 0
+        self.latest_value, self.end, self.events, self.wakes = None, inf, [], []
         self.absences = defaultdict(list)
         """For each operator, the times at which it could not take part."""
+        self.absent_periods = defaultdict(list)
+        """The same, as pairs of a start and an end, which include skipped stretches."""
         aggregators = [account.address for account in AGGREGATOR_ACCOUNTS]
         rows = operator_table_rows(OPERATOR_SET, [STAKE] * operators, OPERATOR_KEYS[:operators])
         self.chain, self.hub = Chain(ACCOUNT.address, aggregators, rows, table_age_s), MemoryHub()
         self.alerts = Alerts(self.chain.epoch)
-        self.service = SERVICES[template](self)
-        self.author = Author(self)
+        self.service = (SERVICES | RESPONDERS)[template](self)
+        self.author, self.published, self.neighbour = Author(self, self.service), {}, None
+        self.rotated_at = []
+        """The times at which all aggregators changed their accounts, and so lost their fee records."""
+        self.races = []
+        """The times at which an event has undone a transaction's simulation, so that the transaction may revert."""
         self.operators = [Operator(self, number) for number in range(operators)]
         self.aggregators = [Aggregator(self, number) for number in range(AGGREGATORS)]
         self.machines = [*self.operators, *self.aggregators]
@@ -75,15 +82,32 @@ class World:
         self.moments.add(time)
 
     async def until(self, time):
+        time = max(time, now())
         self.wake_at(time)
         await asyncio.sleep(time - now())
 
     async def sleep(self, seconds):
         await self.until(now() + seconds)
 
+    async def watch(self, seconds):
+        """Let time pass without a skip, and then read the status."""
+        self.awake_until = max(self.awake_until, now() + seconds)
+        await self.sleep(seconds)
+        await self.status.read()
+
     def publish_table(self):
         stakes = [0 if operator.is_retired else STAKE for operator in self.operators]
         self.chain.next_table = operator_table_rows(OPERATOR_SET, stakes, OPERATOR_KEYS[: len(stakes)])
+
+    async def launch_neighbour(self, kind):
+        """Publish a second service from the author's account."""
+        describe, self.neighbour = self.chain.describe_contracts, kind(self)
+        self.chain.describe_contracts = lambda block: describe(block) | self.neighbour.contracts_at(block)
+        await Author(self, self.neighbour).launch()
+
+    @property
+    def services(self):
+        return [self.service, *filter(None, [self.neighbour])]
 
     def log(self, text):
         if self._trace is not None:
@@ -100,9 +124,10 @@ class World:
             machine.start()
         self.spawn(self._launch())
         self.spawn(script(self))
+        self.end = end
         self.wake_at(end)
         try:
-            while now() < end:
+            while now() < self.end:
                 await self._run_slot(self.chain.next_slot)
         finally:
             for task in self._tasks:
@@ -123,8 +148,14 @@ class World:
         self._record_causes()
         if now() >= self.woke_at + quiet.WAKE_S:
             is_last = quiet.skippable_s(self)
-            await self._evaluate_alerts(self.machines if is_last or slot % MINUTE == 0 else self.aggregators)
-            if now() >= LAUNCHED_S and (is_last or self.status.is_due):
+            await self._evaluate_alerts(
+                self.machines
+                if is_last or slot % MINUTE == 0
+                else self.aggregators
+                if slot % MINUTE == 2 * BLOCK_S
+                else ()
+            )
+            if now() >= LAUNCHED_S and (is_last or self.status.is_due) and not quiet.is_catching_up(self):
                 await self.status.read()
             if is_last and (seconds := quiet.skippable_s(self)):
                 self._skip(seconds)
@@ -141,7 +172,8 @@ class World:
             ]
             self.log(f"  block: {', '.join(calls)} → {', '.join(events)}")
         if slot not in self.chain.orphaned_slots:
-            self.service.on_block(block)
+            for service in self.services:
+                service.on_block(block)
 
     def _skip(self, seconds):
         self.log(f"  skip of {seconds} s")
@@ -150,6 +182,7 @@ class World:
         self.service.on_skip(now(), now() + seconds)
         asyncio.get_running_loop().skip(seconds, grace_s=2)
         self.woke_at, self.skipped_s = now() - 3, self.skipped_s + seconds
+        self.wakes.append(now())
 
     async def _evaluate_alerts(self, machines):
         known = len(self.alerts.firings)
@@ -166,9 +199,17 @@ class World:
 
     def _record_causes(self):
         for operator in self.operators:
-            if not (operator.is_online and self.hub.up and operator.address in self.chain.table.members):
+            is_present = operator.is_online and self.hub.up and operator.address in self.chain.table.members
+            periods = self.absent_periods[operator.address]
+            was_absent = bool(periods) and periods[-1][1] == inf
+            if not is_present:
                 self.absences[operator.address].append(now())
-        causes = dict.fromkeys((*self._causes(), *self.service.causes(), *self.author.causes()))
+            if is_present and was_absent:
+                periods[-1] = periods[-1][0], now()
+            elif not (is_present or was_absent):
+                periods.append((now() - BLOCK_S, inf))
+        of_target = () if self.service.target is None else self.service.target.causes()
+        causes = dict.fromkeys((*self._causes(), *self.service.causes(), *self.author.causes(), *of_target))
         for cause in [cause for cause in self.current if cause not in causes]:
             self.current.pop(cause).end = self.changed_at = now()
             self.log(f"over: {cause.name}")
@@ -186,7 +227,10 @@ class World:
         holds = {
             oracle.NODE_DOWN: any(machine.task is None for machine in active),
             oracle.ENDPOINT_DOWN: any(machine.endpoint.is_down for machine in active),
+            oracle.ENDPOINT_LAGS: any(machine.endpoint.lag for machine in active),
+            oracle.GAS_SPIKE: self.chain.ledger.base_fee_wei >= SPIKE_WEI,
             oracle.BUS_DOWN: not self.hub.up,
+            oracle.TRANSACTIONS_LOST: self.chain.is_congested,
             oracle.NO_QUORUM: 3 * online <= 2 * len(table.members) or not has_aggregator,
             oracle.OPERATORS_LEFT: has_shrunk and age_s < 2 * BLOCK_S,
             oracle.OPERATOR_GONE: len(active) < len(self.machines),
@@ -200,11 +244,17 @@ class World:
         verdict = oracle.judge(
             service.works, service.within_s, service.unwanted, self.periods, self.alerts.firings, end
         )
-        pay.judge(self, verdict)
+        for time, what in self.neighbour.unwanted if self.neighbour else ():
+            verdict.add_fault("unwanted", time, what)
+        books = bill.Books(self)
+        books.judge(verdict, end)
+        pay.judge(self, books, verdict)
         self.status.judge(verdict)
         for time, text in self.crashes:
             verdict.add_fault("node errors", time, text)
-        verdict.counts.update({"top-ups": self.author.top_ups, "simulated s": end - self.skipped_s})
+        verdict.counts.update(
+            {"events": len(self.events), "top-ups": self.author.top_ups, "simulated s": end - self.skipped_s}
+        )
         verdict.counts["crashes"] = sum(work.what == HALT for work in service.works)
         return verdict
 
@@ -253,6 +303,6 @@ def run_world(
         ):
             async with group:
                 await world.run(script, seconds)
-        return world.judge(seconds)
+        return world.judge(int(world.end))
 
     return run_simulated(main, seed)

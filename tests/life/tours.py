@@ -1,0 +1,132 @@
+"""Short lives in which each path of a call meets every event that concerns it."""
+
+from random import Random
+from typing import NamedTuple
+
+from life import call_events as calls
+from life import events
+from life.chain import now
+from life.launch import DAY, HOUR, MINUTE
+from life.world import LAUNCHED_S, run_world
+
+MAX_DAYS = 90
+
+
+class Tour(NamedTuple):
+    events: tuple
+    operators: int = 1
+    """Each operator costs CPU time."""
+    shows: tuple = ()
+    """The counts that must not be zero, or the tour would have missed its point."""
+
+
+TOURS = {
+    "keeper": Tour(
+        (
+            calls.week_is_steady,
+            calls.leader_fails_when_work_is_due,
+            calls.needs_come_in_a_burst,
+            calls.target_is_paused_for_minutes,
+            calls.every_call_reverts,
+            calls.rival_is_faster,
+            calls.need_remains,
+            calls.call_is_orphaned,
+            calls.blocks_are_full,
+            calls.author_runs_out_of_money,
+            calls.quorum_is_lost_for_days,
+            calls.stream_runs_out,
+            calls.aggregators_change_accounts,
+            calls.upgrade_is_left_unfinished,
+            events.gas_spikes,
+        ),
+        operators=2,
+        shows=("passed", "held up", "recounts"),
+    ),
+    "payer": Tour(
+        (
+            calls.week_is_steady,
+            calls.needs_come_in_a_flood,
+            calls.leader_fails_when_work_is_due,
+            calls.target_is_paused_for_hours,
+            calls.one_payout_is_stuck,
+            calls.aggregators_restart_while_a_call_waits,
+            calls.call_is_orphaned,
+            calls.author_runs_out_of_money,
+            calls.operator_is_away_for_weeks,
+            events.bus_fails,
+            calls.month_is_idle,
+            calls.aggregators_change_accounts,
+        ),
+        operators=4,
+        shows=("held up", "payouts", "absences"),
+    ),
+    "guard": Tour(
+        (
+            calls.two_events_for_one_need,
+            calls.leader_fails_when_work_is_due,
+            calls.target_is_paused_briefly,
+            calls.target_is_paused_for_minutes,
+            calls.rival_is_faster,
+            calls.outage_when_work_is_due,
+            calls.blocks_are_full,
+            calls.aggregators_restart_while_a_call_waits,
+            calls.neighbour_spends_the_budget,
+            events.block_is_orphaned,
+        ),
+        shows=("passed", "held up"),
+    ),
+    "timer": Tour(
+        (
+            calls.timer_runs_steadily,
+            calls.leader_fails_when_work_is_due,
+            calls.target_is_paused_for_minutes,
+            calls.every_call_reverts,
+            calls.need_passes_during_an_outage,
+            calls.author_runs_out_of_money,
+        ),
+        shows=("passed", "held up"),
+    ),
+    "slow-keeper": Tour(
+        (calls.outage_when_work_is_due, calls.target_is_paused_briefly, calls.leader_fails_when_work_is_due)
+    ),
+    "price-oracle": Tour(
+        (
+            events.price_drifts,
+            calls.leader_fails_when_work_is_due,
+            calls.author_runs_out_of_money,
+            events.heartbeat_is_not_mined,
+            events.market_crashes,
+        ),
+        shows=("crashes",),
+    ),
+    "security-monitor": Tour(
+        (
+            calls.leader_fails_when_work_is_due,
+            calls.target_is_paused_for_minutes,
+            calls.need_remains,
+            calls.neighbour_spends_the_budget,
+        ),
+        shows=("held up",),
+    ),
+}
+
+
+def run_tour(template, seed=0, trace=None, only=None):
+    """Run a tour until its first fault. A seed other than 0 shuffles the events, and `only` replaces them."""
+    kinds, operators, _ = TOURS[template]
+    random = Random(f"{template} {seed}")
+    kinds = only or (random.sample(kinds, len(kinds)) if seed else kinds)
+
+    async def script(world):
+        world.spawn(events.transport_tables(world, random, 2 * HOUR, delays_s=(0,)))
+        await world.until(LAUNCHED_S)
+        for event in kinds:
+            await events.run_event(world, event, random)
+            await world.sleep(random.uniform(40 * MINUTE, 2 * HOUR))
+            if world.judge(int(now())).faults:
+                break
+        else:
+            await world.sleep(3 * HOUR)
+        world.end = now()
+
+    return run_world(template, script, MAX_DAYS * DAY, seed, trace=trace, operators=operators)
