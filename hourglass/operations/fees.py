@@ -92,7 +92,7 @@ async def plan_start_payment(
         ChainError: A request failed, or the pricer rejects the start.
     """
     phases, at_cost = len(workflow.definition.phases), await AtCostVault.at(chain, vault.address)
-    if at_cost is not None and max_fee is None and (await at_cost.account(account)).budget:
+    if at_cost is not None and max_fee is None and await at_cost.budget(account):
         base_fee_wei = (await chain.fees()).base_fee_wei
         try:
             locked = await at_cost.check_start(
@@ -105,10 +105,10 @@ async def plan_start_payment(
         text = f"about {ETHER.format_amount(locked)} of the balance is locked. What is not used returns."
         return StartPayment(Price(None, 0), text)
     price = await vault.quote(workflow.workflow_id, account, payload, phases)
-    terms = None if at_cost is None else await at_cost.terms()
-    deposit_wei, warning = 0 if terms is None else terms.gas_deposit * phases, ""
-    if terms is not None:
-        fees_wei, base_fee_wei = price.amount - deposit_wei, (await chain.fees()).base_fee_wei
+    deposit_wei, warning = 0, ""
+    if at_cost is not None:
+        terms, base_fee_wei = await at_cost.terms(), (await chain.fees()).base_fee_wei
+        fees_wei = price.amount - terms.gas_deposit * phases
         deposit_wei, warning = _size_gas_deposit(terms, phases, fees_wei, base_fee_wei, max_fee)
         price = Price(price.token, fees_wei + deposit_wei)
     deposit = f"{ETHER.format_amount(deposit_wei)} of it is a deposit for gas"

@@ -85,7 +85,7 @@ async def test_services_of_0_7_0_run_through_a_vault_swap_and_every_credit_is_wi
         assert config.key is not None
         author, deliveries = load_account(config.key), Address.parse(str(config.chain.deliveries))
         async with EvmChain.connect(config.chain) as chain:
-            earlier = EarlierVault.of(await FeeVault.find_or_raise(chain))
+            earlier = EarlierVault(chain, (await FeeVault.find_or_raise(chain)).address)
             await old("workflow", "register", SPEC)
             workflow: Any = await chain.latest_workflow(author.address, "keeper")
             consumer = await create(chain, author, NO_OP_CONSUMER_BYTECODE)

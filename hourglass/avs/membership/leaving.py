@@ -16,7 +16,6 @@ from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.operator_keys import OperatorKeys
 from hourglass.chain.encoding.codec import SELECTOR_BYTES, declare_functions, load_contract
-from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.tables.operator_sets import operator_set_state, require_table
 from hourglass.common.timestamps import format_timestamp
@@ -216,8 +215,8 @@ class Leaving:
         with self.progress.step("Finding the shares"):
             for vault in (vaults := await find_vaults(chain)):
                 first = await chain.start_block()
-                if not isinstance(vault, AtCostVault):
-                    claims += await find_unclaimed(EarlierVault.of(vault), operator, first)
+                if isinstance(vault, EarlierVault):
+                    claims += await find_unclaimed(vault, operator, first)
                 elif pending := sum(
                     share.wei or 0 for share in await find_pending_shares(vault, operator, first)
                 ):

@@ -1,8 +1,9 @@
 """Client for what an `AtCostVault` adds for payers: its terms, and their balances, budgets and sponsorships."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
+from typing import ClassVar
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
@@ -57,6 +58,7 @@ class AtCostVault(FeeVault):
     contract: Contract = field(default_factory=partial(load_contract, CONTRACT), init=False)
     has_overdraft: bool = field(default=True, kw_only=True)
     """False for the build of release 0.8.0, which also records no projects' parts."""
+    SPENDER_EVENTS: ClassVar = "SpenderAllowed", "Sponsored"
 
     @classmethod
     async def at(cls, chain: EvmChain, address: Address) -> "AtCostVault | None":
@@ -102,6 +104,10 @@ class AtCostVault(FeeVault):
         balance, budget, spent, running = await self.read("accountOf", account)
         return PayerAccount(balance, budget, spent, running, self.has_overdraft)
 
+    async def budget(self, account: Address) -> int:
+        """Return an account's daily budget, or 0 if it has none."""
+        return (await self.account(account)).budget
+
     async def part_of(self, account: Address, keys: Sequence[bytes]) -> tuple[int, int]:
         """Return the daily budget that is recorded for one project, and for all of the account's projects."""
         own, total = await self.read("partOf", account, list(keys)) if self.has_overdraft else (0, 0)
@@ -130,6 +136,10 @@ class AtCostVault(FeeVault):
     def build_set_terms_call(self, terms: Terms) -> CallContract:
         """Build a call that sets the terms for new executions. Requires the fee manager role."""
         return self.build_call("setTerms", terms.as_struct())
+
+    async def build_set_pricer_call(self, pricer: Address) -> CallContract:
+        """Build a call that changes only the pricer."""
+        return self.build_set_terms_call(replace(await self.terms(), pricer=pricer))
 
     def build_set_budget_call(self, wei_per_day: int, deposit_wei: int = 0) -> CallContract:
         """Build a call that sets the sender's daily budget, and adds to its balance."""

@@ -10,6 +10,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.deployed_contract import DeployedContract
 from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.endpoints.block_ranges import FIRST_RANGE, WIDEST_RANGE, RangeSize, read_in_ranges
+from hourglass.chain.fees.vault_reader import find_installed_vaults
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import (
@@ -100,13 +101,7 @@ class FeeVault(DeployedContract):
     @classmethod
     async def find_installed(cls, chain: EvmChain, first: BlockNumber, last: BlockNumber) -> "list[FeeVault]":
         """Return the vaults that the state machine switched to in these blocks. An execution keeps its vault."""
-        addresses: dict[Address, None] = {}
-        read = partial(chain.logs_matching, chain.state_machine, (chain.machine.event_topic("FeeVaultSet"),))
-        async for _, logs in read_in_ranges(read, first, last, size=RangeSize(FIRST_RANGE, WIDEST_RANGE)):
-            for log in logs:
-                if known := chain.machine.event(list(log.topics), log.data):
-                    addresses[known[1]["feeVault"]] = None
-        return [cls(chain, address) for address in addresses if address != ZERO_ADDRESS]
+        return [cls(chain, address) for address in await find_installed_vaults(chain, first, last)]
 
     @classmethod
     async def find_or_raise(cls, chain: EvmChain) -> "FeeVault":

@@ -60,11 +60,8 @@ async def bill(
     """
     execution_id = parse_execution_id(execution)
     with show_progress("Querying the fee vault"):
-        found = await _find_bill(await context.chain(), vault, execution_id)
-        if isinstance(found, StreamBill):
-            fields = await found.summary()
-        else:
-            fields = await found.summary(with_earlier_fields=output is Format.json)
+        found = await _find_bill(await context.chain(), vault, execution_id, output)
+        fields = await found.summary()
     show_record(output, fields)
 
 
@@ -79,11 +76,8 @@ async def ticks(
     """
     execution_id = parse_execution_id(execution)
     with show_progress("Querying the fee vault"):
-        found = await _find_bill(await context.chain(), vault, execution_id)
-        if isinstance(found, StreamBill):
-            rows = await found.operator_rows()
-        else:
-            rows = await found.operator_rows(with_earlier_fields=output is Format.json)
+        found = await _find_bill(await context.chain(), vault, execution_id, output)
+        rows = await found.operator_rows()
     if rows and output is Format.json and not isinstance(found, StreamBill):
         print_note(
             "! This vault records no attendance for a stream, so `missed` is 0 even for an absent operator. To see "
@@ -110,7 +104,7 @@ async def refund(
     """
     execution_id, payer = parse_execution_id(execution), await context.payer()
     with show_progress("Querying the fee vault"):
-        found = await _find_bill(payer.chain, vault, execution_id)
+        found = await _find_bill(payer.chain, vault, execution_id, output)
     rows = await refund_stream(payer, found) if isinstance(found, StreamBill) else await found.refund(payer)
     if not rows:
         print_note(
@@ -169,8 +163,7 @@ async def withdraw(
     for found in vaults:
         amounts = await withdraw_credit(payer, found, selected_tokens or await found.tokens(), receiver)
         rows += [{"withdrawn": amount, "to": str(receiver or payer.address)} for amount in amounts]
-        is_paying = amounts and found not in replaced
-        if is_paying and isinstance(found, AtCostVault) and (await found.account(payer.address)).budget:
+        if amounts and found not in replaced and await found.budget(payer.address):
             print_note(
                 "! The schedules and deliveries that the balance pays for stop until the next `fees deposit`."
             )
@@ -230,9 +223,9 @@ async def allow(
 
 
 async def _find_bill(
-    chain: EvmChain, address: str | None, execution: ExecutionId
+    chain: EvmChain, address: str | None, execution: ExecutionId, output: Format
 ) -> ExecutionBill | StreamBill:
     vault = await find_paid_vault(chain, address, execution)
     if isinstance(vault, AtCostVault):
-        return await ExecutionBill.read(vault, execution)
+        return await ExecutionBill.read(vault, execution, with_earlier_fields=output is Format.json)
     return await StreamBill.find_or_raise(vault, execution)

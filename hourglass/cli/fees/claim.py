@@ -19,7 +19,6 @@ from hourglass.common.timestamps import format_timestamp
 from hourglass.extensions.fees.earlier.claims import Claim, decline_unprofitable, find_unclaimed, read_claims
 from hourglass.extensions.fees.earlier.shares import PhaseShares
 from hourglass.extensions.fees.earlier.stream_bills import StreamBill
-from hourglass.extensions.fees.earlier.vault import EarlierVault
 from hourglass.operations.arguments import resolve_phase
 from hourglass.operations.pay.claims import collect, read_gas_price_wei
 from hourglass.operations.pay.earnings import (
@@ -86,12 +85,10 @@ async def claim(
                     (found, share) for share in await find_pending_shares(found, operator_address, first)
                 ]
             elif execution_id is None:
-                unclaimed = await find_unclaimed(EarlierVault.of(found), operator_address, first)
+                unclaimed = await find_unclaimed(found, operator_address, first)
                 claims += decline_unprofitable(unclaimed, gas_price_wei)
             else:
-                claims += await _find_claims(
-                    PhaseShares(EarlierVault.of(found), execution_id, operator_address), phase
-                )
+                claims += await _find_claims(PhaseShares(found, execution_id, operator_address), phase)
     rows = [
         claim.as_row() if execution else {"execution": f"0x{claim.execution.hex()}"} | claim.as_row()
         for claim in await collect(payer, claims, gas_price_wei)

@@ -81,7 +81,7 @@ async def deposit(
         "credit in ether": ETHER.format_amount(await fee_vault.credit(None, account)),
     }
     if isinstance(fee_vault, AtCostVault):
-        budget = (await fee_vault.account(account)).budget
+        budget = await fee_vault.budget(account)
         fields["daily budget"] = ETHER.format_amount(budget)
         if not budget and budget_wei is None:
             print_note(

@@ -33,7 +33,7 @@ async def fund_workflow(
     funding, definitions = project.funding, [with_feeds(workflow.compile(), feeds)]
     needs = find_needs(definitions, payer.chain.chain_id, bool(project.feeds))
     split = split_funding(funding, needs, payer.chain.chain_id)
-    budget = (await vault.account(payer.address)).budget
+    budget = await vault.budget(payer.address)
     found = await forecast_on_network(vault, [Service.of(workflow)])
     deposit_wei, per_day = default_wei, budget + found.advised_budget
     if split.balance is not None:

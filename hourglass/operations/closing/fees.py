@@ -16,6 +16,7 @@ from hourglass.operations.closing.stopping import close_account
 from hourglass.operations.declared.parts import Part, part_keys
 from hourglass.operations.declared.plan import Step
 from hourglass.operations.pay.contract_events import search_events
+from hourglass.operations.pay.credit import AnyVault
 from hourglass.operations.pay.locks import Lock, send_refund
 from hourglass.operations.safe_mode import add_caveat, start_later_part
 from hourglass.operations.schedules.account import read_funds, return_deposit
@@ -211,12 +212,12 @@ class FeePlanner:
         if expected := await self._price(address, what, funds):
             self._add(f"Withdraw {what}: {format_total(expected)}.", withdraw)
 
-    async def _plan_balance(self, vault: FeeVault, closed: Sequence[OwnedAccount], is_current: bool) -> None:
+    async def _plan_balance(self, vault: AnyVault, closed: Sequence[OwnedAccount], is_current: bool) -> None:
         """Revoke what may spend the owner's balance and withdraw it, unless another service needs it."""
         scope, payer = self.scope, self.scope.payer
         deliveries = payer.network.chain.deliveries and Address.parse(payer.network.chain.deliveries)
         spenders = await _find_spenders(vault, payer.address) if is_current else {}
-        budget = (await vault.account(payer.address)).budget if isinstance(vault, AtCostVault) else 0
+        budget = await vault.budget(payer.address)
         revoked = [account.address for account in closed if account.address in spenders]
         users: list[WorkflowKey] = []
         if is_current and (budget or deliveries in spenders):
@@ -242,17 +243,18 @@ class FeePlanner:
             text = f"Stop {spender} from spending the balance in the fee vault {vault.address}."
             self._add(text, partial(payer.send, vault.build_allow_call(spender, 0)))
         what = "the balance in the fee vault" if is_current else "the credit in a replaced fee vault"
-        # The last service also clears the parts of projects that were stopped in another way.
-        keys = part_keys(payer.chain, scope.closed_projects if reason else scope.registered)
-        part = Part(*await vault.part_of(payer.address, keys)) if isinstance(vault, AtCostVault) else Part()
-        if isinstance(vault, AtCostVault) and is_current and (part.own or (budget and not reason)):
-            left = part.limit_without(budget) if reason else 0
-            text = f"Set the daily budget in the fee vault {vault.address} to " + (
-                f"{ETHER.format_amount(left)}, without this project's part."
-                if left
-                else "0, so that the balance pays for nothing."
-            )
-            self._add(text, partial(payer.send, vault.build_set_part_call(keys, 0, left)))
+        if is_current and isinstance(vault, AtCostVault):
+            # The last service also clears the parts of projects that were stopped in another way.
+            keys = part_keys(payer.chain, scope.closed_projects if reason else scope.registered)
+            part = Part(*await vault.part_of(payer.address, keys))
+            if part.own or (budget and not reason):
+                left = part.limit_without(budget) if reason else 0
+                text = f"Set the daily budget in the fee vault {vault.address} to " + (
+                    f"{ETHER.format_amount(left)}, without this project's part."
+                    if left
+                    else "0, so that the balance pays for nothing."
+                )
+                self._add(text, partial(payer.send, vault.build_set_part_call(keys, 0, left)))
         if reason:
             kept = await self._price(vault.address, what, await _read_credit(vault, payer.address))
             self.plan.kept += [replace(money, reason=reason) for money in kept]
@@ -284,14 +286,12 @@ async def _read_credit(vault: FeeVault, account: Address) -> dict[Address | None
     return {token: await vault.credit(token, account) for token in await vault.tokens()}
 
 
-async def _find_spenders(vault: FeeVault, owner: Address) -> dict[Address, bool]:
+async def _find_spenders(vault: AnyVault, owner: Address) -> dict[Address, bool]:
     """Return the contracts that may spend the owner's balance: True if sponsored, False if it has its own limit."""
-    events = await search_events(vault, "SpenderAllowed", [owner])
-    if isinstance(vault, AtCostVault):
-        events += await search_events(vault, "Sponsored", [owner])
+    events = [event for name in vault.SPENDER_EVENTS for event in await search_events(vault, name, [owner])]
     spenders = {}
     for spender in dict.fromkeys(event["spender"] for event in events):
-        if isinstance(vault, AtCostVault) and await vault.sponsors(owner, spender):
+        if await vault.sponsors(owner, spender):
             spenders[spender] = True
         elif (allowance := await vault.allowance(owner, spender)) is not None and allowance.per_day:
             spenders[spender] = False

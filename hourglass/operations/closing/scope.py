@@ -4,12 +4,11 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
 from hourglass.chain.events.execution_events import find_block_at_time
-from hourglass.chain.fees.vault import FeeVault
 from hourglass.common.terminal_text import sanitize_for_terminal
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.operations.cancelling import find_running
 from hourglass.operations.closing.insurance import find_buyer_accounts
-from hourglass.operations.pay.credit import find_vaults
+from hourglass.operations.pay.credit import AnyVault, find_vaults
 from hourglass.operations.pay.locks import Lock, find_locks
 from hourglass.operations.payer import Payer
 from hourglass.operations.releases.history import events_from_block, events_since
@@ -41,7 +40,7 @@ class Scope:
     accounts: Sequence[OwnedAccount]
     buyer_accounts: Sequence[Address]
     """The contracts that start the account's insured executions."""
-    vaults: Sequence[FeeVault]
+    vaults: Sequence[AnyVault]
     locks: Sequence[Lock]
     others: Mapping[WorkflowKey, str]
     """The services that continue, each with the evidence that it is in use."""

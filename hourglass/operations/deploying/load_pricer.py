@@ -1,12 +1,12 @@
 """Deploys the contract that raises prices while operators are busy."""
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.at_cost import MAX_PHASE_FEE_WEI, AtCostVault
 from hourglass.chain.fees.tokens import read_currency
 from hourglass.chain.fees.vault import FeeVault
-from hourglass.extensions.fees.earlier.vault import EarlierVault
+from hourglass.operations.pay.credit import resolve_vault
 from hourglass.operations.payer import Payer
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
@@ -31,27 +31,22 @@ async def deploy_load_pricer(
     The amounts are in the vault's currency. With an earlier vault, the price also covers `gas` per result. With
     `charges`, the payer makes the vault use the pricer, as its fee manager. Raises ConfigError or ChainError.
     """
-    vault = await FeeVault.find_or_raise(payer.chain)
+    vault = await resolve_vault(await FeeVault.find_or_raise(payer.chain))
     schedule, contract = await vault.fee_schedule(), load_contract("LoadPricer")
     currency = await read_currency(payer.chain, schedule.token)
     lowest, highest = currency.parse_amount(floor, "--floor"), currency.parse_amount(ceiling, "--ceiling")
     if highest < lowest or highest == 0:
         raise invalid_config_error("--ceiling must be above 0 and at least --floor.")
-    at_cost = await AtCostVault.at(payer.chain, vault.address)
-    if at_cost is not None and highest > MAX_PHASE_FEE_WEI:
-        raise invalid_config_error(
-            f"--ceiling is {ceiling}, but a phase costs at most {MAX_PHASE_FEE_WEI // 10**18} ETH in this vault."
-        )
-    # With gas in the price, the payer would pay for it twice, and a quote would change with the base fee.
-    priced_gas = gas if at_cost is None else 0
-    code = contract.encode_creation_code(str(vault.address), lowest, highest, busy * highest, priced_gas)
+    if isinstance(vault, AtCostVault):
+        if highest > MAX_PHASE_FEE_WEI:
+            raise invalid_config_error(
+                f"--ceiling is {ceiling}, but a phase costs at most {MAX_PHASE_FEE_WEI // 10**18} ETH in this vault."
+            )
+        # With gas in the price, the payer would pay for it twice, and a quote would change with the base fee.
+        gas = 0
+    code = contract.encode_creation_code(str(vault.address), lowest, highest, busy * highest, gas)
     address, gas_used = await payer.deploy("LoadPricer", code)
     if charges and schedule.pricer != address:
-        # Keep the rest of the fee schedule unchanged.
-        if at_cost is None:
-            call = EarlierVault.of(vault).build_set_schedule_call(replace(schedule, pricer=address))
-        else:
-            call = at_cost.build_set_terms_call(replace(await at_cost.terms(), pricer=address))
-        await payer.send(call, "Changing the price")
+        await payer.send(await vault.build_set_pricer_call(address), "Changing the price")
     (phase_price,) = await payer.chain.view(contract, address, "perPhase")
     return DeployedPricer(address, vault.address, currency.format_amount(phase_price), gas_used)

@@ -51,9 +51,13 @@ class ExecutionBill:
     definition: WorkflowDefinition
     streams: tuple[StreamCharge, ...]
     """The attempts that have started."""
+    with_earlier_fields: bool
+    """True if the totals and the rows include the fields that scripts know from an earlier vault."""
 
     @classmethod
-    async def read(cls, vault: AtCostVault, execution: ExecutionId) -> "ExecutionBill":
+    async def read(
+        cls, vault: AtCostVault, execution: ExecutionId, with_earlier_fields: bool
+    ) -> "ExecutionBill":
         """Read an execution's bill. Raises ConfigError if the execution paid nothing to this vault."""
         escrow, view = await vault.escrow(execution), await vault.chain.execution(execution)
         if escrow is None or view is None:
@@ -70,13 +74,11 @@ class ExecutionBill:
             await Recounts(vault).refund_due_at(execution),
             definition,
             tuple(await _read_streams(vault, execution, definition)),
+            with_earlier_fields,
         )
 
-    async def summary(self, *, with_earlier_fields: bool = False) -> dict[str, object]:
-        """Return the bill's totals, as display fields.
-
-        `with_earlier_fields` adds the fields that scripts know from a stream's bill in an earlier vault.
-        """
+    async def summary(self) -> dict[str, object]:
+        """Return the bill's totals, as display fields."""
         amount, events = ETHER.format_amount, await self._read_events()
 
         def total(event: str, field: str) -> int:
@@ -102,7 +104,7 @@ class ExecutionBill:
         if not any(phase.is_stream for phase in self.definition.phases):
             return fields
         fields |= self._stream_fields()
-        if with_earlier_fields:
+        if self.with_earlier_fields:
             fields |= await self._earlier_fields(fees, events["RefundPending"])
         return fields
 
@@ -159,11 +161,11 @@ class ExecutionBill:
             for name in (*names, "RebateReturned")
         }
 
-    async def operator_rows(self, *, with_earlier_fields: bool = False) -> list[dict[str, object]]:
+    async def operator_rows(self) -> list[dict[str, object]]:
         """Return each stream's ticks, and each operator's pay for them if it missed none, as display rows.
 
-        `with_earlier_fields` adds the fields that scripts know from an earlier vault. This vault credits every charged
-        tick to each operator, and deducts absences only from a table's payout, which needs no claim.
+        This vault credits every charged tick to each operator, and deducts absences only from a table's payout, which
+        needs no claim.
         """
         rows: list[dict[str, object]] = []
         operators_bps = BPS - AGGREGATORS_BPS - self.terms.protocol_bps
@@ -174,7 +176,7 @@ class ExecutionBill:
             ticks = stream.due_ticks if stream.charged_ticks is None else stream.charged_ticks
             pay = ticks * self.terms.tick_price(stream.interval_s) * operators_bps // BPS
             earlier: dict[str, object] = {}
-            if with_earlier_fields:
+            if self.with_earlier_fields:
                 earlier = {
                     "signed": stream.charged_ticks or 0,
                     "missed": 0,

@@ -8,9 +8,12 @@ from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.tokens import read_currency
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.errors import ChainError
+from hourglass.extensions.fees.earlier.vault import EarlierVault
 from hourglass.extensions.schedules.contracts.client import open_schedules
 from hourglass.operations.payer import Payer
 from hourglass.workflow.identifiers import Address
+
+AnyVault = AtCostVault | EarlierVault
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,16 +27,21 @@ class Credit:
     """The amount with its currency."""
 
 
-async def find_vaults(chain: EvmChain) -> list[FeeVault]:
-    """Return every fee vault that the state machine has used, each as the client of its kind. Raises ChainError."""
+async def resolve_vault(vault: FeeVault) -> AnyVault:
+    """Return the client of a vault's kind. Raises ChainError."""
+    return await AtCostVault.at(vault.chain, vault.address) or EarlierVault(vault.chain, vault.address)
+
+
+async def find_vaults(chain: EvmChain) -> list[AnyVault]:
+    """Return every fee vault that the state machine has used. Raises ChainError."""
     vaults = await FeeVault.find_installed(chain, await chain.start_block(), (await chain.head()).number)
     current = await FeeVault.find(chain)
     if current is not None and current not in vaults:
         vaults.append(current)
-    return [await AtCostVault.at(chain, vault.address) or vault for vault in vaults]
+    return [await resolve_vault(vault) for vault in vaults]
 
 
-async def find_reachable_vaults(payer: Payer) -> list[FeeVault]:
+async def find_reachable_vaults(payer: Payer) -> list[AnyVault]:
     """Return `find_vaults`, or at most the current vault if the search fails, so that it never blocks a withdrawal."""
     try:
         return await find_vaults(payer.chain)
@@ -42,7 +50,7 @@ async def find_reachable_vaults(payer: Payer) -> list[FeeVault]:
         payer.progress.note(
             f"! Replaced vaults may hold more credit, but the search for them failed. {error}"
         )
-        return [] if current is None else [await AtCostVault.at(payer.chain, current.address) or current]
+        return [] if current is None else [await resolve_vault(current)]
 
 
 async def find_balance_in_use(payer: Payer) -> AtCostVault | None:

@@ -14,6 +14,7 @@ from hourglass.chain.fees.vault import Escrow, FeeVault, Price
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.fees.earlier.vault import EarlierVault
+from hourglass.operations.pay.credit import resolve_vault
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (
     FIRST,
@@ -67,7 +68,7 @@ async def test_missing_vault_is_none_and_an_error_where_required(world: ChainUnd
 
 
 async def test_prices_are_read_as_they_were_set(world: ChainUnderTest, vault: EarlierVault) -> None:
-    assert EarlierVault.of(await FeeVault.find_or_raise(evm(world))) == vault
+    assert await resolve_vault(await FeeVault.find_or_raise(evm(world))) == vault
     assert await vault.fee_schedule() == PRICES
     quoted = await vault.quote(await registered(world), world.admin.address, b"payload", 2)
     assert quoted == Price(None, FEE)

@@ -95,4 +95,6 @@ async def create(chain: EvmChain, admin: SigningAccount, code: bytes) -> Address
 
 async def set_schedule(vault: FeeVault, admin: SigningAccount, schedule: FeeSchedule) -> None:
     """Set the vault's fee schedule."""
-    await TransactionSender(vault.chain, admin).send(EarlierVault.of(vault).build_set_schedule_call(schedule))
+    await TransactionSender(vault.chain, admin).send(
+        EarlierVault(vault.chain, vault.address).build_set_schedule_call(schedule)
+    )

@@ -62,13 +62,14 @@ class DeliveryPayments:
             return call
         if vault is None or (workflow := await self._find_workflow(arguments)) is None:
             raise ChainError(Reason.DELIVERY_UNPAID, "The state machine has no fee vault.")
-        allowance, quote, cap_wei, gas = await asyncio.gather(
+        allowance, quote, schedule, gas = await asyncio.gather(
             vault.allowance(workflow.creator, call.to),
             self.chain.fees(),
-            _read_gas_cap_wei(vault, at_cost),
+            vault.fee_schedule(),
             self.chain.estimate_gas(call, sender, after_pool),
         )
         price, available = reimbursable_price(quote), 0 if allowance is None else allowance.available
+        cap_wei = schedule.max_gas_price_wei
         if at_cost is not None and price * gas > available:
             available = max(available, await self._read_overdraft(at_cost, workflow, call, arguments, sender))
         if price <= cap_wei and price * gas <= available:
@@ -160,9 +161,3 @@ async def _margin_covers(
         return False
     escrow = await vault.escrow(arguments.execution_id)
     return escrow is not None and escrow.payer != workflow.creator
-
-
-async def _read_gas_cap_wei(vault: FeeVault, at_cost: AtCostVault | None) -> int:
-    if at_cost is None:
-        return (await vault.fee_schedule()).max_gas_price_wei
-    return (await at_cost.terms()).max_gas_price_wei

@@ -1,7 +1,8 @@
 """Client for what only earlier vaults have: a settable fee schedule, and a pool per phase that operators claim."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
+from typing import ClassVar
 
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.chain.calls import CallContract
@@ -43,10 +44,15 @@ class RewardPool:
 class EarlierVault(FeeVault):
     """A client for one deployed `FeeVault` or `StreamFeeVault`."""
 
-    @classmethod
-    def of(cls, vault: FeeVault) -> "EarlierVault":
-        """Return this client for a vault that is known not to be an `AtCostVault`."""
-        return cls(vault.chain, vault.address)
+    SPENDER_EVENTS: ClassVar = ("SpenderAllowed",)
+
+    async def budget(self, account: Address) -> int:
+        """Return 0, because this kind has no daily budgets."""
+        return 0
+
+    async def sponsors(self, account: Address, spender: Address) -> bool:
+        """Return False, because this kind has no sponsorships."""
+        return False
 
     async def reward_pool(self, execution: ExecutionId, phase: PhaseIndex) -> RewardPool | None:
         """Return a phase's reward pool, or None if the phase is not settled."""
@@ -103,6 +109,10 @@ class EarlierVault(FeeVault):
     def build_set_schedule_call(self, schedule: FeeSchedule) -> CallContract:
         """Build a call that sets the fee schedule for new executions. Requires the fee manager role."""
         return self.build_call("setSchedule", schedule.as_struct())
+
+    async def build_set_pricer_call(self, pricer: Address) -> CallContract:
+        """Build a call that changes only the pricer."""
+        return self.build_set_schedule_call(replace(await self.fee_schedule(), pricer=pricer))
 
     def build_claim_call(
         self, execution: ExecutionId, phase: PhaseIndex, table: OperatorTable, operator_index: int
