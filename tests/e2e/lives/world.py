@@ -37,6 +37,8 @@ from messages.wire import decode
 TARGETS = Path(__file__).parent.parent / "contracts" / "Targets.sol"
 BLOCK_S, MINUTE, HOUR, DAY = 12, 60, 3_600, 86_400
 BASE_FEE_WEI = 10**9 // 4
+USER_FEES = {"maxFeePerGas": hex(10**12), "maxPriorityFeePerGas": "0x1"}
+"""anvil's default would follow the latest block, and so be too low at the start of a spike."""
 TIMING = {"redeliver_s": 0.25, "resubmit_s": 0.5}
 """Nodes time their retries with the real clock, which the chain's jumps do not move."""
 
@@ -234,13 +236,13 @@ class Target:
     address: str
 
     async def send(self, function: str, *arguments: object) -> None:
-        await transact(self.world.chain.rpc, self._call(function, arguments))
+        await transact(self.world.chain.rpc, self._call(function, arguments) | USER_FEES)
 
     async def send_at(self, timestamp: int, function: str) -> None:
         """Send a transaction in the next block, which gets this timestamp."""
         chain = self.world.chain
         await chain.set_automine(False)
-        await enqueue(chain.rpc, self._call(function, ()))
+        await enqueue(chain.rpc, self._call(function, ()) | USER_FEES)
         await chain.mine_at(timestamp)
         await chain.set_automine(True)
 
