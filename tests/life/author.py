@@ -113,6 +113,9 @@ class Author:
         self._has_withdrawn = True
         self._call("AtCostVault", AT_COST_VAULT, "withdraw", ZERO_ADDRESS)
 
+    def set_paused(self, is_paused):
+        self._call("TimedSchedule", self.schedule, "setPaused", is_paused)
+
     def set_gas_deposit(self, wei):
         self._has_withdrawn = True
         self.chain.set_models({GAS_DEPOSITS: replace(self.chain.state.models[GAS_DEPOSITS], balance=wei)})

@@ -10,11 +10,11 @@ from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
 from hourglass.devtools.simulator.network import derive_account
 from hourglass.testing.fakes.chain.at_cost.state import DELIVERY_GAS
 from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
-from life import money
+from life import money, oracle
 from life.chain import now
-from life.launch import BLOCK_S, DAY, GWEI, HOUR, MINUTE
+from life.launch import BLOCK_S, DAY, ETHER, GWEI, HOUR, MINUTE
 from life.neighbour import Neighbour
-from life.oracle import TARGET_REVERTS, deadline_of
+from life.oracle import deadline_of
 from life.policy import DELAY_S, POLICY, SUCCESSOR, Policy
 from life.responders import TIMER_S
 
@@ -130,7 +130,7 @@ async def one_payout_is_stuck(world, random):
             await world.watch(BLOCK_S)
             await world.sleep(wait_s)
             service.demand(random)
-            service.works[-1].despite = (TARGET_REVERTS,)
+            service.works[-1].despite = (oracle.TARGET_REVERTS,)
         await world.watch(service.within_s + BLOCK_S)
     await settle(world)
 
@@ -213,6 +213,23 @@ async def aggregators_restart_while_a_call_waits(world, random):
     await settle(world)
 
 
+async def aggregators_are_down_when_work_is_due(world, random):
+    for aggregator in world.aggregators:
+        await aggregator.stop()
+    await need(world, random)
+    await world.sleep(40 * MINUTE)
+    for aggregator in world.aggregators:
+        aggregator.start()
+    await settle(world)
+
+
+async def aggregators_run_out_of_ether(world, random):
+    with world.having(oracle.AGGREGATORS_BROKE), changed(world.chain.ledger, balance_wei=0):
+        await world.watch(7 * MINUTE)
+    await world.watch(MINUTE)
+    await serve(world, random)
+
+
 async def call_is_orphaned(world, random):
     """The block with the call is replaced by one without it."""
     await need(world, random)
@@ -283,6 +300,15 @@ async def operator_is_away_for_weeks(world, random):
 # ── The author ──
 
 
+async def schedule_is_paused(world, random):
+    world.author.set_paused(True)
+    with world.having(oracle.SCHEDULE_PAUSED):
+        await world.watch(2 * MINUTE)
+        await need(world, random)
+        world.author.set_paused(False)
+    await settle(world)
+
+
 async def upgrade_is_left_unfinished(world, random):
     """The author proposes a release, and returns only after `status` has warned for a day."""
     chain, forwarder = world.chain, world.service.forwarder
@@ -336,6 +362,31 @@ async def timer_runs_steadily(world, random):
     await world.watch(seconds)
     for text in money.judge_forecast(world, world.status.readings[-1][1], before, seconds / DAY):
         world.status.add_fault(text)
+
+
+async def money_runs_low(world, random):
+    """What is left pays for a day and a half of a timer, or for no further execution of a stream."""
+    author, wei = world.author, world.author.account.balance
+    author.withdraw()
+    author.top_up(2 * ETHER if world.service.is_thinned else ETHER // 1_000)
+    with world.having(oracle.RUNS_DRY):
+        await world.watch(7 * MINUTE)
+        await world.sleep(9 * MINUTE)
+    author.top_up(wei)
+
+
+async def money_ends_before_the_delivery(world, random):
+    """No aggregator works for free, and the call follows the top-up."""
+    author, target = world.author, world.service.target
+    with changed(target, is_paused=True):
+        await need(world, random)
+        await world.watch(90)
+        wei = author.account.balance
+        author.withdraw()
+        await world.watch(2 * BLOCK_S)
+    await world.watch(5 * MINUTE)
+    author.top_up(wei)
+    await settle(world)
 
 
 async def author_runs_out_of_money(world, random):

@@ -164,8 +164,23 @@ async def heartbeat_is_not_mined(world, random):
     await calls.settle(world)
 
 
-async def operators_leave(world, random):
-    leaving = random.sample(world.operators, random.choice((1, 2, 2)))
+async def two_operators_leave(world, random):
+    await operators_leave(world, random, counts=(2,))
+
+
+async def table_is_missed(world, random):
+    """The table comes an hour after it has become too old for a start."""
+    with calls.changed(world, is_table_withheld=True):
+        await world.until(
+            world.chain.table.reference_timestamp - world.chain.epoch + world.usable_table_age_s + HOUR
+        )
+    world.publish_table()
+    await world.sleep(MINUTE)
+    await calls.serve(world, random)
+
+
+async def operators_leave(world, random, counts=(1, 2, 2)):
+    leaving = random.sample(world.operators, random.choice(counts))
     for operator in leaving:
         operator.is_retired = True
     world.publish_table()
@@ -228,6 +243,7 @@ FURTHER_EVENTS = {
         calls.leader_fails_when_work_is_due,
         calls.outage_when_work_is_due,
         calls.blocks_are_full,
+        calls.aggregators_are_down_when_work_is_due,
         calls.call_is_orphaned,
         calls.aggregators_change_accounts,
         calls.author_runs_out_of_money,
@@ -248,7 +264,8 @@ FURTHER_EVENTS = {
     (Keeper, Payer): (calls.needs_come_in_a_burst,),
     Keeper: (calls.upgrade_is_left_unfinished,),
     Guard: (calls.two_events_for_one_need,),
-    Payer: (calls.one_payout_is_stuck,),
+    Payer: (calls.one_payout_is_stuck, calls.money_ends_before_the_delivery),
+    Timer: (calls.schedule_is_paused, calls.money_runs_low),
 }
 """The events that concern only some services."""
 
@@ -260,7 +277,8 @@ async def transport_tables(world, random, table_age_s, delays_s=TABLE_DELAYS_S):
         delay_s = random.choice(delays_s)
         await world.until(due + delay_s)
         world.log(f"event: a weekly table, {delay_s / HOUR:.1f} h late")
-        world.publish_table()
+        if not world.is_table_withheld:
+            world.publish_table()
         due += delay_s // WEEK * WEEK
 
 

@@ -48,8 +48,12 @@ def judge_reading(world, health):
         ticks_wei = DAY / interval_of(phase) * TERMS.tick_price(interval_of(phase))
         most_days = LATEST * (true["balance"] + true["locked"]) / ticks_wei
         days, works = days_left(health, "balance"), world.service.works
+        busy_at = [
+            *(work.due_at for work in works),
+            *(each.end for each in world.periods if each.cause.changes_pace),
+        ]
         # The manual promises no forecast on a day of unusual spending.
-        is_open = days == inf and any(work.due_at > now() - 2 * DAY for work in works)
+        is_open = days == inf and max(busy_at, default=-inf) > now() - 2 * DAY
         if most_days < min(MAX_FORECAST_DAYS, days) and not is_open:
             yield "the balance is said to last longer than it could pay for the ticks alone"
 

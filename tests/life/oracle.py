@@ -175,6 +175,27 @@ SOURCES_DOWN = Cause(
     side_codes=LATE_CODES,
     shown_within_s=SHOWN_S,
 )
+RUNS_DRY = Cause(
+    "the money lasts less than two days", DEPOSIT_LOW.named_by, codes=LOW_CODES, shown_within_s=SHOWN_S
+)
+SCHEDULE_PAUSED = Cause(
+    "the schedule is paused",
+    None,
+    is_obstacle=True,
+    codes="service_stopped",
+    shown_within_s=MINUTE,
+    is_unhealthy=True,
+)
+AGGREGATORS_BROKE = Cause(
+    "no aggregator can advance gas",
+    "BalanceLow|NodeNotReady",
+    f"FeedStands|ScheduleStands|HaltUnaffordable|{STALL}",
+    is_obstacle=True,
+    codes="insufficient_funds",
+    side_codes=f"quorum_not_reached {NO_START_CODES}",
+    shown_within_s=SHOWN_S,
+    is_unhealthy=True,
+)
 FAILED_CALL_CODES = "call_fails call_expired consumer_failed"
 FAILED_CALL_ALERTS = "FeedStands|DeliveryGivenUp|AlarmNotCleared"
 TARGET_REVERTS = Cause(
@@ -319,6 +340,12 @@ def judge(works, within_s, unwanted, periods, firings, end) -> Verdict:
         needs_alert = period.cause.is_obstacle and period.cause.named_by is not None
         if needs_alert and not _is_announced(period, held_up, within_s, firings, end):
             verdict.add_fault("unannounced", period.start, period.cause.name)
+        if period.cause is RUNS_DRY and period.start + NOTICE_S < min(period.end, end):
+            texts = (
+                firing.text for firing in firings if period.start <= firing.at <= period.start + NOTICE_S
+            )
+            if not any(re.match(RUNS_DRY.named_by, text) for text in texts):
+                verdict.add_fault("unannounced", period.start, period.cause.name)
     latest = {}
     for firing in firings:
         if not any(_explains(period, firing, LINGER_FACTOR * within_s + RESUME_S) for period in periods):

@@ -6,7 +6,7 @@ from typing import NamedTuple
 from life import call_events as calls
 from life import events
 from life.chain import now
-from life.launch import DAY, HOUR, MINUTE
+from life.launch import DAY, HOUR, MINUTE, UNTIL_KEEPER
 from life.world import LAUNCHED_S, run_world
 
 MAX_DAYS = 90
@@ -52,6 +52,8 @@ TOURS = {
             calls.aggregators_restart_while_a_call_waits,
             calls.call_is_orphaned,
             calls.author_runs_out_of_money,
+            calls.money_ends_before_the_delivery,
+            calls.aggregators_are_down_when_work_is_due,
             calls.operator_is_away_for_weeks,
             events.bus_fails,
             calls.month_is_idle,
@@ -82,9 +84,20 @@ TOURS = {
             calls.target_is_paused_for_minutes,
             calls.every_call_reverts,
             calls.need_passes_during_an_outage,
+            calls.schedule_is_paused,
+            calls.money_runs_low,
             calls.author_runs_out_of_money,
         ),
         shows=("passed", "held up"),
+    ),
+    UNTIL_KEEPER: Tour(
+        (
+            events.two_operators_leave,
+            calls.money_runs_low,
+            calls.aggregators_run_out_of_ether,
+            events.table_is_missed,
+        ),
+        operators=5,
     ),
     "slow-keeper": Tour(
         (calls.outage_when_work_is_due, calls.target_is_paused_briefly, calls.leader_fails_when_work_is_due)
@@ -95,7 +108,7 @@ TOURS = {
             calls.leader_fails_when_work_is_due,
             calls.author_runs_out_of_money,
             events.heartbeat_is_not_mined,
-            events.market_crashes,
+            events.market_slides_and_crashes,
         ),
         shows=("crashes",),
     ),

@@ -67,7 +67,7 @@ class World:
         self.machines = [*self.operators, *self.aggregators]
         longest_s = max(phase.timeout_s for phase in self.service.project.workflow.compile().phases)
         self.usable_table_age_s = max(TOLERATED_TABLE_AGE_S, STALENESS_S - longest_s)
-        self._firing = set()
+        self._firing, self._stated, self.is_table_withheld = set(), [], False
         self.status = Status(self)
 
     # ── For events ──
@@ -94,6 +94,15 @@ class World:
         self.awake_until = max(self.awake_until, now() + seconds)
         await self.sleep(seconds)
         await self.status.read()
+
+    @contextmanager
+    def having(self, cause):
+        """State a cause that only its event knows."""
+        self._stated.append(cause)
+        try:
+            yield
+        finally:
+            self._stated.remove(cause)
 
     def publish_table(self):
         stakes = [0 if operator.is_retired else STAKE for operator in self.operators]
@@ -237,7 +246,7 @@ class World:
             oracle.TABLE_LATE: age_s > WEEK,
             oracle.TABLE_TOO_OLD: age_s > self.usable_table_age_s,
         }
-        return [cause for cause, is_true in holds.items() if is_true]
+        return [*self._stated, *(cause for cause, is_true in holds.items() if is_true)]
 
     def judge(self, end) -> oracle.Verdict:
         service = self.service
