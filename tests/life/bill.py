@@ -201,12 +201,16 @@ class Books:
                 for start, end in self.periods_of(oracle.ENDPOINT_LAGS)
             }
         )
+        # A dropped transaction leaves a gap in its sender's nonces, which the sender fills when it next sends.
+        gaps = sorted(self.chain.dropped_slots)
         # A backup's turn has begun when a condition comes true or an alarm is certified, so both may send that result.
         late_results = len(state.executions) * (len(world.service.project.workflow.phases) > 1)
         for block, sent, _ in (each for each in self.sent if is_wasted(*each[1:])):
             time, kind = self.chain.time_of(block), type(sent.call).__name__
             if span := next((span for span in +spare if span[0] <= time <= span[1]), None):
                 spare[span] -= 1
+            elif getattr(sent.call, "to", None) == sent.sender and gaps and gaps[0] < time:
+                del gaps[0]
             elif kind in ("SubmitPhaseResult", "Batch") and late_results:
                 late_results -= 1
             else:
