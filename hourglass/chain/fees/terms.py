@@ -54,7 +54,11 @@ class Terms:
 
     def most_fees(self, definition: WorkflowDefinition) -> int:
         """Return the fees of all phases, and of every tick of every attempt. Ignores a pricer."""
-        total = self.phase_fee * len(definition.phases)
+        return self.phase_fee * len(definition.phases) + self.most_tick_fees(definition)
+
+    def most_tick_fees(self, definition: WorkflowDefinition) -> int:
+        """Return the fees of every tick of every attempt."""
+        total = 0
         for phase in definition.phases:
             if phase.is_stream:
                 interval_s = interval_of(phase)

@@ -228,8 +228,8 @@ async def renewals(
     per_day_wei = None if per_day is None else asked.per_day_wei
     price_wei = None if max_gas_price is None else asked.max_gas_price_wei
     is_unfunded = account is None or (bool(account.obstacle) and not account.is_paused)
-    uses_balance = deposit is None and latest is not None and await find_budgeted_vault(payer) is not None
-    if uses_balance and is_unfunded:
+    may_use_balance = deposit is None and latest is not None and is_unfunded
+    if may_use_balance and await find_budgeted_vault(payer.chain, payer.address) is not None:
         account = await sponsor_renewals(payer, per_day_wei=per_day_wei, max_gas_price_wei=price_wei)
     elif account is None and deposit is None:
         raise invalid_config_error(
@@ -442,11 +442,15 @@ async def _read_renewals_without_key(context: AccountContext, workflow: str | No
 
 def _renewal_row(account: RenewalAccount) -> dict[str, Any]:
     """Return the fields that `hourglass schedule renewals` shows. Programs compare the values of `state`."""
-    balance, per_day_wei = account.sponsor, account.limits.per_day_wei
-    return {
+    row = {
         "account": str(account.address),
         "state": account.obstacle or "is active",
-        "deposit": format_ether(account.balance_wei if balance is None else balance.balance),
-        "per day": format_ether(per_day_wei if balance is None else min(per_day_wei, balance.budget)),
+        "deposit": format_ether(account.balance_wei),
+        "per day": format_ether(account.limits.per_day_wei),
         "max gas price": format_gwei(account.limits.max_gas_price_wei),
-    } | ({} if balance is None else {"paid from": "owner's balance"})
+    }
+    if (sponsor := account.sponsor) is not None:
+        row["deposit"] = format_ether(sponsor.balance)
+        row["per day"] = format_ether(min(account.limits.per_day_wei, sponsor.budget))
+        row["paid from"] = "owner's balance"
+    return row

@@ -450,7 +450,7 @@ def _print_costs(costs: Costs) -> None:
         parts += [f"a fee of {fee}"] if fee else []
         if parts:
             out.print(f"{label} {' and '.join(parts)}")
-    if prices is not None and prices.terms is not None:
+    if prices is not None and prices.tariff.terms is not None:
         out.print("That fee includes a deposit for gas. The unused part returns.", style="dim")
 
 

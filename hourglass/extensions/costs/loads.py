@@ -105,7 +105,7 @@ class Load:
                 interval_s, attempts = interval_of(phase), max(phase.options.max_attempts, 1)
                 ticks = min(ceil(phase.timeout_s / interval_s) * attempts, ceil(DAY_S / interval_s))
                 day_fees += ticks * terms.tick_price(interval_s)
-        locked_fees = terms.most_fees(definition) - terms.phase_fee * len(definition.phases) + phase_fees
+        locked_fees = phase_fees + terms.most_tick_fees(definition)
         whole = Cost(execution.gas, phase_fees, execution.results, execution.deliveries)
         return cls(
             definition, idle, starts, action, busy, execution, whole, concurrent, locked_fees, day_fees

@@ -57,10 +57,9 @@ async def read_vault_funds(
         if locked := sum(own):
             yield ServiceFunds(chain_id, "locked", vault, locked)
     for each in schedules:
-        if (wei := each.balance_wei + each.credit_wei) or (each.is_active and each.sponsor is None):
-            runway = (
-                (each.lasts_until, each.is_too_early) if each.is_active and each.sponsor is None else Runway()
-            )
+        is_spent = each.is_active and each.sponsor is None
+        if (wei := each.balance_wei + each.credit_wei) or is_spent:
+            runway = (each.lasts_until, each.is_too_early) if is_spent else Runway()
             yield ServiceFunds(chain_id, "schedule deposit", each.schedule, wei, False, *runway)
     if renewal is not None and renewal.balance_wei:
         yield ServiceFunds(chain_id, "renewal deposit", renewal.address, renewal.balance_wei, True)

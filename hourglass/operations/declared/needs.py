@@ -6,6 +6,7 @@ from dataclasses import replace
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.extensions.schedules.contracts.renewals import open_renewals
+from hourglass.extensions.schedules.contracts.sponsors import Sponsors
 from hourglass.operations.consumer_lookup import consumer_slots
 from hourglass.operations.declared.feed import DeclaredFeed
 from hourglass.operations.declared.split import Needs
@@ -13,7 +14,7 @@ from hourglass.operations.payer import Payer
 from hourglass.operations.schedules.account import open_schedule_account
 from hourglass.operations.schedules.creating import WorkflowStartRules
 from hourglass.operations.schedules.renewals import can_reject_tables
-from hourglass.operations.schedules.sponsoring import can_be_sponsored, can_sponsor_new
+from hourglass.operations.schedules.sponsoring import can_sponsor_new
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution.watching import acts_on_alarms
@@ -70,7 +71,7 @@ async def read_needs(
         has_budgets=await AtCostVault.current(chain) is not None,
         can_sponsor_schedules=not schedules
         or await can_sponsor_new((await open_schedule_account(payer)).schedules),
-        can_sponsor_renewals=account is None or await can_be_sponsored(chain, account.address),
+        can_sponsor_renewals=account is None or await Sponsors(chain).can_sponsor(account.address),
     )
 
 

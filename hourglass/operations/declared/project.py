@@ -10,6 +10,7 @@ from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.errors import ChainError, ConfigError
+from hourglass.extensions.costs.loads import Service
 from hourglass.operations.closing.stopping import plan_stop
 from hourglass.operations.consumer_changes import find_consumer_changes
 from hourglass.operations.consumer_lookup import consumer_slots
@@ -24,6 +25,7 @@ from hourglass.operations.declared.feeds import PolicyPlanner
 from hourglass.operations.declared.gas import find_covered, note_uncovered, plan_gas
 from hourglass.operations.declared.needs import find_deliveries, read_needs
 from hourglass.operations.declared.parts import part_keys
+from hourglass.operations.declared.payers.factory import resolve_payer
 from hourglass.operations.declared.plan import DailyLimits, Plan, Step
 from hourglass.operations.declared.replacing import ReplacementPlanner
 from hourglass.operations.declared.requested import RequestedDeposits, plan_requested_schedules
@@ -42,7 +44,6 @@ from hourglass.operations.payer import Payer
 from hourglass.operations.project.feed_settings import decode_payload
 from hourglass.operations.project.funding_settings import Budget, FundingConfig, GasBudget
 from hourglass.operations.project.settings import ProjectConfig, load_project
-from hourglass.operations.review.forecast import Service
 from hourglass.operations.review.funding_review import FundingReview, forecast_on_network
 from hourglass.operations.safe_mode import is_for_safe, start_later_part
 from hourglass.operations.schedules.account import open_schedule_account
@@ -415,7 +416,7 @@ class Declarations:
     ) -> None:
         if split.renewals is not None:
             sponsor = balance if split.sponsors_renewals else None
-            await plan_renewals(plan, self.payer, split.renewals, versions, sponsor)
+            await plan_renewals(resolve_payer(plan, self.payer, split.renewals, sponsor), versions)
         sponsor = balance if split.sponsors_schedules else None
         rules = [WorkflowStartRules.from_workflow(workflow) for workflow in self.workflows]
         if split.schedules is not None and not any(rules):
@@ -436,9 +437,8 @@ class Declarations:
             ]
             if starts and split.schedules is not None:
                 account = await open_schedule_account(self.payer)
-                await SchedulePlanner(
-                    plan, account, split.schedules, version, self.max_fee, sponsor
-                ).add_steps(starts)
+                funds = resolve_payer(plan, account, split.schedules, sponsor)
+                await SchedulePlanner(plan, account, funds, version, self.max_fee).add_steps(starts)
             elif not starts and any(feed.workflow == name and feed.address is None for feed in feeds):
                 plan.notes.append(
                     f"{name} declares no schedule, so its feeds get values only after `hourglass workflow execute`."

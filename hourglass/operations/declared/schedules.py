@@ -10,10 +10,8 @@ from hourglass.extensions.schedules.contracts.budget import DEFAULT_DEPOSIT_DAYS
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
 from hourglass.extensions.schedules.contracts.status import is_active
-from hourglass.operations.declared.balance import BalancePlanner
 from hourglass.operations.declared.creation import Creation
 from hourglass.operations.declared.payers.base import PlannedPayer, with_budget
-from hourglass.operations.declared.payers.factory import resolve_payer
 from hourglass.operations.declared.plan import Plan, Step, describe_limits
 from hourglass.operations.declared.triggers import single_rules
 from hourglass.operations.payer import Payer
@@ -26,9 +24,7 @@ from hourglass.operations.schedules.creating import (
     ScheduleCreator,
     WorkflowStartRules,
 )
-from hourglass.operations.schedules.funding import (
-    find_fee_token,
-)
+from hourglass.operations.schedules.funding import find_fee_token
 from hourglass.operations.schedules.owned import is_closed
 from hourglass.operations.schedules.renewals import fund_renewals, require_renewals
 from hourglass.workflow.definition import RegisteredWorkflow
@@ -66,22 +62,14 @@ def _plan_limits(
     return wanted
 
 
-async def plan_renewals(
-    plan: Plan,
-    payer: Payer,
-    budget: Budget,
-    versions: Sequence[RegisteredWorkflow],
-    balance: BalancePlanner | None = None,
-) -> None:
-    """Add the steps that the renewal account lacks. `balance` sponsors it. Raises ConfigError or ChainError."""
+async def plan_renewals(funds: PlannedPayer, versions: Sequence[RegisteredWorkflow]) -> None:
+    """Add the steps that the renewal account lacks. Raises ConfigError or ChainError."""
+    plan, payer, budget = funds.plan, funds.owner, funds.budget
     streams = [version for version in versions if version.definition.has_only_streams]
     if not streams:
         plan.notes.append("! `funding.renewals` is not applied, because no workflow has only streams.")
         return
-    renewals, funds = (
-        require_renewals(payer.chain, payer.network),
-        resolve_payer(plan, payer, budget, balance),
-    )
+    renewals = require_renewals(payer.chain, payer.network)
     if (account := await renewals.account_of(payer.address)) and not is_closed(account.limits):
         default_wei = await funds.add_renewal_account(account)
         _plan_limits(plan, payer, "the renewal account", account.address, account.limits, budget, default_wei)
@@ -121,28 +109,22 @@ class SchedulePlanner:
 
     plan: Plan
     account: ScheduleAccount
-    budget: Budget
+    funds: PlannedPayer
     version: RegisteredWorkflow
     max_fee: str | None
-    balance: BalancePlanner | None = None
-    """The balance that sponsors the schedules, or None if they have their own deposits."""
-
-    @property
-    def _funds(self) -> PlannedPayer:
-        return resolve_payer(self.plan, self.account, self.budget, self.balance)
 
     async def add_steps(self, starts: WorkflowStartRules) -> None:
         """Add the steps for what is missing. Raises ConfigError or ChainError."""
-        account, budget, funds = self.account, self.budget, self._funds
+        account, budget, funds = self.account, self.funds.budget, self.funds
         creator = ScheduleCreator(
             account,
             account.address,
             self.version.definition.name,
             _initial_limits(account, budget, funds.default_limit(budget.deposit // DEFAULT_DEPOSIT_DAYS)),
             budget.deposit,
-            has_default_limit=budget.per_day is None and funds.fits_limits,
+            has_default_limit=budget.per_day is None and not funds.is_sponsor,
             is_declared=True,
-            vault=funds.vault,
+            is_sponsored_later=funds.is_sponsor,
         )
         owned, payloads = await creator.reusable_schedules(), set[bytes]()
         undeclared = owned = tuple(each for each in owned if each.schedule not in self.plan.ending)
@@ -166,10 +148,10 @@ class SchedulePlanner:
         timed: Schedule | None,
     ) -> None:
         plan, chain_id, name = self.plan, self.account.chain.chain_id, creator.workflow
-        address, funds = None if existing is None else existing.schedule, self._funds
+        address, funds = None if existing is None else existing.schedule, self.funds
 
         creation = await Creation.prepare(plan, creator, self.version, rule)
-        creation = replace(creation, limits=with_budget(creation.limits, self.budget))
+        creation = replace(creation, limits=with_budget(creation.limits, self.funds.budget))
 
         async def create() -> None:
             nonlocal address
@@ -230,7 +212,7 @@ class SchedulePlanner:
                 f"! Schedule {address} of {overview.workflow} {state}, and is not replaced. "
                 f"To continue, use `{command}`."
             )
-        default_wei = await self._funds.add_schedule(overview)
+        default_wei = await self.funds.add_schedule(overview)
         if overview.limits is not None and overview.limits.runs:
             limits = _plan_limits(
                 plan,
@@ -238,11 +220,11 @@ class SchedulePlanner:
                 "the schedule",
                 address,
                 overview.limits,
-                self.budget,
+                self.funds.budget,
                 None if keeps_limit else default_wei,
             )
             if overview.is_for_events:
-                self._funds.add_event_limit(limits.per_day_wei)
+                self.funds.add_event_limit(limits.per_day_wei)
         deliveries = await open_deliveries(account.chain, account.network.chain)
         return (
             is_active(overview)
@@ -268,7 +250,7 @@ class SchedulePlanner:
         return latest is None or not await StreamMover(account, latest).is_serving(timed.payload)
 
     async def _start(self, schedule: Address, payload: bytes) -> None:
-        if not await self._funds.check_start(self.version, schedule, payload, self.max_fee):
+        if not await self.funds.check_start(self.version, schedule, payload, self.max_fee):
             return
         receipt = await self.account.send_owner_call(schedule, "startNow")
         events = (logged.event for logged in receipt.events)

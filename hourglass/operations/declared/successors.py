@@ -29,12 +29,12 @@ async def inherit_funding(account: ScheduleAccount, old: OldSchedule, rule: Rule
     if is_held(overview.limits):
         wei = (old.history.chosen or parse_sponsored_limits(account.network)).max_gas_price_wei
         limits = replace(limits, max_gas_price_wei=wei)
-    if overview.sponsor is not None and (old.timing is None) != (rule.timing is None):
-        limits = replace(limits, per_day_wei=parse_sponsored_limits(account.network).per_day_wei)
     deposit_wei = 0
     if overview.sponsor is None:
         funds = await read_funds(account.chain, await find_reachable_vaults(account), overview.schedule)
         deposit_wei = funds.get(None, 0)
+    elif (old.timing is None) != (rule.timing is None):
+        limits = replace(limits, per_day_wei=parse_sponsored_limits(account.network).per_day_wei)
     return ScheduleCreator(account, account.address, rule.workflow, limits, deposit_wei, is_declared=True)
 
 

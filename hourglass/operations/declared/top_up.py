@@ -139,7 +139,7 @@ async def top_up_project(payer: Payer, folder: Path, wei: int, per_day: int | No
         limit = None if per_day is None or not share else per_day * share // budget_shares
         if isinstance(account, _Balance) and per_day is not None and limit is not None:
             # `fees show` prints only the balance's share, so a larger number can be meant as a raise.
-            current = (await account.vault.account(payer.address)).budget - account.other_parts
+            current = await account.vault.budget(payer.address) - account.other_parts
             if limit < current <= per_day:
                 payer.progress.note(
                     f"! This lowers the balance's daily budget from {ETHER.format_amount(current)} to "
@@ -180,15 +180,14 @@ async def _find_accounts(payer: Payer, folder: Path) -> list[tuple[_Account, int
     # The schedules divide one share.
     scale = max(1, len(own))
     if deposit.balance:
-        balance: _Account | None = None
+        shares = scale * deposit.balance, scale * budget.balance
         if (vault := await AtCostVault.current(chain)) is not None:
             part = Part(*await vault.part_of(owner, part_keys(chain, (each.name for each in workflows))))
-            balance = _Balance(vault, await vault.credit(None, owner), part.others)
+            accounts.append((_Balance(vault, await vault.credit(None, owner), part.others), *shares))
         elif (deliveries := find_deliveries(payer, definitions, feeds)) is not None:
             earlier = await FeeVault.find_or_raise(chain)
-            balance = _DeliveryCredit(earlier, deliveries, await earlier.credit(None, owner))
-        if balance is not None:
-            accounts.append((balance, scale * deposit.balance, scale * budget.balance))
+            credit = _DeliveryCredit(earlier, deliveries, await earlier.credit(None, owner))
+            accounts.append((credit, *shares))
     for each in own:
         if deposit.schedules and each.limits is not None:
             schedule = _OwnDeposit(f"schedule {each.schedule}", each.schedule, each.limits, each.balance_wei)

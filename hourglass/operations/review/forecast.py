@@ -12,8 +12,7 @@ from hourglass.chain.transactions.pricing import (
 )
 from hourglass.common.amounts import WEI_PER_GWEI
 from hourglass.extensions.costs.executions import Tariff
-from hourglass.extensions.costs.loads import BUSY_GAP_S, Load, Pricing
-from hourglass.extensions.costs.loads import Service as Service
+from hourglass.extensions.costs.loads import BUSY_GAP_S, Load, Pricing, Service
 from hourglass.extensions.schedules.contracts.budget import default_event_limit
 from hourglass.operations.review.action_costs import ActionCosts, find_action_costs
 from hourglass.workflow.definition import WorkflowDefinition

@@ -9,7 +9,6 @@ from hourglass.chain.calls import Call, ExecuteWorkflow, FeeQuote, RegisterWorkf
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.registration import NO_WORKFLOW
 from hourglass.chain.fees.at_cost import AtCostVault, PayerAccount
-from hourglass.chain.fees.terms import Terms
 from hourglass.chain.fees.tokens import ETHER, Currency, balance_of, build_approval_calls, read_currency
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.tables.operator_sets import operator_set_state
@@ -20,7 +19,7 @@ from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.costs.executions import Tariff
 from hourglass.extensions.delivery.contracts.consumers import build_set_consumer_call
 from hourglass.extensions.delivery.contracts.measured_gas import DELIVER, SET_CONSUMER
-from hourglass.extensions.fees.earlier.meter import StreamMeter, StreamRate
+from hourglass.extensions.fees.earlier.meter import StreamMeter
 from hourglass.operations.review.approver_checks import check_approvers
 from hourglass.operations.review.timing_checks import check_timeouts
 from hourglass.reasons import Reason
@@ -42,10 +41,8 @@ class Prices:
     currency: Currency
     register: int
     execute: int
-    phase_fee: int = 0
-    stream_rate: StreamRate | None = None
-    terms: Terms | None = None
-    """Set if the vault charges gas at cost. `execute` then includes a deposit for gas."""
+    tariff: Tariff
+    """If the tariff has `terms`, `execute` includes a deposit for gas."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,8 +140,7 @@ class PlannedRegistration:
         tariff = Tariff(prices, has_vault=False) if vault is None else None
         at_cost, gas_fees, account = await AtCostVault.current(self.chain), None, None
         if (quoted := costs.prices) is not None:
-            has_vault = quoted.execute > 0
-            tariff = Tariff(prices, has_vault, quoted.phase_fee, quoted.stream_rate, quoted.terms)
+            tariff = quoted.tariff
         if at_cost is not None:
             tariff, gas_fees = (
                 tariff or Tariff.at_cost(await at_cost.terms(), prices),
@@ -227,7 +223,7 @@ class _Simulation:
                 )
             balance = await balance_of(chain, currency.token, self.creator)
             # A balance in the vault can pay for the executions, so the wallet need not cover a start.
-            if prices.terms is not None and prices.register <= balance < total:
+            if prices.tariff.terms is not None and prices.register <= balance < total:
                 lacks_start_fee = True
             elif balance < total:
                 text = (
@@ -292,15 +288,16 @@ class _Simulation:
         # The vault cannot price the streams of a version that is not registered yet.
         if (at_cost := await AtCostVault.at(self.registration.chain, self.vault.address)) is not None:
             terms = await at_cost.terms()
-            ticks = terms.most_fees(self.registration.definition) - terms.phase_fee * phases
-            phase_fee = quoted.amount // phases - terms.gas_deposit
-            return Prices(ETHER, terms.workflow_fee, quoted.amount + ticks, phase_fee, terms=terms)
+            total = quoted.amount + terms.most_tick_fees(self.registration.definition)
+            tariff = Tariff(self.storage, total > 0, quoted.amount // phases - terms.gas_deposit, terms=terms)
+            return Prices(ETHER, terms.workflow_fee, total, tariff)
         schedule = await self.vault.fee_schedule()
         currency = await read_currency(self.registration.chain, schedule.token)
         meter = await StreamMeter.of_vault(self.vault)
         rate = None if meter is None else await meter.rate(schedule.token)
-        deposit = 0 if rate is None else rate.deposit_for(self.registration.definition)
-        return Prices(currency, schedule.workflow_fee, quoted.amount + deposit, quoted.amount // phases, rate)
+        total = quoted.amount + (0 if rate is None else rate.deposit_for(self.registration.definition))
+        tariff = Tariff(self.storage, total > 0, quoted.amount // phases, rate)
+        return Prices(currency, schedule.workflow_fee, total, tariff)
 
     async def _estimate_costs(
         self, register: Call, hashes: int, consumers: int, prices: Prices | None

@@ -46,7 +46,6 @@ from hourglass.operations.schedules.renewals import cover_scheduled_streams, req
 from hourglass.operations.schedules.sponsoring import (
     NO_DAILY_LIMIT,
     can_sponsor_new,
-    find_budgeted_vault,
     is_meant_for_sponsorship,
     lacks_allowance,
     read_event_limit,
@@ -169,7 +168,9 @@ class ScheduleCreator:
     is_declared: bool = False
     """True for `funding.schedules`, which pays once: a paused, ended or empty schedule is not created again."""
     vault: AtCostVault | None = None
-    """The vault in which the account's balance pays for the schedules. A declared schedule's plan sponsors it."""
+    """The vault in which the account's balance pays for the schedules, unless a plan sponsors them."""
+    is_sponsored_later: bool = False
+    """True if a plan sponsors the schedules and the renewal account, once the schedules exist."""
     initial_limits: SpendingLimits | None = None
     """The limits of a new schedule, if the caller sets `limits` itself afterwards."""
 
@@ -178,11 +179,11 @@ class ScheduleCreator:
         cls, account: ScheduleAccount, creator: Address, workflow: str, limits: SpendingLimits
     ) -> "ScheduleCreator":
         """Return a creator of schedules without deposits. Raises ConfigError if the account cannot sponsor them."""
-        if await AtCostVault.current(account.chain) is None:
+        if (vault := await AtCostVault.current(account.chain)) is None:
             problem = "The network has no fee vault with balances"
         elif not await can_sponsor_new(account.schedules):
             problem = "The network's `Schedules` is from an earlier release, and cannot use a balance"
-        elif (vault := await find_budgeted_vault(account)) is None:
+        elif not await vault.budget(account.address):
             problem = (
                 f"{account.address} has no daily budget in the fee vault. Set one with `hourglass fees deposit "
                 "ETHER --per-day ETHER`"
@@ -220,14 +221,13 @@ class ScheduleCreator:
         )
         await self._check_funds(workflow, new, renewal_wei)
         created = [await self._create(plan, starts.mark) for plan in planned]
-        if self.vault is not None and not self.is_declared:
+        if self.vault is not None:
             await self._sponsor(self.vault, workflow, starts, created)
             created = [
                 replace(each, overview=await self._read_overview(each.address, plan.name))
                 for each, plan in zip(created, planned, strict=True)
             ]
-        # A declared renewal account is sponsored only after the schedules exist.
-        if (starts.times and not (self.is_declared and self.vault is not None)) or renewal_wei:
+        if (starts.times and not self.is_sponsored_later) or renewal_wei:
             await cover_scheduled_streams(self.account, workflow, renewal_wei, self.limits.max_gas_price_wei)
         return ScheduleCreation(tuple(created), renewal_wei)
 

@@ -1,7 +1,6 @@
 """Warns if a schedule's deposit or spending limits are too low, before the user pays."""
 
 from collections.abc import Iterator
-from dataclasses import replace
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.at_cost import AtCostVault
@@ -99,7 +98,7 @@ async def quote_ether_fee(
         return price.amount
     # The vault cannot price the streams of a version that is not registered yet.
     if (at_cost := await AtCostVault.at(chain, vault.address)) is not None:
-        return price.amount + replace(await at_cost.terms(), phase_fee=0).most_fees(workflow.definition)
+        return price.amount + (await at_cost.terms()).most_tick_fees(workflow.definition)
     if meter := await StreamMeter.of_vault(vault):
         return price.amount + (await meter.rate(None)).deposit_for(workflow.definition)
     return price.amount

@@ -81,7 +81,7 @@ async def change_limits(
     await account.send_owner_call(schedule, "setLimits", changed.as_tuple())
     # Deleting a schedule ends its sponsorship.
     is_revived = changed.runs and not current.runs and is_meant_for_sponsorship(current)
-    if is_revived and (vault := await find_budgeted_vault(account)):
+    if is_revived and (vault := await find_budgeted_vault(account.chain, account.address)):
         await sponsor(account, vault, [schedule])
     return changed
 

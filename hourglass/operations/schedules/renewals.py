@@ -17,18 +17,14 @@ from hourglass.extensions.schedules.contracts.renewals import (
     Renewals,
     open_renewals,
 )
+from hourglass.extensions.schedules.contracts.sponsors import Sponsors
 from hourglass.extensions.schedules.contracts.status import format_ether, is_active
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.starters import allow_in_policies, explain_unlisted_starter
 from hourglass.operations.progress import Progress
 from hourglass.operations.schedules.funding import explain_missing_tokens
-from hourglass.operations.schedules.sponsoring import (
-    NO_DAILY_LIMIT,
-    can_be_sponsored,
-    find_budgeted_vault,
-    sponsor,
-)
+from hourglass.operations.schedules.sponsoring import NO_DAILY_LIMIT, find_budgeted_vault, sponsor
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
@@ -70,8 +66,10 @@ async def sponsor_renewals(
     Raises ConfigError if the payer has no budget in the fee vault or the account cannot be sponsored.
     """
     account = await require_renewals(payer.chain, payer.network).account_of(payer.address)
-    vault = await find_budgeted_vault(payer)
-    if vault is None or (account is not None and not await can_be_sponsored(payer.chain, account.address)):
+    vault = await find_budgeted_vault(payer.chain, payer.address)
+    if vault is None or (
+        account is not None and not await Sponsors(payer.chain).can_sponsor(account.address)
+    ):
         raise invalid_config_error(
             f"{payer.address} has no renewal account that a balance can pay for: create one with --deposit ETHER."
         )
@@ -160,7 +158,7 @@ async def explain_missing_cover(
         obstacle = await _explain_missing_restart(chain, network, creator, definition.name)
         return obstacle and f"{gap}, because {obstacle}."
     command = f"`hourglass schedule renewals {definition.name} --deposit ETHER`"
-    if (vault := await AtCostVault.current(chain)) is not None and (await vault.account(creator)).budget:
+    if await find_budgeted_vault(chain, creator) is not None:
         command = f"`hourglass schedule renewals {definition.name}`"
     if not definition.has_only_streams:
         return f"{gap}, because it would repeat the other phases. Move the streams to their own workflow."

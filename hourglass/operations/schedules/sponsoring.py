@@ -3,8 +3,6 @@
 from collections.abc import Sequence
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.contracts.builds import released_builds
-from hourglass.chain.contracts.code_identity import creates
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.transactions.storage_costs import read_storage_prices_or_default
@@ -12,17 +10,12 @@ from hourglass.errors import RevertedError
 from hourglass.extensions.schedules.contracts.budget import EVENT_LIMITS, default_event_limit
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
+from hourglass.extensions.schedules.contracts.sponsors import supports_sponsors
 from hourglass.operations.payer import Payer
 from hourglass.workflow.identifiers import Address
 
 NO_DAILY_LIMIT = 2**96 - 1
 """The daily limit of a sponsored timed schedule or renewal account. Its owner's budget limits it instead."""
-LAST_RELEASE_WITHOUT_SPONSORSHIP = "2766dd98"
-"""Release 0.7.0."""
-FACTORIES = "Schedules", "Renewals"
-"""The contracts whose creation code contains the implementations."""
-IMPLEMENTATION_BYTES = slice(10, 30)
-"""The position of the implementation's address in a clone's code (ERC-1167)."""
 EARLIER_SCHEDULES_NOTE = (
     "! No balance can pay for schedules, because the network's `Schedules` is of release 0.7.0 or earlier. Each "
     "schedule needs its own deposit, and a start's whole deposit for gas counts against its daily limit: see `starts "
@@ -43,11 +36,6 @@ async def read_event_limit(chain: EvmChain) -> int:
     return default_event_limit(await read_storage_prices_or_default(chain.rpc))
 
 
-async def can_be_sponsored(chain: EvmChain, account: Address) -> bool:
-    """Return True if a schedule or renewal account can spend its owner's balance. Raises ChainError."""
-    return await _supports_sponsorship(chain, Address((await chain.code(account))[IMPLEMENTATION_BYTES]))
-
-
 async def can_sponsor_new(schedules: EvmSchedules) -> bool:
     """Return True if the factory's schedules can spend their owners' balances. Raises ChainError."""
     try:
@@ -56,18 +44,7 @@ async def can_sponsor_new(schedules: EvmSchedules) -> bool:
         )
     except RevertedError:
         return False
-    return await _supports_sponsorship(schedules.chain, Address(address))
-
-
-async def _supports_sponsorship(chain: EvmChain, implementation: Address) -> bool:
-    code = await chain.code(implementation)
-    releases = list(dict.fromkeys(build.release for build in released_builds()))
-    earlier = releases[: releases.index(LAST_RELEASE_WITHOUT_SPONSORSHIP) + 1]
-    return not any(
-        creates(build.contract.bytecode, code)
-        for build in released_builds()
-        if build.name in FACTORIES and build.release in earlier
-    )
+    return supports_sponsors(await schedules.chain.code(Address(address)))
 
 
 async def find_sponsoring_vault(chain: EvmChain, owner: Address, account: Address) -> AtCostVault | None:
@@ -76,10 +53,10 @@ async def find_sponsoring_vault(chain: EvmChain, owner: Address, account: Addres
     return vault if vault is not None and await vault.sponsors(owner, account) else None
 
 
-async def find_budgeted_vault(payer: Payer) -> AtCostVault | None:
-    """Return the fee vault if the payer has a daily budget there. Raises ChainError."""
-    vault = await AtCostVault.current(payer.chain)
-    return vault if vault is not None and (await vault.account(payer.address)).budget else None
+async def find_budgeted_vault(chain: EvmChain, owner: Address) -> AtCostVault | None:
+    """Return the fee vault if the owner has a daily budget there. Raises ChainError."""
+    vault = await AtCostVault.current(chain)
+    return vault if vault is not None and await vault.budget(owner) else None
 
 
 async def lacks_allowance(vault: AtCostVault, owner: Address, spender: Address) -> bool:

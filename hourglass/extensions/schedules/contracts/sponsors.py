@@ -28,6 +28,11 @@ CLONE_PREFIX_BYTES = 10
 NEVER = float("-inf")
 
 
+def supports_sponsors(code: bytes) -> bool:
+    """Return False for the builds up to release 0.7.0, which spend their deposit even if they are sponsored."""
+    return load_contract(CONTRACT).encode_call("chargeTo", ZERO_ADDRESS)[:SELECTOR_BYTES] in code
+
+
 @dataclass(slots=True)
 class Sponsors:
     """Reads sponsorships and balances from the state machine's current vault. Every method may raise ChainError."""
@@ -141,17 +146,16 @@ class Sponsors:
         self._accounts[owner] = loop_time(), await vault.account(owner)
 
     async def _read_sponsorship(self, vault: AtCostVault, account: Address, owner: Address) -> bool:
-        is_sponsored = await vault.sponsors(owner, account) and await self._supports_sponsors(account)
+        is_sponsored = await vault.sponsors(owner, account) and await self.can_sponsor(account)
         self._sponsored[account] = loop_time(), is_sponsored
         return is_sponsored
 
-    async def _supports_sponsors(self, account: Address) -> bool:
-        """Return False for the builds up to release 0.7.0, which spend their deposit even if they are sponsored."""
+    async def can_sponsor(self, account: Address) -> bool:
+        """Return True if a schedule or a renewal account can spend its owner's balance."""
         if (is_supported := self._can_be_sponsored.get(account)) is None:
             implementation = (await self.chain.code(account))[CLONE_PREFIX_BYTES:][:ADDRESS_BYTES]
             if len(implementation) < ADDRESS_BYTES:
                 return False
-            selector = load_contract(CONTRACT).encode_call("chargeTo", ZERO_ADDRESS)[:SELECTOR_BYTES]
-            is_supported = selector in await self.chain.code(Address(implementation))
+            is_supported = supports_sponsors(await self.chain.code(Address(implementation)))
             self._can_be_sponsored[account] = is_supported
         return is_supported

@@ -3,7 +3,6 @@
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
 
-from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.vault import Price
 from hourglass.errors import RevertedError
 from hourglass.extensions.schedules.contracts.budget import EVENT_LIMITS
@@ -32,10 +31,7 @@ class PlannedBalance(PlannedPayer):
 
     balance: BalancePlanner
 
-    @property
-    def vault(self) -> AtCostVault:
-        """The balance's vault."""
-        return self.balance.vault
+    is_sponsor = True
 
     def default_limit(self, deposit_part_wei: int) -> int:
         """Return no limit, because the budget limits the account."""
@@ -61,7 +57,7 @@ class PlannedBalance(PlannedPayer):
 
     async def add_undeclared(self, overview: ScheduleOverview) -> None:
         """Sponsor the schedule unless it was given a deposit of its own."""
-        if is_meant_for_sponsorship(overview.limits) or await self.vault.sponsors(
+        if is_meant_for_sponsorship(overview.limits) or await self.balance.vault.sponsors(
             self.owner.address, overview.schedule
         ):
             await self._sponsor(overview)
@@ -107,7 +103,7 @@ class PlannedBalance(PlannedPayer):
         start = version.workflow_id, schedule, payload, len(version.definition.phases)
         base_fee_wei = (await chain.fees()).base_fee_wei
         try:
-            locked = await self.vault.check_start(owner.address, *start, base_fee_wei)
+            locked = await self.balance.vault.check_start(owner.address, *start, base_fee_wei)
         except RevertedError as error:
             # A start that reverts would fail the command, and with it a Safe's whole batch.
             owner.progress.note(

@@ -5,7 +5,6 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
 from typing import ClassVar
 
-from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
 from hourglass.extensions.schedules.contracts.renewals import RenewalAccount
 from hourglass.operations.declared.creation import Creation
@@ -32,13 +31,8 @@ class PlannedPayer(ABC):
     owner: Payer
     budget: Budget
 
-    fits_limits: ClassVar[bool] = False
-    """True if a schedule without a declared daily limit gets one that fits its workflow."""
-
-    @property
-    def vault(self) -> AtCostVault | None:
-        """The vault whose balance pays, if one does."""
-        return None
+    is_sponsor: ClassVar[bool]
+    """False for a deposit, whose schedule gets a default daily limit that fits its workflow."""
 
     @abstractmethod
     def default_limit(self, deposit_part_wei: int) -> int:

@@ -11,8 +11,6 @@ from hourglass.operations.project.funding_settings import Budget
 
 def resolve_payer(plan: Plan, owner: Payer, budget: Budget, balance: BalancePlanner | None) -> PlannedPayer:
     """Return the balance if one sponsors the accounts, and otherwise their own deposits."""
-    return (
-        PlannedDeposit(plan, owner, budget)
-        if balance is None
-        else PlannedBalance(plan, owner, budget, balance)
-    )
+    if balance is None:
+        return PlannedDeposit(plan, owner, budget)
+    return PlannedBalance(plan, owner, budget, balance)

@@ -28,7 +28,7 @@ from hourglass.workflow.schedules.terms import Schedule
 class PlannedDeposit(PlannedPayer):
     """Each account gets the declared deposit once, and a plan notes what that cannot pay for."""
 
-    fits_limits = True
+    is_sponsor = False
 
     def default_limit(self, deposit_part_wei: int) -> int:
         """Return that part of the deposit."""
