@@ -40,6 +40,7 @@ from aggregator.tables.outlook import TableOutlook
 from aggregator.work.phases import PhaseWork
 from hourglass.certificate.evidence import Equivocation
 from hourglass.certificate.evidence_file import encode_evidence
+from hourglass.chain.fees.gas_deposits import DEPOSITS_FEATURE
 from hourglass.chain.port import Block
 from hourglass.errors import HourglassError
 from hourglass.monitoring.event_loop import LoopThrottle
@@ -53,6 +54,8 @@ from hourglass.workflow.streams.alarms import UNTIL_FEATURE
 from hourglass.workflow.streams.series import BACKOFF_FEATURE, CALLS_FEATURE
 from hourglass.workflow.streams.tick_depth import DEPTH_FEATURE
 from hourglass.workflow.streams.update_rule_markers import RULES_FEATURE
+
+FEATURES = UNTIL_FEATURE, DEPTH_FEATURE, RULES_FEATURE, CALLS_FEATURE, BACKOFF_FEATURE, DEPOSITS_FEATURE
 
 
 class NodeParts(Protocol):
@@ -116,7 +119,7 @@ class NodeReport:
             "open_tasks": [attempt_status async for _, attempt_status in attempt_statuses(tasks, share)],
             "streams": self.streams(),
             "refused": {reason.code: count for reason, count in node.answers.refused.items()},
-            "features": [UNTIL_FEATURE, DEPTH_FEATURE, RULES_FEATURE, CALLS_FEATURE, BACKOFF_FEATURE],
+            "features": list(FEATURES),
         }
 
     def streams(self) -> list[StreamStatus]:

@@ -1,9 +1,10 @@
-"""Checks that the network's aggregators can run a workflow, before it is registered."""
+"""Checks that the network's aggregators can run a workflow or serve a gas deposit, before either exists."""
 
 import asyncio
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from hourglass.chain.fees.gas_deposits import DEPOSITS_FEATURE
 from hourglass.monitoring.status_client import fetch_status
 from hourglass.operations.network_config import NetworkConfig, read_access_token
 from hourglass.settings.usage_errors import invalid_config_error
@@ -39,7 +40,18 @@ async def check_aggregators(network: NetworkConfig, definition: WorkflowDefiniti
     An aggregator that ignores a `depth` or a part of `deliver_when` also gets a warning. Raises ConfigError if an
     aggregator would ignore alarms or calls.
     """
-    needs = list(_find_needs(definition))
+    return await _check(network, list(_find_needs(definition)))
+
+
+async def check_new_deposit(network: NetworkConfig) -> list[str]:
+    """Raise ConfigError if an aggregator lacks this release's `GasDeposits`. Return a note if some were not asked."""
+    danger = (
+        "Aggregators of release 0.8.0 or earlier would ignore a gas deposit that this release opens or moves"
+    )
+    return [f"! {each.text}" for each in await _check(network, [_Need(DEPOSITS_FEATURE, danger, True)])]
+
+
+async def _check(network: NetworkConfig, needs: list[_Need]) -> list[Finding]:
     if not needs:
         return []
     token, urls = read_access_token(network), network.aggregators

@@ -12,7 +12,7 @@ from hourglass.operations.gas_deposits import send_to_deposits
 from hourglass.operations.payer import Payer
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.encoding import abi
-from hourglass.workflow.identifiers import Address, WorkflowId
+from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, WorkflowId
 from hourglass.workflow.streams.series import decode_continuous_metadata
 
 
@@ -69,8 +69,8 @@ async def choose_action_reserves(
 ) -> dict[Address, GasReserve]:
     """Return the reserves to set, so that no service keeps out another's actions. Raises ChainError.
 
-    A deposit of one service needs none. Together they take at most a quarter of the unreserved balance, and add at most
-    half of the daily limit to a day's cost.
+    A deposit of one service needs none. The default sizes add up to at most a quarter of the unreserved balance, and
+    half of the daily limit, as these are now. No reserve shrinks.
     """
     chain = deposits.chain
     if not deposits.is_current or len(targets) < 2:
@@ -85,12 +85,30 @@ async def choose_action_reserves(
     return {
         address: replace(current, size=size, keys=ACTION_KEYS)
         for address, current in forwarders.items()
-        if 2 * current.size < size and (current.size or not current.is_set)
+        if 2 * current.size < size
+        and (current.size or not current.is_set)
+        and not await is_chosen(deposits, sponsor, address, current)
     }
 
 
-async def set_reserve(payer: Payer, contract: Address, target: Address | None, reserve: GasReserve) -> None:
+async def is_chosen(deposits: GasDeposits, sponsor: Address, target: Address, reserve: GasReserve) -> bool:
+    """Return True if the sponsor has chosen the reserve's size, so that no publication raises it. Raises ChainError."""
+    address, checksum = _mark_of(target, reserve)
+    return (await deposits.target(sponsor, address)).interval_s == checksum
+
+
+def _mark_of(target: Address, reserve: GasReserve) -> tuple[Address, int]:
+    """No build has a field for the mark, so it is the interval of a target that has no code and is not covered."""
+    return Address(keccak(b"chosen reserve" + target)[-ADDRESS_BYTES:]), 1 + reserve.size % (2**32 - 1)
+
+
+async def set_reserve(
+    payer: Payer, contract: Address, target: Address | None, reserve: GasReserve, by_hand: bool = False
+) -> None:
     """Set and refill a covered target's reserve. Raises ChainError."""
     await send_to_deposits(
         payer, contract, "setReserve", target, reserve.size, b"".join(sorted(reserve.keys))
     )
+    if by_hand and target:
+        mark, checksum = _mark_of(target, reserve)
+        await send_to_deposits(payer, contract, "setTarget", mark, 0, checksum)

@@ -13,6 +13,7 @@ from hourglass.chain.fees.gas_deposits import (
 from hourglass.chain.fees.gas_reserves import ACTION_KEYS
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.common.amounts import WEI_PER_GWEI
+from hourglass.operations.aggregator_features import check_new_deposit
 from hourglass.operations.gas_deposits import (
     DEFAULT_FEED_INTERVAL_S,
     DEFAULT_GAS_PRICE_GWEI,
@@ -22,7 +23,13 @@ from hourglass.operations.gas_deposits import (
     send_terms,
     send_to_deposits,
 )
-from hourglass.operations.gas_reserves import choose_reserve, is_forwarder, read_pushed_keys, set_reserve
+from hourglass.operations.gas_reserves import (
+    choose_reserve,
+    is_chosen,
+    is_forwarder,
+    read_pushed_keys,
+    set_reserve,
+)
 from hourglass.operations.payer import ConnectSource, Payer
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
@@ -40,8 +47,9 @@ class CoverOptions:
 
 
 async def deposit_gas(payer: Payer, sponsor: Address, wei: int) -> None:
-    """Add ether to a sponsor's deposit, in the contract that holds it. Raises ChainError."""
+    """Add ether to a sponsor's deposit, in the contract that holds it. Raises ConfigError or ChainError."""
     deposits = await GasDeposits.of_sponsor(payer.chain, sponsor)
+    await _check_if_new(payer, deposits, sponsor)
     await send_to_deposits(payer, deposits.address, "deposit", sponsor, value_wei=wei)
 
 
@@ -59,6 +67,7 @@ async def set_gas_terms(
     A gas price of 0 and `relayers=None` keep the current values. The initial relayers are the network's aggregators.
     """
     deposits = await GasDeposits.of_sponsor(payer.chain, payer.address)
+    await _check_if_new(payer, deposits, payer.address)
     before = await deposits.account(payer.address)
     price_wei = max_gas_price_wei or before.max_gas_price or DEFAULT_GAS_PRICE_GWEI * WEI_PER_GWEI
     if relayers is None:
@@ -103,7 +112,7 @@ async def cover_target(
         )
     await send_to_deposits(payer, deposits.address, "setTarget", address, gas, interval_s)
     if chosen != current or reserve_wei:
-        await set_reserve(payer, deposits.address, address, chosen)
+        await set_reserve(payer, deposits.address, address, chosen, by_hand=bool(reserve_wei))
 
 
 async def withdraw_gas(payer: Payer, amount_wei: int | None, recipient: Address) -> bool:
@@ -131,8 +140,9 @@ async def withdraw_gas(payer: Payer, amount_wei: int | None, recipient: Address)
 
 
 async def move_gas_deposit(payer: Payer, connect_source: ConnectSource) -> None:
-    """Move the payer's deposit and its terms from earlier releases' contracts to this one's. Raises ChainError."""
+    """Move the payer's deposit and its terms from earlier releases' contracts. Raises ConfigError or ChainError."""
     in_use = await GasDeposits.of_sponsor(payer.chain, payer.address)
+    await _check_if_new(payer, GasDeposits(payer.chain, in_use.block), payer.address)
     if not in_use.is_current:
         await _copy_terms(payer, in_use, connect_source)
     for address in EARLIER_GAS_DEPOSITS:
@@ -146,6 +156,12 @@ async def move_gas_deposit(payer: Payer, connect_source: ConnectSource) -> None:
             await send_to_deposits(payer, GAS_DEPOSITS, "deposit", payer.address, value_wei=balance)
 
 
+async def _check_if_new(payer: Payer, deposits: GasDeposits, sponsor: Address) -> None:
+    if not (await deposits.account(sponsor)).has_terms:
+        for note in await check_new_deposit(payer.network):
+            payer.progress.note(note)
+
+
 async def _copy_terms(payer: Payer, earlier: GasDeposits, connect_source: ConnectSource) -> None:
     """Give this release's contract the covered contracts, reserves and terms of an earlier one."""
     account, targets = await earlier.account(payer.address), await earlier.targets(payer.address)
@@ -157,10 +173,11 @@ async def _copy_terms(payer: Payer, earlier: GasDeposits, connect_source: Connec
             keys = await read_pushed_keys(await connect_source(), payer.chain, feed)
             reserve = choose_reserve(reserve, None, keys, account.balance - reserve.all_reserves, len(feeds))
         if reserve.is_set:
-            await set_reserve(payer, GAS_DEPOSITS, feed, reserve)
-    relayers, is_source = Relayers(account.relayers), payer.chain.chain_id == payer.network.chain.chain_id
+            by_hand = await is_chosen(earlier, payer.address, feed, reserve)
+            await set_reserve(payer, GAS_DEPOSITS, feed, reserve, by_hand)
+    relayers, source = Relayers(account.relayers), await connect_source()
     # A move must not change who is paid today.
-    if is_source and set(await payer.chain.aggregators()) <= set(account.relayers):
+    if source.chain_id == payer.chain.chain_id and set(await source.aggregators()) <= set(account.relayers):
         relayers = await add_aggregators(GasDeposits(payer.chain, earlier.block), payer.chain, relayers)
     # Aggregators switch to the new contract once it has the terms.
     await send_terms(payer, GAS_DEPOSITS, account.per_day, account.max_gas_price, relayers)

@@ -19,6 +19,7 @@ from support.chain.shared_chain import evm
 
 from hourglass.chain.contracts.builds import Build
 from hourglass.chain.contracts.create2 import deploy_if_missing
+from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.gas_deposits import (
     GAS_DEPOSITS,
     GAS_DEPOSITS_0_8,
@@ -96,7 +97,7 @@ async def test_each_project_pays_its_part_once_and_gives_it_up_when_it_closes(se
     assert (await amounts(service), await reserves(service)) == ((ETHER * 9 // 4, KEEPER[1]), [ETHER // 4])
 
 
-async def test_a_deposit_of_release_0_8_0_gets_the_second_part_and_moves_with_a_reserve_that_then_grows(
+async def test_a_deposit_of_release_0_8_0_gets_the_second_part_and_moves_with_its_reserve(
     service, monkeypatch
 ):
     world, chain, owner = service.world, evm(service.world), service.world.admin.address
@@ -128,5 +129,94 @@ async def test_a_deposit_of_release_0_8_0_gets_the_second_part_and_moves_with_a_
         enter(service, monkeypatch, name)
         await publish(service)
     assert await amounts(service) == BOTH
-    assert await reserves(service) == [ETHER // 4, ETHER * 39 // 20]
+    assert await reserves(service) == [ETHER // 4, ETHER // 5], "the chosen size has moved too"
+
+
+async def test_a_reserve_that_lacked_money_grows_after_a_top_up_but_only_with_consent(service, monkeypatch):
+    await install_vault(service)
+    await launch(service, monkeypatch, "price-oracle", "oracle")
+    owner, deposits = service.world.admin.address, await deposits_of(service)
+    (feed,) = await deposits.targets(owner)
+    # What a publication with a deposit of 0.4 ether has left.
+    await service.world.send(build_call(GAS_DEPOSITS, "setReserve", feed, ETHER // 5, b""))
+    ran = await publish(service, "")
+    assert (ran.exit_code, await reserves(service)) == (0, [ETHER // 5])
+    assert "No reserve is raised" in ran.output
+    await publish(service)
+    assert await reserves(service) == [ORACLE[0] // 2]
     assert not await (await deposits_of(service)).explain_low_reserve(owner, feed, frozenset())
+
+
+async def limits(service):
+    """Return the daily limits of the vault and of the gas deposit."""
+    vault = await AtCostVault.current(evm(service.world))
+    return await vault.budget(service.world.admin.address), (await amounts(service))[1]
+
+
+async def test_no_command_in_one_project_undoes_a_choice_in_another(service, monkeypatch):
+    chain, owner = evm(service.world), service.world.admin.address
+    await install_vault(service)
+    await launch(service, monkeypatch, "keeper")
+    await launch(service, monkeypatch, "price-oracle", "oracle")
+    forwarder, feed = await (await deposits_of(service)).targets(owner)
+    await service.command(f"gas cover {forwarder} --reserve 0.05")
+    await service.command(f"gas cover {feed} --reserve 0.5")
+    await service.command("fees deposit 0 --per-day 10")
+    await publish(service)
+    assert await reserves(service) == [ETHER // 20, ETHER // 2]
+
+    enter(service, monkeypatch, "service")
+    ran = await run(service, "fees deposit 0 --per-day 3 -o json")
+    assert await limits(service) == (7 * ETHER, 6 * ETHER)
+    assert "gas deposit: 0 ETH, up to 6 ETH a day" in ran.stdout
+    assert "gas deposit includes 5 ETH for your other projects" in " ".join(ran.output.split())
+
+    ran = await run(service, "fees deposit 0 --per-day 0")
+    assert await limits(service) == (0, 0)
+    assert "gas deposit also stops your other projects" in " ".join(ran.output.split())
+    aggregator = Reimbursements(chain, (await chain.aggregators())[0])
+    assert (await aggregator.offer(owner, forwarder, is_feed=True)).refusal
+
+    await service.command("fees deposit 0 --per-day 3")
+    await run(service, "release close --yes")
+    assert await limits(service) == (5 * ETHER, 5 * ETHER)
+
+
+async def test_a_close_keeps_a_limit_that_serves_a_project_without_a_record(service, monkeypatch):
+    world, chain, owner = service.world, evm(service.world), service.world.admin.address
+    await install_vault(service)
+    released = Build("GasDeposits", "4362441f").contract.bytecode
+    await deploy_if_missing(chain, TransactionSender(chain, world.admin), released)
+    await world.send(build_call(GAS_DEPOSITS_0_8, "deposit", owner, value_wei=KEEPER[0]))
+    await world.send(
+        build_call(GAS_DEPOSITS_0_8, "setTerms", KEEPER[1], 500 * 10**9, await chain.aggregators())
+    )
+    await launch(service, monkeypatch, "keeper")
+    edit(service, "hourglass.yaml", "per_day: 1 ether", "per_day: 2.9 ether")
+    await launch(service, monkeypatch, "price-oracle", "oracle")
+    await service.command("gas limit 1")  # 0.8.0 left the largest of the projects' limits, not their sum
+    await service.command("gas move")
+    enter(service, monkeypatch, "service")
+    await publish(service)
+    ran = await run(service, "release close --yes")
+    assert (await amounts(service))[1] == ORACLE[1]
+    assert "1 ETH a day, as before, because another service has no recorded part" in " ".join(
+        ran.output.split()
+    )
+
+
+async def test_a_renamed_workflow_keeps_its_parts(service, monkeypatch):
+    await install_vault(service)
+    await launch(service, monkeypatch, "keeper")
+    before = await limits(service)
+    edit(service, "workflow.py", 'Workflow("service"', 'Workflow("renamed"')
+    (service.folder / "addresses.json").unlink()
+    enter(service, monkeypatch, "service")
+    await service.command("deploy contracts")
+    for options in ("--yes --project service", "--yes --project service", "--yes"):
+        ran = await publish(service, options)
+        await service.world.advance(2 * 86_400 + 1)
+    assert (ran.exit_code, await amounts(service), await limits(service)) == (0, KEEPER, before)
+    ran = await run(service, "release close service --yes")
+    assert "Give up" not in ran.output
+    assert await limits(service) == before

@@ -15,6 +15,8 @@ from hourglass.workflow.streams.feed_updates import KEY_PREFIX_BYTES
 CONTRACT = "GasDeposits"
 GAS_DEPOSITS = Address.parse("0xE3dd3915B68BbCDe43e7B6da975bf410cFf49e86")
 """The contract's CREATE2 address, which is the same on every chain."""
+DEPOSITS_FEATURE = "shared_gas_deposits"
+"""The entry in an aggregator's `features` that says that it knows this address."""
 GAS_DEPOSITS_0_8 = Address.parse("0xB37abaae7C1A471A014AB4D0d384e92553149b4d")
 """The address of release 0.8.0's build, which holds a copy of the aggregators and has no reserves for actions."""
 GAS_DEPOSITS_0_7 = Address.parse("0xB9F4E9Db1642Ae6ceB24557DAE98c7B2ED069d36")
@@ -112,7 +114,7 @@ class GasDeposits:
             return Relayers(tuple(found[0]), None if found[1] == ZERO_ADDRESS else found[1])
         return Relayers((await self.account(sponsor)).relayers)
 
-    async def part(self, sponsor: Address, keys: Sequence[bytes]) -> tuple[int, ...]:
+    async def part_of(self, sponsor: Address, keys: Sequence[bytes]) -> tuple[int, ...]:
         """Return the part of the daily limit that has these keys, and the sum of the sponsor's parts."""
         return (self.is_current and await self._read("partOf", sponsor, keys)) or (0, 0)
 

@@ -63,7 +63,7 @@ async def deposit(
         if to is not None or vault is not None:
             raise invalid_config_error("--chain tops up your own gas deposit: omit --to and --vault.")
         async with open_site(payer, chain) as site:
-            parts = await top_up_destination(site.target, amount_wei, budget_wei)
+            parts = await top_up_destination(site, find_project(), amount_wei, budget_wei)
     elif to is None and vault is None and (folder := find_project()) is not None:
         parts = await top_up_project(payer, folder, amount_wei, budget_wei)
     if parts and (chain not in (None, payer.chain.chain_id) or await FeeVault.find(payer.chain) is None):

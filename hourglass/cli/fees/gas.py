@@ -208,7 +208,7 @@ async def move(context: AccountContext, chain: ChainOption = None, output: Outpu
     Each guarded feed keeps or gains its reserve. On the source chain, a deposit that lists all aggregators then follows
     their changes.
 
-    Upgrade the aggregators first, because earlier releases do not know the new contract. If the command is interrupted,
+    It refuses while an aggregator of an earlier release does not know the new contract. If the command is interrupted,
     run it again. Ether that it has withdrawn but not yet deposited is in your account. With --safe, the Safe's own
     ether makes up for what relayers are paid until the batch is executed.
     """

@@ -183,8 +183,9 @@ async def publish(
         _switch_options(wait, timeout_s, force, skip_policies, trigger_source, max_fee),
     )
 
-    def confirm(is_routine: bool) -> None:
+    def confirm(is_routine: bool) -> bool:
         require_consent("Publish, and apply this plan?", yes or (is_routine and not sys.stdin.isatty()))
+        return yes or sys.stdin.isatty()
 
     switch = await publish_project(
         await context.payer(),

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from hourglass.chain.fees.at_cost import AtCostVault
-from hourglass.chain.fees.tokens import ETHER, read_currency
+from hourglass.chain.fees.tokens import read_currency
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.extensions.insurance.contract import build_account_call
 from hourglass.operations.cancelling import cancel_if_running, find_running
@@ -13,8 +13,9 @@ from hourglass.operations.closing.insurance import is_insured
 from hourglass.operations.closing.outcome import ClosePlan, Money, format_total
 from hourglass.operations.closing.scope import Scope, WorkflowKey
 from hourglass.operations.closing.stopping import close_account
-from hourglass.operations.declared.parts import Part, part_keys
+from hourglass.operations.declared.parts import Part
 from hourglass.operations.declared.plan import Step
+from hourglass.operations.feeds.site import DeploymentSite
 from hourglass.operations.pay.contract_events import search_events
 from hourglass.operations.pay.credit import AnyVault
 from hourglass.operations.pay.locks import Lock, send_refund
@@ -228,9 +229,8 @@ class FeePlanner:
             running = {(lock.creator, lock.workflow) for lock in locks if lock.due_at is None}
             users = [key for key in scope.others if key in running]
         reason = scope.explain_need(users) if users else ""
-        if not reason and (
-            unknown := [each for each in spenders if each not in (deliveries, *scope.initiators)]
-        ):
+        unknown = [each for each in spenders if each not in (deliveries, *scope.initiators)]
+        if unknown and not reason:
             reason = (
                 f"You allow {', '.join(map(str, unknown))} to spend it. To release it, run `hourglass fees allow 0 "
                 "--spender ADDRESS`."
@@ -245,16 +245,13 @@ class FeePlanner:
         what = "the balance in the fee vault" if is_current else "the credit in a replaced fee vault"
         if is_current and isinstance(vault, AtCostVault):
             # The last service also clears the parts of projects that were stopped in another way.
-            keys = part_keys(payer.chain, scope.closed_projects if reason else scope.registered)
-            part = Part(*await vault.part_of(payer.address, keys))
-            if part.own or (budget and not reason):
-                left = part.limit_without(budget) if reason else 0
-                text = f"Set the daily budget in the fee vault {vault.address} to " + (
-                    f"{ETHER.format_amount(left)}, without this project's part."
-                    if left
-                    else "0, so that the balance pays for nothing."
-                )
-                self._add(text, partial(payer.send, vault.build_set_part_call(keys, 0, left)))
+            names = scope.closed_projects if reason else scope.registered
+            part = await Part.read(DeploymentSite(payer, payer), vault, names)
+            if reason:
+                self.plan.steps += await part.give_up([*map(scope.project_of, users), *([] for _ in unknown)])
+            elif part.own or budget:
+                text = f"Set the daily budget in the fee vault {vault.address} to 0, so that it pays for nothing."
+                self._add(text, partial(part.write, 0, 0))
         if reason:
             kept = await self._price(vault.address, what, await _read_credit(vault, payer.address))
             self.plan.kept += [replace(money, reason=reason) for money in kept]

@@ -15,9 +15,9 @@ from hourglass.chain.fees.tokens import ETHER
 from hourglass.operations.closing.outcome import ClosePlan, Money
 from hourglass.operations.closing.scope import Scope, WorkflowKey
 from hourglass.operations.consumer_lookup import read_consumers
-from hourglass.operations.declared.parts import Part, part_keys
+from hourglass.operations.declared.parts import Part
 from hourglass.operations.declared.plan import Step
-from hourglass.operations.gas_deposits import send_terms
+from hourglass.operations.feeds.site import DeploymentSite
 from hourglass.operations.payer import Payer
 from hourglass.operations.running_executions import recent_versions
 from hourglass.workflow.identifiers import Address
@@ -79,14 +79,10 @@ async def _plan_deposit(plan: ClosePlan, payer: Payer, deposits: GasDeposits, co
             released = f", and release its reserve of {ETHER.format_amount(reserve)}" if reserve else ""
             add(f"Stop paying for the calls to {target}{released}.", "setTarget", target, 0, 0)
     # The last service also gives up the parts of abandoned workflows.
-    keys = part_keys(scope.payer.chain, scope.closed_projects if needing or unknown else scope.registered)
-    if (part := Part(*await deposits.part(owner, keys))).own:
-        add("Give up the project's part of the gas deposit's daily limit.", "setPart", keys, 0)
+    names = scope.closed_projects if needing or unknown else scope.registered
+    part = await Part.read(DeploymentSite(scope.payer, payer), deposits, names)
+    plan.steps += await part.give_up([*map(scope.project_of, needing), *([] for _ in unknown)])
     if needing or unknown:
-        if (limit := part.limit_without(account.per_day)) != account.per_day:
-            terms = limit, account.max_gas_price, await deposits.relayers(owner)
-            text = f"Lower the gas deposit's daily limit to {ETHER.format_amount(limit)}."
-            plan.steps.append(Step(chain_id, text, partial(send_terms, payer, deposits.address, *terms)))
         reason = (
             scope.explain_need(dict.fromkeys(needing)) if needing else _explain_unknown(chain_id, unknown)
         )

@@ -66,11 +66,16 @@ class Scope:
 
     @property
     def closed_projects(self) -> list[str]:
-        """The workflows of the projects that end entirely. A project's workflows have the same release."""
+        """The workflows of the projects that end entirely."""
+        continuing = {name for key in self.others for name in self.project_of(key)}
+        ending = (name for each in self.names for name in self.project_of((self.payer.address, each)))
+        return [name for name in dict.fromkeys(ending) if name not in continuing]
+
+    def project_of(self, workflow: WorkflowKey) -> list[str]:
+        """Return the owner's workflows that have the same release as this one, or none if it is another creator's."""
         project = {name: release_of(each.definition) or name for name, each in self.registered.items()}
-        ending = {project[name] for name in self.names if name in project}
-        ending -= {project[each.definition.name] for each in self.own_others}
-        return [name for name in project if project[name] in ending]
+        own = project.get(workflow[1]) if workflow[0] == self.payer.address else None
+        return [name for name in project if project[name] == own]
 
     def closes(self, workflow: WorkflowKey) -> bool:
         """Return True for one of the workflows to close."""

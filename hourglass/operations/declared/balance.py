@@ -11,6 +11,7 @@ from hourglass.extensions.schedules.contracts.budget import DEFAULT_DEPOSIT_DAYS
 from hourglass.extensions.schedules.contracts.client import open_schedules
 from hourglass.operations.declared.parts import Part
 from hourglass.operations.declared.plan import Plan, Step
+from hourglass.operations.feeds.site import DeploymentSite
 from hourglass.operations.pay.credit import find_reachable_vaults
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.funding_settings import Budget
@@ -31,8 +32,8 @@ class BalancePlanner:
     payer: Payer
     vault: AtCostVault
     budget: Budget
-    keys: list[bytes]
-    """The keys under which the vault records the project's part of the budget."""
+    workflows: list[str]
+    """The project's workflows, followed by those that it no longer lists."""
     later: list[Step] = field(default_factory=list)
     """The steps that need the sponsorship."""
     event_limits: list[int] = field(default_factory=list)
@@ -84,27 +85,26 @@ class BalancePlanner:
         `deliveries` is the Deliveries contract, if the project has results to deliver.
         """
         plan, owner = self.plan, self.payer.address
-        account = await self.vault.account(owner)
+        part = await self._read_part()
         if deliveries is not None and (
             await lacks_allowance(self.vault, owner, deliveries)
             # The registration may sponsor the deliveries, which must not change the step that was confirmed.
             or (self._spenders and await self.vault.sponsors(owner, deliveries))
         ):
             self._spenders.append((f"the deliveries of results by {deliveries}", lambda: deliveries))
-        part = Part(*await self.vault.part_of(owner, self.keys))
         joins_others = bool(part.others and not part.own)
         # A sponsored schedule records that this project's deposit was paid. Until then the project spends nothing,
         # so its part, or else the balance, shows what an interrupted run has paid.
         if self._has_schedules:
             is_new = self._adds_a_schedule and not self._sponsors_a_schedule
         else:
-            is_new = joins_others or not (account.budget or await has_emitted(self.vault, "BudgetSet", owner))
+            is_new = joins_others or not (part.limit or await has_emitted(self.vault, "BudgetSet", owner))
         adds = is_new and joins_others
-        wei = max(0, self.budget.deposit - (0 if adds else account.balance)) if is_new else 0
-        own, per_day = self._choose_budget(account.budget, part, review.forecast.advised_budget, is_new)
-        if wei or per_day != account.budget or (per_day and not await self._is_recorded(own)):
-            plan.steps.insert(self._first_step, self._payment_step(wei, own, per_day, account.budget, adds))
-        if is_new and not account.budget:
+        wei = max(0, self.budget.deposit - (0 if adds else part.balance)) if is_new else 0
+        own, per_day = self._choose_budget(part, review.forecast.advised_budget, is_new)
+        if wei or per_day != part.limit or not part.is_recorded(own):
+            plan.steps.insert(self._first_step, self._payment_step(wei, own, per_day, part.limit, adds))
+        if is_new and not part.limit:
             await self._note_earlier_credits()
         if self._spenders:
             labels = "; ".join(label for label, _ in self._spenders)
@@ -112,52 +112,43 @@ class BalancePlanner:
             plan.steps.append(Step(self.payer.chain.chain_id, text, self._sponsor))
         plan.steps += self.later
         if pays_executions:
-            others_wei = await self._read_other_spending(review) if account.budget else 0
+            others_wei = await self._read_other_spending(review) if part.limit else 0
             found = replace(review.forecast, event_limits=tuple(self.event_limits), others_day=others_wei)
-            plan.funding = replace(review, forecast=found, balance=account.balance + wei, budget=per_day)
+            plan.funding = replace(review, forecast=found, balance=part.balance + wei, budget=per_day)
 
-    def _choose_budget(self, current: int, part: Part, advised: int, is_new: bool) -> tuple[int, int]:
+    def _choose_budget(self, part: Part, advised: int, is_new: bool) -> tuple[int, int]:
         """Return the project's part, and the account's budget, which other projects may need and is never lowered."""
-        declared = self.budget.per_day
+        declared, current = self.budget.per_day, part.limit
         if not current and not is_new:
             self.plan.notes.append(
                 "! The balance has no daily budget, so it pays for nothing. To continue, run `hourglass fees deposit 0 "
                 "--per-day ETHER`."
             )
-            return 0, 0
+            return part.own, 0
         if declared is None and not is_new:
             return part.own or min(advised, max(0, current - part.others)), current
         own = (part.own or advised) if declared is None else declared
         if declared is not None and part.others + declared < current and (part.own or not part.others):
             self.plan.notes.append(
-                f"The balance keeps its daily budget of {ETHER.format_amount(current)}, although this project needs "
-                f"only {ETHER.format_amount(declared)}, because all projects of {self.payer.address} share it. To "
-                "lower it, run `hourglass fees deposit 0 --per-day ETHER`."
+                part.explain_kept(declared, "budget", "hourglass fees deposit 0 --per-day ETHER")
             )
-        return own, part.limit(current, own, is_new and bool(part.others and not part.own))
+        return part.choose(own, is_new and bool(part.others and not part.own))
 
-    async def _is_recorded(self, own: int) -> bool:
-        """Return True if the vault cannot record a part, or has it under the project's first workflow alone."""
-        read = partial(self.vault.part_of, self.payer.address)
-        return (
-            not self.vault.has_overdraft
-            or (await read(self.keys[:1]))[0] == (await read(self.keys))[0] == own
-        )
+    async def _read_part(self) -> Part:
+        return await Part.read(DeploymentSite(self.payer, self.payer), self.vault, self.workflows)
 
     def _payment_step(self, wei: int, own: int, per_day: int, current: int, adds: bool) -> Step:
         """With `adds`, the whole deposit comes on top of the balance of the account's other projects."""
-        payer, vault = self.payer, self.vault
+        payer = self.payer
 
         async def pay() -> None:
             # The plan did not see a payment that an interrupted run left pending.
             await payer.sender.finish_previous_run()
-            account, is_recorded = await vault.account(payer.address), await self._is_recorded(own)
-            paid_wei = 0 if adds and not is_recorded else account.balance
+            part = await self._read_part()
+            paid_wei = 0 if adds and not part.is_recorded(own) else part.balance
             unpaid_wei = min(wei, max(0, self.budget.deposit - paid_wei))
-            if unpaid_wei or account.budget < per_day or not is_recorded:
-                await payer.send(
-                    vault.build_set_part_call(self.keys, own, max(per_day, account.budget), unpaid_wei)
-                )
+            if unpaid_wei or part.limit < per_day or not part.is_recorded(own):
+                await part.write(own, max(per_day, part.limit), unpaid_wei)
 
         parts = []
         if wei:

@@ -1,7 +1,7 @@
 """Plans the creator's gas deposit on one chain: its ether, its limits and the contracts that it covers."""
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 
 from hourglass.chain.fees.gas_deposits import (
@@ -20,9 +20,10 @@ from hourglass.common.amounts import WEI_PER_GWEI, format_gwei
 from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.measured_gas import FEED_UPDATE
 from hourglass.extensions.schedules.contracts.budget import DEFAULT_DEPOSIT_DAYS
+from hourglass.operations.aggregator_features import check_new_deposit
 from hourglass.operations.consumer_lookup import consumer_slots
 from hourglass.operations.declared.feed import DeclaredFeed
-from hourglass.operations.declared.parts import Part, part_keys
+from hourglass.operations.declared.parts import Part
 from hourglass.operations.declared.plan import Plan, Step, describe_limits
 from hourglass.operations.feeds.site import DeploymentSite
 from hourglass.operations.gas_deposits import (
@@ -35,7 +36,7 @@ from hourglass.operations.gas_deposits import (
     send_to_deposits,
     warn_about_unfunded_relayers,
 )
-from hourglass.operations.gas_reserves import choose_action_reserves, choose_reserve, set_reserve
+from hourglass.operations.gas_reserves import choose_action_reserves, choose_reserve, is_chosen, set_reserve
 from hourglass.operations.project.funding_settings import GasBudget
 from hourglass.operations.review.action_costs import ActionCosts
 from hourglass.operations.review.action_review import ActionReview
@@ -148,30 +149,27 @@ async def plan_gas(
     """
     payer = site.target
     deposits = await GasDeposits.of_sponsor(payer.chain, payer.address)
-    account, keys = await deposits.account(payer.address), part_keys(site.source.chain, workflows)
-    part, targets = Part(*await deposits.part(payer.address, keys)), {*await deposits.targets(payer.address)}
+    account, part = await deposits.account(payer.address), await Part.read(site, deposits, workflows)
+    plan.notes += [] if account.has_terms else await check_new_deposit(payer.network)
+    targets = {*await deposits.targets(payer.address)}
     own, deliveries = await _find_own(payer.chain, targets, covered, workflows), {payer.chain.state_machine}
     is_shared = bool(part.others or targets - own)
     # All projects' results use one contract. Its cover shows a payment only if some of the limit has no record.
-    has_paid = part.own or (own if account.per_day > part.total else own - deliveries)
+    has_paid = part.own or (own if part.limit > part.others else own - deliveries)
     is_new = not account.has_terms or bool(workflows and is_shared and not has_paid)
     default = max(advised_per_day, budget.deposit // DEFAULT_DEPOSIT_DAYS) if is_new else part.own
-    per_day = default if budget.per_day is None else budget.per_day
-    limit = part.limit(account.per_day, per_day, is_new)
+    declared = default if budget.per_day is None else budget.per_day
+    per_day, limit = part.choose(declared, is_new)
     if budget.per_day is None and not is_new:
         limit = account.per_day
     elif may_lower_limit and not (is_shared or is_new):
-        limit = per_day
-    elif limit > part.others + per_day and not is_new:
-        chain_id = payer.chain.chain_id
-        plan.notes.append(
-            f"The gas deposit on chain {chain_id} keeps its daily limit of {ETHER.format_amount(account.per_day)}, "
-            f"although this project needs only {ETHER.format_amount(per_day)}, because all projects of "
-            f"{payer.address} share it. To lower it, run `hourglass gas limit ETHER --chain {chain_id}`."
-        )
+        per_day = limit = declared
+    elif limit > part.others + declared and not is_new:
+        command = f"hourglass gas limit ETHER --chain {payer.chain.chain_id}"
+        plan.notes.append(part.explain_kept(declared, "limit", command))
     planner = _GasPlanner(plan, site, budget.model_copy(update={"per_day": limit}), deposits, account, is_new)
     first_step = len(plan.steps)
-    planner.plan_payment(keys if deposits.is_current else (), per_day, part)
+    planner.plan_payment(workflows, part, per_day)
     await planner.plan_terms()
     funding_steps = len(plan.steps) - first_step
     updates_per_day = 0
@@ -251,22 +249,18 @@ class _GasPlanner:
         paid_wei = 0 if account.has_terms else account.balance
         return max(0, self.budget.deposit - paid_wei) if self.is_new else 0
 
-    def plan_payment(self, keys: Sequence[bytes], per_day: int, part: Part) -> None:
-        """Plan the payment, together with the record of the project's part if it has keys."""
+    def plan_payment(self, workflows: Sequence[str], part: Part, per_day: int) -> None:
+        """Plan the payment, together with the record of the project's part."""
         payer, chain_id, wei = self.site.target, self._chain_id, self._unpaid_wei(self.account)
 
         async def pay() -> None:
             # The plan did not see a payment that an interrupted run left pending.
             await payer.sender.finish_previous_run()
-            deposits = await GasDeposits.of_sponsor(payer.chain, payer.address)
+            deposits = replace(self.deposits, block=await payer.chain.head())
             account = await deposits.account(payer.address)
-            recorded_wei, _ = await deposits.part(payer.address, keys)
-            is_paid = account.has_terms and (recorded_wei or not self.account.has_terms)
-            unpaid_wei = 0 if is_paid else min(wei, self._unpaid_wei(account))
-            if keys:
-                await self._send("setPart", keys, per_day, value_wei=unpaid_wei)
-            elif unpaid_wei:
-                await self._send("deposit", payer.address, value_wei=unpaid_wei)
+            latest = await Part.read(self.site, deposits, workflows)
+            is_paid = account.has_terms and (latest.own or not self.account.has_terms)
+            await latest.write(per_day, wei=0 if is_paid else min(wei, self._unpaid_wei(account)))
 
         if not self.is_new:
             command = f"hourglass gas deposit ETHER --chain {chain_id}"
@@ -275,7 +269,7 @@ class _GasPlanner:
         if wei:
             text = f"Pay {ETHER.format_amount(wei)} into the gas deposit, once."
             self.plan.steps.append(Step(chain_id, text, pay, wei))
-        elif keys and per_day != part.own:
+        elif not part.is_recorded(per_day):
             text = f"Record {ETHER.format_amount(per_day)} a day as this project's part of the gas deposit's limit."
             self.plan.steps.append(Step(chain_id, text, pay, is_routine=True))
 
@@ -393,15 +387,20 @@ class _GasPlanner:
         ]
         new_count = sum(not current.is_set for *_, current in feeds)
         for feed, keys, current in feeds:
-            grown = current.grown_size(unreserved // len(feeds), len(keys))
+            grown = None
             if self.budget.reserve is None:
+                grown = current.grown_size(unreserved // len(feeds), len(keys))
+                if grown and await is_chosen(self.deposits, owner, feed.address() or ZERO_ADDRESS, current):
+                    grown = None
                 reserve = choose_reserve(current, grown, keys, unreserved, new_count)
             else:
                 reserve = choose_reserve(current, self.budget.reserve, keys, unreserved - added_wei)
             own_wei, added_wei = own_wei + reserve.size, added_wei + reserve.size - current.size
             if reserve != current:
                 purpose = f"halts and large moves among {feed.label}, at any gas price and on top of the daily limit"
-                self._plan_reserve(feed.address, reserve, purpose, is_growth=reserve.size == grown)
+                self._plan_reserve(
+                    feed.address, reserve, purpose, is_growth=bool(grown) and keys == current.keys
+                )
             subject = f"{feed.label} on chain {self._chain_id}"
             cap_wei = plausible_cap_wei(self._chain_id, self._limits[1])
             if warning := describe_low_reserve(subject, reserve, keys, cap_wei):
@@ -419,11 +418,17 @@ class _GasPlanner:
     def _plan_reserve(
         self, target: Callable[[], Address | None], reserve: GasReserve, purpose: str, is_growth: bool
     ) -> None:
-        """Add a step. Growth after a top-up is routine, so that it does not stop a script that publishes."""
+        """Add a step. Growth after a top-up is optional, so that it does not stop a script that publishes."""
         text = f"Reserve {ETHER.format_amount(reserve.size)} of the gas deposit for {purpose}."
         send = partial(set_reserve, self.site.target, self.deposits.address)
         self.plan.steps.append(
-            Step(self._chain_id, text, lambda: send(target(), reserve), is_routine=is_growth)
+            Step(
+                self._chain_id,
+                text,
+                lambda: send(target(), reserve),
+                is_routine=is_growth,
+                is_optional=is_growth,
+            )
         )
 
     async def note_low_limits(self, updates_per_day: int) -> None:

@@ -36,6 +36,8 @@ class Step:
     """True if the step cancels executions. It reverts once they have ended, so a Safe gets it in a separate part."""
     is_routine: bool = False
     """True if the step is part of every publication, or an option requests it. See `Confirm`."""
+    is_optional: bool = False
+    """True for a routine step that allows more spending, and is left out if nobody has consented."""
     estimate: str = ""
     """A part of the description that follows the gas price, and whose change needs no new consent."""
 

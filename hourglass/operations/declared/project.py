@@ -24,7 +24,6 @@ from hourglass.operations.declared.feed import DeclaredFeed, with_feeds
 from hourglass.operations.declared.feeds import PolicyPlanner
 from hourglass.operations.declared.gas import find_covered, note_uncovered, plan_gas
 from hourglass.operations.declared.needs import find_deliveries, read_needs
-from hourglass.operations.declared.parts import part_keys
 from hourglass.operations.declared.payers.factory import resolve_payer
 from hourglass.operations.declared.plan import DailyLimits, Plan, Step
 from hourglass.operations.declared.replacing import ReplacementPlanner
@@ -56,11 +55,11 @@ from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.release import release_of
 
-Confirm = Callable[[bool], None]
+Confirm = Callable[[bool], bool | None]
 """Called after a plan with steps has been reported, and before anything is sent. It raises an exception to decline.
 
 The argument is True if all steps are routine: they switch to the release, or an option requests them. Scripts publish
-such plans without `--yes`.
+such plans without `--yes`. It then returns False, and the optional steps are left out.
 """
 PlanSwitch = Callable[[Sequence[WorkflowDefinition], Plan], Awaitable[None]]
 """Adds the steps of the switch to these definitions to a plan that has all other steps."""
@@ -93,6 +92,7 @@ class Declarations:
     _lacked_funds: bool = False
     _has_shown_forecast: bool = False
     _has_sections: bool = False
+    _is_unattended: bool = False
 
     async def review(self, plan_switch: PlanSwitch | None = None) -> tuple[Plan, list[WorkflowDefinition]]:
         """Report the plan and get consent. Return it with the definitions to register, which name the existing feeds.
@@ -146,7 +146,11 @@ class Declarations:
         for line in (*(plan.lines() if is_new else ()), *notes):
             self.payer.progress.note(line)
         if is_new and self.confirm is not None:
-            self.confirm(all(step.is_routine for step in plan.steps))
+            self._is_unattended = self.confirm(all(step.is_routine for step in plan.steps)) is False
+        if self._is_unattended and any(step.is_optional for step in plan.steps):
+            plan.steps = [step for step in plan.steps if not step.is_optional]
+            if is_new:
+                self.payer.progress.note("! No reserve is raised, because that needs --yes or a terminal.")
         self._confirmed |= steps
         self._noted.update(notes)
 
@@ -337,8 +341,8 @@ class Declarations:
         gas = await self._plan_gas(plan, project, split, feeds, sites, advised_wei)
         review = review and replace(review, gas=gas)
         if split.balance is not None and vault is not None and review is not None:
-            keys = part_keys(payer.chain, (*(each.name for each in self.definitions), *self.removed))
-            balance = BalancePlanner(plan, payer, vault, split.balance, keys)
+            names = [*(each.name for each in self.definitions), *self.removed]
+            balance = BalancePlanner(plan, payer, vault, split.balance, names)
             for schedule in plan.ending:
                 await balance.add_ending(schedule)
             await self._plan_schedules(plan, split, feeds, versions, balance)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.fees.at_cost import AtCostVault
-from hourglass.chain.fees.gas_deposits import GasDeposits, Relayers
+from hourglass.chain.fees.gas_deposits import GasDeposits
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
@@ -14,15 +14,16 @@ from hourglass.extensions.schedules.contracts.port import ScheduleOverview, Spen
 from hourglass.extensions.schedules.contracts.renewals import open_renewals
 from hourglass.operations.declared.connected import find_workflow_feeds
 from hourglass.operations.declared.needs import find_deliveries, read_needs
-from hourglass.operations.declared.parts import Part, part_keys
-from hourglass.operations.declared.split import find_shares, share_top_up
-from hourglass.operations.gas_deposits import send_terms, send_to_deposits
+from hourglass.operations.declared.parts import Part
+from hourglass.operations.declared.split import destination_budget, find_shares, share_top_up
+from hourglass.operations.feeds.site import DeploymentSite
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.settings import load_project
 from hourglass.operations.releases.publishing import load_workflows
 from hourglass.operations.schedules.account import open_schedule_account
 from hourglass.operations.schedules.sponsoring import is_meant_for_sponsorship
 from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.identifiers import Address
 
 
@@ -33,24 +34,7 @@ class TopUp:
     account: str
     deposited: int
     per_day: int | None
-    """The new daily limit, or None if it stays."""
-
-
-@dataclass(frozen=True, slots=True)
-class _Balance:
-    vault: AtCostVault
-    balance: int
-    other_parts: int
-    """The other projects' parts of the budget, which a project's new budget leaves in place."""
-    label = "balance in the fee vault"
-
-    async def top_up(self, payer: Payer, wei: int, per_day: int | None) -> None:
-        if per_day is not None:
-            # The vault cannot stop one project, so zero stops them all.
-            budget = per_day + self.other_parts if per_day else 0
-            await payer.send(self.vault.build_set_budget_call(budget, wei), "Depositing")
-        elif wei:
-            await payer.send(self.vault.build_deposit_call(wei, payer.address), "Depositing")
+    """The account's new daily limit, or None if it stays."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,46 +68,24 @@ class _OwnDeposit:
             await payer.send(CallContract(self.address, b"", wei), "Depositing")
 
 
-@dataclass(frozen=True, slots=True)
-class _GasDeposit:
-    contract: Address
-    max_gas_price: int
-    relayers: Relayers
-    balance: int
-    other_parts: int
-    """The other projects' parts of the daily limit, which a project's new limit leaves in place."""
-    label = "gas deposit"
-
-    @classmethod
-    async def find(cls, payer: Payer, workflows: Sequence[str] = ()) -> "_GasDeposit | None":
-        deposits, owner = await GasDeposits.of_sponsor(payer.chain, payer.address), payer.address
-        if not (found := await deposits.account(owner)).has_terms:
-            return None
-        part = Part(*await deposits.part(owner, part_keys(payer.chain, workflows))) if workflows else Part()
-        relayers = await deposits.relayers(owner)
-        return cls(deposits.address, found.max_gas_price, relayers, found.balance, part.others)
-
-    async def top_up(self, payer: Payer, wei: int, per_day: int | None) -> None:
-        if per_day is not None:
-            limit = per_day + self.other_parts
-            await send_terms(payer, self.contract, limit, self.max_gas_price, self.relayers)
-        if wei:
-            await send_to_deposits(payer, self.contract, "deposit", payer.address, value_wei=wei)
+_Account = Part | _DeliveryCredit | _OwnDeposit
 
 
-_Account = _Balance | _DeliveryCredit | _OwnDeposit | _GasDeposit
-
-
-async def top_up_destination(payer: Payer, wei: int, per_day: int | None) -> list[TopUp]:
+async def top_up_destination(
+    site: DeploymentSite, folder: Path | None, wei: int, per_day: int | None
+) -> list[TopUp]:
     """Top up the gas deposit on a destination chain. Raises ConfigError if it pays for nothing, and ChainError."""
-    if (account := await _GasDeposit.find(payer)) is None:
-        chain_id = payer.chain.chain_id
+    payer, chain_id, names = site.target, site.target.chain.chain_id, None
+    if per_day and folder and destination_budget(load_project(folder).funding, chain_id):
+        names = await _find_published(site.source, load_workflows(folder))
+    if (part := await _find_gas_deposit(site, names or ())) is None:
         raise invalid_config_error(
             f"{payer.address} has no gas deposit on chain {chain_id}: declare `funding.chains.{chain_id}`, and run "
             "`hourglass release publish`."
         )
-    await account.top_up(payer, wei, per_day)
-    return [TopUp(account.label, wei, per_day)]
+    # Outside a project that funds this chain, the limit is the whole account's.
+    part = replace(part, others=0) if per_day and names is None else part
+    return [TopUp(part.label, wei, await part.top_up(wei, per_day))]
 
 
 async def top_up_project(payer: Payer, folder: Path, wei: int, per_day: int | None) -> list[TopUp]:
@@ -137,16 +99,19 @@ async def top_up_project(payer: Payer, folder: Path, wei: int, per_day: int | No
     budget_shares, done = sum(share for *_, share in accounts), []
     for (account, _, share), part in zip(accounts, parts, strict=True):
         limit = None if per_day is None or not share else per_day * share // budget_shares
-        if isinstance(account, _Balance) and per_day is not None and limit is not None:
+        if isinstance(account, Part) and isinstance(account.contract, AtCostVault) and per_day and limit:
             # `fees show` prints only the balance's share, so a larger number can be meant as a raise.
-            current = await account.vault.budget(payer.address) - account.other_parts
+            current = account.limit - account.others
             if limit < current <= per_day:
                 payer.progress.note(
                     f"! This lowers the balance's daily budget from {ETHER.format_amount(current)} to "
                     f"{ETHER.format_amount(limit)}, because --per-day is split among the project's accounts. To set "
-                    f"only the balance's budget, add `--vault {account.vault.address}`."
+                    f"only the balance's budget, add `--vault {account.contract.address}`."
                 )
-        await account.top_up(payer, part, limit)
+        if isinstance(account, Part):
+            limit = await account.top_up(part, limit)
+        else:
+            await account.top_up(payer, part, limit)
         done.append(TopUp(account.label, part, limit))
     return done
 
@@ -177,13 +142,13 @@ async def _find_accounts(payer: Payer, folder: Path) -> list[tuple[_Account, int
     )
     deposit, budget = find_shares(project.funding, needs, chain.chain_id)
     accounts: list[tuple[_Account, int, int]] = []
+    site, names = DeploymentSite(payer, payer), await _find_published(payer, workflows)
     # The schedules divide one share.
     scale = max(1, len(own))
     if deposit.balance:
         shares = scale * deposit.balance, scale * budget.balance
         if (vault := await AtCostVault.current(chain)) is not None:
-            part = Part(*await vault.part_of(owner, part_keys(chain, (each.name for each in workflows))))
-            accounts.append((_Balance(vault, await vault.credit(None, owner), part.others), *shares))
+            accounts.append((await Part.read(site, vault, names), *shares))
         elif (deliveries := find_deliveries(payer, definitions, feeds)) is not None:
             earlier = await FeeVault.find_or_raise(chain)
             credit = _DeliveryCredit(earlier, deliveries, await earlier.credit(None, owner))
@@ -195,9 +160,20 @@ async def _find_accounts(payer: Payer, folder: Path) -> list[tuple[_Account, int
     if deposit.renewals and renewal is not None and renewal.limits.runs:
         account = _OwnDeposit("renewal account", renewal.address, renewal.limits, renewal.balance_wei)
         accounts.append((account, scale * deposit.renewals, 0))
-    if deposit.gas and (gas := await _GasDeposit.find(payer, [each.name for each in workflows])) is not None:
+    if deposit.gas and (gas := await _find_gas_deposit(site, names)) is not None:
         accounts.append((gas, scale * deposit.gas, scale * budget.gas))
     return accounts
+
+
+async def _find_published(payer: Payer, workflows: Sequence[Workflow]) -> list[str]:
+    """Return the registered workflows' names. A part of an unpublished project would mark its deposit as paid."""
+    return [each.name for each in workflows if await payer.chain.latest_workflow(payer.address, each.name)]
+
+
+async def _find_gas_deposit(site: DeploymentSite, workflows: Sequence[str]) -> Part | None:
+    deposits = await GasDeposits.of_sponsor(site.target.chain, site.target.address)
+    has_terms = (await deposits.account(site.target.address)).has_terms
+    return await Part.read(site, deposits, workflows) if has_terms else None
 
 
 async def _list_schedules(payer: Payer, names: Sequence[str]) -> list[ScheduleOverview]:

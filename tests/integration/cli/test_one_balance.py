@@ -125,6 +125,8 @@ async def test_two_numbers_per_chain_fund_an_oracle_and_one_command_tops_it_up(a
     assert (await author.gas(owner, 31_337))[:2] == ("3.75 ETH", "1.5 ETH")
     assert (await author.gas(owner, 31_338))[:2] == ("0.5 ETH", "0.2 ETH")
     assert "keeps its daily budget of 1.5 ETH" in await said(author, *author.write())
+    assert author.sent == []
+    await author.publish()
     assert author.sent == ["setReserve"], (
         "the destination's reserve could not pay for a halt before the top-up"
     )

@@ -301,8 +301,7 @@ async def test_a_changed_immutable_choice_is_rejected_until_the_feed_is_replaced
     assert not {"deposit", "setPart"} & {*author.sent}
     await author.user.run_json("gas", "cover", old[31_337], "--max-gas", "0", "--chain", "31337")
     ran = await author.user.run(*author.write(), "-o", "json")
-    # The successor's reserve started small, beside the one that has now been released.
-    assert (feeds_of(json.loads(ran.stdout)), author.sent) == (new, ["setReserve"])
+    assert (feeds_of(json.loads(ran.stdout)), author.sent) == (new, [])
     shown = " ".join(ran.stderr.split())
     assert shown.count("covers the replaced feed") == 1
     assert f"hourglass gas cover {old[31_338]} --max-gas 0 --chain 31338" in shown

@@ -1,0 +1,81 @@
+"""An account's gas deposits on two chains: the projects' parts, and aggregators that do not know the contract."""
+
+from typing import Any
+
+import httpx
+import pytest
+from support.projects.declared_projects import SOURCE, Author
+
+from aggregator.status.status_report import FEATURES
+from hourglass.chain.contracts.builds import Build
+from hourglass.chain.fees.gas_deposits import DEPOSITS_FEATURE, GAS_DEPOSITS_0_8, build_call
+from hourglass.cli.common.network import load_network
+from hourglass.cli.common.sending import open_silent_payer
+from hourglass.errors import ConfigError
+from hourglass.operations.feeds.site import open_site
+from hourglass.testing.mock_server import serve_mock
+
+pytestmark = pytest.mark.processes
+
+ETHER, DESTINATION = 10**18, 31_338
+
+
+def declare_results(author: Author, name: str, per_day: str) -> None:
+    """Declare a project that only delivers results on the destination chain."""
+    author.source = SOURCE.replace('Workflow("rates")', f'Workflow("{name}")')
+    feed = {"policy": "Policy", "decimals": 2, "max_change": "10%/1h", "stale_after": "70m"}
+    author.project = {
+        "workflows": ["w.py:rates"],
+        "policies": {"Policy": {"workflow": name, "operator_sets": [1], "delay": "1h"}},
+        "feeds": {"Rate": feed | {"chains": [DESTINATION]}},
+        "funding": {"chains": {DESTINATION: {"deposit": "1 ether", "per_day": per_day}}},
+    }
+
+
+async def test_a_part_on_a_destination_chain_survives_a_rename_and_another_projects_raise(
+    author: Author,
+) -> None:
+    async def amounts() -> tuple[str, str]:
+        return (await author.gas(author.account.address, DESTINATION))[:2]
+
+    for name, per_day in (("first", "0.1 ether"), ("second", "0.2 ether")):
+        declare_results(author, name, per_day)
+        await author.publish()
+    assert await amounts() == ("2 ETH", "0.3 ETH")
+
+    declare_results(author, "renamed", "0.2 ether")
+    await author.user.run_json(*author.write(), "--yes", "--project", "second")
+    await author.publish()
+    assert (author.sent, await amounts()) == ([], ("2 ETH", "0.3 ETH"))
+
+    for name, per_day, limit in (("renamed", "0.5", "0.6 ETH"), ("first", "0.3", "0.8 ETH")):
+        declare_results(author, name, "0.1 ether")
+        author.write()
+        await author.user.run_json("fees", "deposit", "0", "--per-day", per_day, "--chain", str(DESTINATION))
+        assert await amounts() == ("2 ETH", limit)
+
+
+async def test_no_deposit_is_opened_or_moved_where_an_aggregator_would_ignore_it(author: Author) -> None:
+    user, owner, chain = author.user, author.account.address, ("--chain", str(DESTINATION))
+    async with (
+        open_silent_payer(load_network(user.folder / "network.yaml")) as payer,
+        open_site(payer, DESTINATION) as site,
+    ):
+        await site.target.deploy("GasDeposits", Build("GasDeposits", "4362441f").contract.bytecode)
+        terms = ETHER, 10**11, await payer.chain.aggregators()
+        await site.target.send(build_call(GAS_DEPOSITS_0_8, "setTerms", *terms))
+    status: dict[str, Any] = {"features": [each for each in FEATURES if each != DEPOSITS_FEATURE]}
+    async with serve_mock(lambda: lambda _: httpx.Response(200, json=status)) as url:
+        user.settings["aggregators"] = [url]
+        assert "ask its operator to upgrade" in await author.publish_error()
+        for words in (("deposit", "1"), ("limit", "1"), ("move", *chain)):
+            with pytest.raises(ConfigError, match="would ignore a gas deposit"):
+                await user.run_json("gas", *words)
+        assert author.sent == []
+        await user.run_json("gas", "deposit", "1", *chain)
+
+        status["features"] = list(FEATURES)
+        ran = await user.run("gas", "move", *chain)
+        assert (ran.exit_code, "earlier" in ran.output) == (0, False), ran.output
+        assert (await author.gas(owner, DESTINATION))[:2] == ("1 ETH", "1 ETH")
+        assert (await user.run_json("gas", "deposit", "1"))["balance"] == "1 ETH"
