@@ -12,7 +12,7 @@ from hourglass.operations.gas_deposits import send_to_deposits
 from hourglass.operations.payer import Payer
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.encoding import abi
-from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, WorkflowId
+from hourglass.workflow.identifiers import Address, WorkflowId
 from hourglass.workflow.streams.series import decode_continuous_metadata
 
 
@@ -87,19 +87,8 @@ async def choose_action_reserves(
         for address, current in forwarders.items()
         if 2 * current.size < size
         and (current.size or not current.is_set)
-        and not await is_chosen(deposits, sponsor, address, current)
+        and not await deposits.is_chosen(sponsor, address, current)
     }
-
-
-async def is_chosen(deposits: GasDeposits, sponsor: Address, target: Address, reserve: GasReserve) -> bool:
-    """Return True if the sponsor has chosen the reserve's size, so that no publication raises it. Raises ChainError."""
-    address, checksum = _mark_of(target, reserve)
-    return (await deposits.target(sponsor, address)).interval_s == checksum
-
-
-def _mark_of(target: Address, reserve: GasReserve) -> tuple[Address, int]:
-    """No build has a field for the mark, so it is the interval of a target that has no code and is not covered."""
-    return Address(keccak(b"chosen reserve" + target)[-ADDRESS_BYTES:]), 1 + reserve.size % (2**32 - 1)
 
 
 async def set_reserve(
@@ -110,5 +99,5 @@ async def set_reserve(
         payer, contract, "setReserve", target, reserve.size, b"".join(sorted(reserve.keys))
     )
     if by_hand and target:
-        mark, checksum = _mark_of(target, reserve)
+        mark, checksum = reserve.mark(target)
         await send_to_deposits(payer, contract, "setTarget", mark, 0, checksum)

@@ -23,13 +23,7 @@ from hourglass.operations.gas_deposits import (
     send_terms,
     send_to_deposits,
 )
-from hourglass.operations.gas_reserves import (
-    choose_reserve,
-    is_chosen,
-    is_forwarder,
-    read_pushed_keys,
-    set_reserve,
-)
+from hourglass.operations.gas_reserves import choose_reserve, is_forwarder, read_pushed_keys, set_reserve
 from hourglass.operations.payer import ConnectSource, Payer
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
@@ -173,7 +167,7 @@ async def _copy_terms(payer: Payer, earlier: GasDeposits, connect_source: Connec
             keys = await read_pushed_keys(await connect_source(), payer.chain, feed)
             reserve = choose_reserve(reserve, None, keys, account.balance - reserve.all_reserves, len(feeds))
         if reserve.is_set:
-            by_hand = await is_chosen(earlier, payer.address, feed, reserve)
+            by_hand = await earlier.is_chosen(payer.address, feed, reserve)
             await set_reserve(payer, GAS_DEPOSITS, feed, reserve, by_hand)
     relayers, source = Relayers(account.relayers), await connect_source()
     # A move must not change who is paid today.

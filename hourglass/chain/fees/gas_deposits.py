@@ -137,6 +137,11 @@ class GasDeposits:
         prefixes = (keys[start : start + KEY_PREFIX_BYTES] for start in range(0, len(keys), KEY_PREFIX_BYTES))
         return GasReserve(size, left, all_reserves, frozenset(prefixes), is_set)
 
+    async def is_chosen(self, sponsor: Address, target: Address, reserve: GasReserve) -> bool:
+        """Return True if the sponsor has chosen the reserve's size, so that no publication raises it."""
+        address, checksum = reserve.mark(target)
+        return (await self.target(sponsor, address)).interval_s == checksum
+
     async def explain_low_reserve(self, sponsor: Address, feed: Address, keys: frozenset[bytes]) -> str:
         """Return why a covered feed's reserve could not pay for a halt of these keys in a gas spike, or ""."""
         if not (await self.target(sponsor, feed)).max_gas or not await can_have_reserve(self.chain, feed):

@@ -5,6 +5,8 @@ from dataclasses import dataclass
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.transactions.pricing import refunded_tip
 from hourglass.common.amounts import WEI_PER_ETHER, WEI_PER_GWEI, format_gwei
+from hourglass.common.keccak import keccak
+from hourglass.workflow.identifiers import ADDRESS_BYTES, Address
 
 COST_MARGIN_PERCENT = 25
 """The margin that a deposit needs on top of a call's estimated cost, for a rising base fee and L1 data fees."""
@@ -45,7 +47,7 @@ class GasReserve:
     keys: frozenset[bytes] = frozenset()
     """The hash prefixes of the keys that the reserve pays for, as in `UpdateRule.keys`."""
     is_set: bool = False
-    """True if the sponsor has chosen the size, which may be zero."""
+    """True if the sponsor has set the size, which may be zero."""
 
     def allowance(self, large_moves: int) -> int:
         """Return the most that the contract pays for an urgent update with this many large moves."""
@@ -56,6 +58,10 @@ class GasReserve:
         """Return the size that a new reserve would get, if a low balance has left this one far smaller."""
         size = default_reserve_wei((unreserved_wei + self.size) // 2, key_count)
         return size if 0 < self.size < min(size, max(size // 2, halt_cost_wei(key_count, 0))) else None
+
+    def mark(self, target: Address) -> tuple[Address, int]:
+        """Return the uncovered target and the interval that record a chosen size, for which no build has a field."""
+        return Address(keccak(b"chosen reserve" + target)[-ADDRESS_BYTES:]), 1 + self.size % (2**32 - 1)
 
     def is_low(self, keys: frozenset[bytes], max_gas_price: int) -> bool:
         """Return True if the reserve could not halt one or all of these keys in a spike, unless none is wanted."""

@@ -36,7 +36,7 @@ from hourglass.operations.gas_deposits import (
     send_to_deposits,
     warn_about_unfunded_relayers,
 )
-from hourglass.operations.gas_reserves import choose_action_reserves, choose_reserve, is_chosen, set_reserve
+from hourglass.operations.gas_reserves import choose_action_reserves, choose_reserve, set_reserve
 from hourglass.operations.project.funding_settings import GasBudget
 from hourglass.operations.review.action_costs import ActionCosts
 from hourglass.operations.review.action_review import ActionReview
@@ -387,20 +387,17 @@ class _GasPlanner:
         ]
         new_count = sum(not current.is_set for *_, current in feeds)
         for feed, keys, current in feeds:
-            grown = None
+            is_chosen = await self.deposits.is_chosen(owner, feed.address() or ZERO_ADDRESS, current)
+            is_fixed = is_chosen or self.budget.reserve is not None
+            grown = None if is_fixed else current.grown_size(unreserved // len(feeds), len(keys))
             if self.budget.reserve is None:
-                grown = current.grown_size(unreserved // len(feeds), len(keys))
-                if grown and await is_chosen(self.deposits, owner, feed.address() or ZERO_ADDRESS, current):
-                    grown = None
                 reserve = choose_reserve(current, grown, keys, unreserved, new_count)
             else:
                 reserve = choose_reserve(current, self.budget.reserve, keys, unreserved - added_wei)
             own_wei, added_wei = own_wei + reserve.size, added_wei + reserve.size - current.size
             if reserve != current:
                 purpose = f"halts and large moves among {feed.label}, at any gas price and on top of the daily limit"
-                self._plan_reserve(
-                    feed.address, reserve, purpose, is_growth=bool(grown) and keys == current.keys
-                )
+                self._plan_reserve(feed.address, reserve, purpose, bool(grown) and keys == current.keys)
             subject = f"{feed.label} on chain {self._chain_id}"
             cap_wei = plausible_cap_wei(self._chain_id, self._limits[1])
             if warning := describe_low_reserve(subject, reserve, keys, cap_wei):
@@ -422,13 +419,7 @@ class _GasPlanner:
         text = f"Reserve {ETHER.format_amount(reserve.size)} of the gas deposit for {purpose}."
         send = partial(set_reserve, self.site.target, self.deposits.address)
         self.plan.steps.append(
-            Step(
-                self._chain_id,
-                text,
-                lambda: send(target(), reserve),
-                is_routine=is_growth,
-                is_optional=is_growth,
-            )
+            Step(self._chain_id, text, lambda: send(target(), reserve), is_optional=is_growth)
         )
 
     async def note_low_limits(self, updates_per_day: int) -> None:

@@ -37,7 +37,7 @@ class Step:
     is_routine: bool = False
     """True if the step is part of every publication, or an option requests it. See `Confirm`."""
     is_optional: bool = False
-    """True for a routine step that allows more spending, and is left out if nobody has consented."""
+    """True if the step is left out when nobody can consent to it, instead of stopping the publication."""
     estimate: str = ""
     """A part of the description that follows the gas price, and whose change needs no new consent."""
 

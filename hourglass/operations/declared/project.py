@@ -146,11 +146,12 @@ class Declarations:
         for line in (*(plan.lines() if is_new else ()), *notes):
             self.payer.progress.note(line)
         if is_new and self.confirm is not None:
-            self._is_unattended = self.confirm(all(step.is_routine for step in plan.steps)) is False
-        if self._is_unattended and any(step.is_optional for step in plan.steps):
-            plan.steps = [step for step in plan.steps if not step.is_optional]
-            if is_new:
+            self._is_unattended = (
+                self.confirm(all(s.is_routine or s.is_optional for s in plan.steps)) is False
+            )
+            if self._is_unattended and any(step.is_optional for step in plan.steps):
                 self.payer.progress.note("! No reserve is raised, because that needs --yes or a terminal.")
+        plan.steps = [step for step in plan.steps if not (step.is_optional and self._is_unattended)]
         self._confirmed |= steps
         self._noted.update(notes)
 
