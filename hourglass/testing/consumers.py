@@ -17,11 +17,11 @@ from hourglass.testing.fakes.chain.consumers import (
 from hourglass.testing.fakes.chain.forwarder_rules import build_forwarder
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.workflow.authoring.authored_phase import Phase
+from hourglass.workflow.authoring.call_expiry import default_result_age_s
 from hourglass.workflow.authoring.workflow import Workflow
-from hourglass.workflow.conditions.waiting import waits_for_condition
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, to_address
-from hourglass.workflow.streams.actions import ACTION, CALL, CALL_DELIVERY_TIME_S, CALLS
+from hourglass.workflow.streams.actions import ACTION, CALL, CALLS
 from hourglass.workflow.streams.series import sends_calls
 
 logger = logging.getLogger(__name__)
@@ -113,13 +113,10 @@ def build_mock_consumers(
         consumers[address] = MemoryConsumer(
             StubConsumer(act, workflow.phases, [] if errors is None else errors).handle_result
         )
-    is_pinned = bool(workflow.schedules) and not (workflow.awaited or workflow.awaited_results)
     for phase, definition in zip(workflow.phases, workflow.compile().phases, strict=True):
         if phase.value_type in (CALL, CALLS) and (consumer := phase.settings.consumer):
-            is_brief = (
-                is_pinned and phase.settings.calls_expire_s is None and not waits_for_condition(definition)
-            )
-            terms = ForwarderTerms(is_pinned, definition.timeout_s + CALL_DELIVERY_TIME_S if is_brief else 0)
+            age_s = default_result_age_s(definition, phase.settings.calls_expire_s, workflow._payloads)
+            terms = ForwarderTerms(workflow._payloads is not None, age_s)
             consumers[consumer.account] = replace(consumers[consumer.account], forwarder=terms)
     return consumers
 

@@ -1,13 +1,11 @@
 """A target is paused for a few minutes while one need is open. It does not check the call again, like a payment."""
 
-from dataclasses import replace
 from math import inf
 from unittest.mock import patch
 
 import pytest
 
 from hourglass.extensions.delivery.contracts.port import DeliveryRefusal, RefusalOutcome
-from hourglass.testing.fakes.chain.consumers import ForwarderTerms
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.memory_settings import aggregator_settings
 from life.author import ACCOUNT
@@ -50,9 +48,7 @@ def test_a_void_response_to_an_alarm_is_no_problem():
 
 def test_a_timer_whose_calls_all_failed_stays_unhealthy_until_one_acts():
     async def script(world):
-        service, code = world.service, world.chain.ledger.code
-        terms = ForwarderTerms(True, service.max_result_age_s)
-        code[service.consumer] = replace(code[service.consumer], forwarder=terms)
+        service = world.service
         service.paused_until, work = inf, demand(world)
         await stay_awake(world, 200)
         work.done_at = now()  # A rival has served it, so the later results are empty.
@@ -76,7 +72,7 @@ def test_a_timer_whose_calls_all_failed_stays_unhealthy_until_one_acts():
 
 
 def test_a_result_that_its_author_delivers_by_hand_makes_the_next_void():
-    """Aggregators get the delivery's event only two blocks later. The forwarder is one of 0.8.0."""
+    """Aggregators get the delivery's event only two blocks later."""
     prepare, results = MemoryDeliveries.prepare_delivery, []
 
     async def script(world):
@@ -90,7 +86,7 @@ def test_a_result_that_its_author_delivers_by_hand_makes_the_next_void():
         with patch.object(MemoryDeliveries, "prepare_delivery", prepare_after_the_author):
             demand(world)
             await stay_awake(world, 300)
-            assert len({arguments for _, arguments in results}) > 2
+            assert len({arguments for _, arguments in results}) > 1
             world.chain.ledger.send(await prepare(*results[0], ACCOUNT.address), ACCOUNT)
             await stay_awake(world, 120)
         return actions_for_one_need(world)
@@ -98,5 +94,5 @@ def test_a_result_that_its_author_delivers_by_hand_makes_the_next_void():
     def confirming(chain, **options):
         return aggregator_settings(chain | {"confirmations": 2}, **options)
 
-    with timed_keeper("1m"), patch("life.nodes.aggregator_settings", confirming):
+    with until_keeper(), patch("life.nodes.aggregator_settings", confirming):
         assert play("edited", script, 500) == 1

@@ -6,8 +6,11 @@ from dataclasses import dataclass, replace
 import pytest
 from support.waiting import on_virtual_time
 
-from hourglass import Call, Context, Workflow, chain_event, contract
-from hourglass.testing.network import memory_network
+from hourglass import Call, Context, Workflow, chain_event, contract, price_below
+from hourglass.chain.calls import ExecuteWorkflow
+from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.localnet.node_files import new_account
+from hourglass.testing.network import ADMIN, memory_network
 from hourglass.workflow.identifiers import Address
 
 FORWARDER = Address(b"\xf0" * 20)
@@ -74,12 +77,12 @@ async def test_timed_payments_through_a_forwarder_of_0_8_0_all_act():
 
     @workflow.immediate(timeout="5m", deliver_to=FORWARDER)
     async def pay(ctx: Context) -> Call:
-        return POOL.pay(ctx.chain.block)
+        return POOL.pay(7)
 
     async with memory_network(workflow, consumers={FORWARDER: (target := Target())}) as network:
         as_of_0_8_0(network)
-        for _ in range(2):
-            await network.completed(await network.execute(), pay)
+        async for execution in start_as_a_trusted_starter(network, 2):
+            await network.completed(execution, pay)
         await asyncio.sleep(1)
         target.is_open = True
         await network.restart_aggregators()  # both results now wait in order, as after an outage
@@ -136,3 +139,53 @@ async def test_the_newest_of_two_waiting_decisions_is_the_one_in_effect():
         await network.restart_aggregators()  # both results now wait in order, as after an outage
         await pass_time(network, 12)
     assert mined(network)[-1].result[-1] == 2
+
+
+async def start_as_a_trusted_starter(network, count):
+    account = new_account()
+    network.ledger.change_state(starters=frozenset({(ADMIN.address, account.address)}))
+    sender, call = TransactionSender(network.chain, account), ExecuteWorkflow(network.workflow_id, b"")
+    for _ in range(count):
+        yield (await sender.send(call)).events[0].event.execution_id
+
+
+@on_virtual_time
+async def test_orders_that_wait_together_all_reach_an_own_consumer():
+    workflow, prices = Workflow("buyer", **QUORUM), [100]
+    workflow.every("1d", overlap="start")
+
+    async def look(ctx: Context) -> int:
+        return prices[0]
+
+    @workflow.conditional(when=price_below(97), watch=look, timeout="7d", deliver_to=FORWARDER)
+    async def buy(ctx: Context) -> int:
+        return ctx.chain.block
+
+    async with memory_network(workflow) as network:
+        executions = [each async for each in start_as_a_trusted_starter(network, 3)]
+        await pass_time(network, 600)
+        prices[0] = 90
+        await pass_time(network, 12)
+        for execution in executions:
+            await network.delivered(execution, buy)
+    assert len(mined(network)) == 3
+
+
+@on_virtual_time
+async def test_a_watcher_that_finds_its_need_again_acts_once_on_an_own_consumer():
+    workflow = Workflow("seller", **QUORUM)
+
+    async def look(ctx: Context) -> int:
+        return 90
+
+    @workflow.conditional(when=price_below(97), watch=look, timeout="1d", deliver_to=FORWARDER)
+    async def sell(ctx: Context) -> int:
+        return ctx.chain.block
+
+    async with memory_network(workflow, consumers={FORWARDER: (target := Target())}) as network:
+        async for execution in start_as_a_trusted_starter(network, 3):
+            await network.completed(execution, sell)
+        target.is_open = True
+        await network.restart_aggregators()
+        await pass_time(network, 12)
+    assert [each.execution_number for each in mined(network)] == [3]

@@ -11,7 +11,7 @@ from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.consumer_errors import explain_expiry
 from hourglass.extensions.delivery.contracts.forwarder import RESULT_FORWARDER
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments, DeliveryRefusal, RefusalOutcome
-from hourglass.extensions.delivery.contracts.void_results import Decision, PastDelivery
+from hourglass.extensions.delivery.contracts.void_results import PastDelivery, Response
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.services.facts import Obstacle, Receiver, Run, Undelivered
 from hourglass.extensions.services.health import ServiceEffect
@@ -212,7 +212,7 @@ class ConsumerReader:
             PastDelivery(log.block, ExecutionId(log.topics[1]), PhaseIndex(int.from_bytes(log.topics[2])))
             for log in await self.delivered_logs(receiver)
         ]
-        if await Decision(chain, run.version, arguments, end.block, receiver.address).find_voiding(past):
+        if await Response(chain, run.version, arguments, end.block).find_voiding(past):
             return None
         try:
             outcome = await deliveries.prepare_delivery(

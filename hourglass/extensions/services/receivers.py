@@ -3,13 +3,14 @@
 from collections.abc import AsyncIterator, Iterable
 from dataclasses import dataclass, replace
 
-from hourglass.chain.contracts.builds import Build
-from hourglass.chain.contracts.code_identity import creates
 from hourglass.chain.fees.gas_deposits import GasDeposits
 from hourglass.chain.port import ChainLog
 from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.feed_events import decode_feed_value
-from hourglass.extensions.delivery.contracts.forwarder import RESULT_FORWARDER, STREAM_FORWARDER
+from hourglass.extensions.delivery.contracts.forwarder import (
+    STREAM_FORWARDER,
+    name_earlier_forwarder,
+)
 from hourglass.extensions.delivery.contracts.measured_gas import ACTION
 from hourglass.extensions.delivery.contracts.reimbursement import Offer, Reimbursements
 from hourglass.extensions.services.consumers import ConsumerReader
@@ -23,7 +24,6 @@ from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, PhaseIndex
 from hourglass.workflow.streams.series import decode_continuous_metadata, keyed_plan_of, sends_calls
 
 FEED = "GuardedStreamFeed"
-EARLIER_FORWARDERS = Build(STREAM_FORWARDER, "4362441f"), Build(RESULT_FORWARDER, "4362441f")
 
 
 def _refusal_of(offer: Offer, least_gas: int) -> str:
@@ -61,9 +61,8 @@ class ReceiverReader(ConsumerReader):
             receiver = await self._add_sending(receiver)
         policy = await self.window.view("GuardedFixedCall", receiver.address, "policy")
         retirement = policy and await find_retirement(self.window, policy, self.latest.definition_hash)
-        code = await self.window.chain.code_at(receiver.address, self.window.head)
-        names = (build.name for build in EARLIER_FORWARDERS if creates(build.contract.bytecode, code))
-        return replace(receiver, retirement=retirement, earlier_build=next(names, ""))
+        earlier_build = await name_earlier_forwarder(self.window.chain, receiver.address, self.window.head)
+        return replace(receiver, retirement=retirement, earlier_build=earlier_build)
 
     async def _as_pulled_feed(self, address: Address) -> Receiver | None:
         window, definition = self.window, self.latest.definition

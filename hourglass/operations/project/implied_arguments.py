@@ -15,11 +15,9 @@ from hourglass.operations.project.named_arguments import Parameter, find_stated,
 from hourglass.operations.project.outlines import Outline, Outlines
 from hourglass.operations.project.policy_settings import PolicyConfig
 from hourglass.operations.project.tiny_stakes import require_plausible_stake
-from hourglass.workflow.authoring.call_expiry import FINALITY_S
-from hourglass.workflow.conditions.waiting import waits_for_condition
+from hourglass.workflow.authoring.call_expiry import default_result_age_s
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.streams.actions import CALL_DELIVERY_TIME_S, MAX_LIFETIME_S, OWED
 from hourglass.workflow.streams.decimals import decimals_of
 from hourglass.workflow.streams.series import decode_continuous_metadata, is_price_stream, keyed_plan_of
 
@@ -105,21 +103,13 @@ class ImpliedArguments:
         return values[name]() if name in values else None
 
     def _max_result_age(self) -> int:
-        timeout_s = self._phase.timeout_s
         if not self._is_forwarder:
-            return timeout_s + DELIVERY_TIME_S
+            return self._phase.timeout_s + DELIVERY_TIME_S
         if self.deployed_age_s is not None:
             return self.deployed_age_s
-        if (lifetime_s := self._outline.call_lifetimes.get(self.phase_index)) is not None:
-            # The signed lifetime decides, so a release can change it.
-            return 0 if lifetime_s == OWED else timeout_s + MAX_LIFETIME_S
-        if self._outline.payloads is None:
-            return timeout_s + DELIVERY_TIME_S  # Nothing repeats an event.
-        if waits_for_condition(self._phase):
-            return (
-                timeout_s + MAX_LIFETIME_S
-            )  # Beyond an hour, the forwarder does not date calls by the phase's start.
-        return timeout_s + (FINALITY_S if self._phase.remote_consumers else CALL_DELIVERY_TIME_S)
+        is_open = find_stated(self.parameters, self.given, "payload_hash") == "$any_payload"
+        lifetime_s = self._outline.call_lifetimes.get(self.phase_index)
+        return default_result_age_s(self._phase, lifetime_s, None if is_open else self._outline.payloads)
 
     @cached_property
     def _policy_name(self) -> str:

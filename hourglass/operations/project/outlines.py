@@ -53,11 +53,9 @@ class Outline:
                 for name in requested_names(folder, each.account, each.chain_id, contracts)
             }:
                 deliveries[name] = (*deliveries.get(name, ()), index)
-        is_open = workflow.awaited or workflow.awaited_results
-        payloads = None if is_open else frozenset(schedule.payload for schedule in workflow.schedules)
         problems = tuple(find_call_problems(workflow, folder, project))
         lifetimes = {int(phase.index): phase.settings.calls_expire_s for phase in workflow.phases}
-        return cls(definition, payloads, deliveries, count_triggers(workflow), problems, lifetimes)
+        return cls(definition, workflow._payloads, deliveries, count_triggers(workflow), problems, lifetimes)
 
 
 def count_triggers(workflow: Workflow) -> int:

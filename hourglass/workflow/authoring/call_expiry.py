@@ -1,5 +1,6 @@
 """The option `calls_expire`, by which a phase states whether its calls are a decision or are owed."""
 
+from collections.abc import Iterator, Set
 from typing import Any
 
 from hourglass.errors import DefinitionError
@@ -14,14 +15,26 @@ from hourglass.workflow.conditions.trigger_conditions import (
     TimeThreshold,
     leaves_of,
 )
-from hourglass.workflow.conditions.waiting import awaited_conditions, is_awaited
-from hourglass.workflow.definition import UNTIL_FINALIZED, TriggerMode
+from hourglass.workflow.conditions.waiting import awaited_conditions, is_awaited, waits_for_condition
+from hourglass.workflow.definition import UNTIL_FINALIZED, PhaseDefinition, TriggerMode
 from hourglass.workflow.handler.context import Context
 from hourglass.workflow.phase_arguments import Duration, parse_seconds
+from hourglass.workflow.schedules.terms import DAY_S
 from hourglass.workflow.streams.actions import CALL, CALLS, MAX_LIFETIME_S, MIN_LIFETIME_S, OWED, CallTerms
 
+CALL_DELIVERY_TIME_S = 300
+"""The time in which a result's calls must be delivered on the source chain after their phase's timeout."""
 FINALITY_S = 1_800
 """The time to allow for Ethereum's finality, for which a delivery to a destination chain waits."""
+UNSTATED_EXPIRY_MESSAGE = (
+    "It does not state how long its calls last. Two calls for one need can then both act, even an hour or a day later, "
+    'and a later call is lost. Write `calls_expire="5m"` for a response such as a pause, or `calls_expire="never"` for '
+    "work that must not be lost, such as a payout."
+)
+COMPUTED_CONDITION_MESSAGE = (
+    "If its function returns a condition on a watched value or on approvals, `calls_expire` counts from the phase's "
+    "start, and the calls can expire during the wait. In that case, return them from a later phase."
+)
 
 
 def parse_calls_expire(given: Duration | None, where: str) -> int | None:
@@ -85,3 +98,30 @@ def _is_dated(condition: Condition) -> bool:
     return isinstance(
         condition, TimeThreshold | BlockThreshold | ChainEvent | CallReturnsTrue | DynamicCondition
     )
+
+
+def default_result_age_s(phase: PhaseDefinition, lifetime_s: int | None, payloads: Set[bytes] | None) -> int:
+    """Return the `maxResultAge` of a phase's forwarder, given its timers' payloads, or None if the payload varies."""
+    if lifetime_s is not None:
+        # The signed lifetime decides, so a release can change it.
+        return 0 if lifetime_s == OWED else phase.timeout_s + MAX_LIFETIME_S
+    if payloads is None:
+        return phase.timeout_s + DAY_S  # Nothing repeats an event.
+    if not payloads or waits_for_condition(phase):
+        # Beyond an hour, the forwarder takes no call for a decision that dates from its phase's start.
+        return phase.timeout_s + MAX_LIFETIME_S
+    return phase.timeout_s + (FINALITY_S if phase.remote_consumers else CALL_DELIVERY_TIME_S)
+
+
+def warn_of_expiry(
+    phase: Phase[Any], definition: PhaseDefinition, payloads: Set[bytes] | None
+) -> Iterator[tuple[str, str]]:
+    """Yield the rule and the message of each warning about a phase's calls."""
+    lifetime_s = phase.settings.calls_expire_s
+    if phase.value_type not in (CALL, CALLS) or not (definition.consumer or definition.remote_consumers):
+        return
+    if lifetime_s is None and default_result_age_s(definition, None, payloads) > MAX_LIFETIME_S:
+        yield "unstated_expiry", UNSTATED_EXPIRY_MESSAGE
+    is_computed = phase.when is not None and not isinstance(phase.when, FixedCondition)
+    if is_computed and lifetime_s and lifetime_s < definition.timeout_s:
+        yield "early_expiry", COMPUTED_CONDITION_MESSAGE

@@ -419,6 +419,12 @@ class Workflow(ContinuousPhases, ConditionalPhases):
         return self.task_handler is not None and not self.phases
 
     @property
+    def _payloads(self) -> frozenset[bytes] | None:
+        """The payloads of the timers, or None if an event or another workflow's result is the payload."""
+        is_open = self.awaited or self.awaited_results
+        return None if is_open else frozenset(schedule.payload for schedule in self.schedules)
+
+    @property
     def _watches_for_alarms(self) -> bool:
         return any(phase.result_type.python_type is Found for phase in self.phases)
 

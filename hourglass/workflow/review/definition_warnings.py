@@ -14,6 +14,7 @@ from typing import Any
 
 from hourglass.errors import HandlerError
 from hourglass.workflow.authoring.authored_phase import FixedCondition, Phase
+from hourglass.workflow.authoring.call_expiry import warn_of_expiry
 from hourglass.workflow.authoring.stake_tolerance import ManipulationMethod, stake_tolerance
 from hourglass.workflow.authoring.triggers import NonEmptyResult
 from hourglass.workflow.authoring.workflow import Workflow
@@ -121,6 +122,8 @@ def find_definition_warnings(workflow: Workflow, definition: WorkflowDefinition)
             (NEVER_MATCHES.name, _warn_unmatchable(phase._filter_doubts)),
         ):
             findings += [Finding(Severity.WARNING, rule, text, phase.index) for text in texts]
+        expiry = warn_of_expiry(phase, phase_definition, workflow._payloads)
+        findings += [Finding(Severity.WARNING, rule, text, phase.index) for rule, text in expiry]
     return tuple(findings)
 
 

@@ -28,8 +28,6 @@ MAX_TICK_CALL_BYTES = MAX_ACTION_BYTES - ACTION_HEADER.size - CHAIN_ID.size
 """The room for a tick's calls, each of which takes 22 bytes more than its calldata."""
 TERMS_MARKER, TERMS_BYTES, TIME_START = b"\xff", 8, 3
 MIN_LIFETIME_S, MAX_LIFETIME_S = 60, 3_600
-CALL_DELIVERY_TIME_S = 300
-"""The time in which a result's calls must be delivered on the source chain after their phase's timeout."""
 OWED = 0
 """The lifetime of calls that never expire."""
 

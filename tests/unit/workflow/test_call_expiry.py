@@ -101,8 +101,34 @@ def test_other_results_are_not_taken_for_calls(result):
             decode_calls(result)
 
 
-def test_a_wait_without_a_statement_is_warned_of():
-    workflow, _ = build("conditional", when=at_time(1_900_000_000))
-    assert "unstated_expiry" in [
-        finding.rule for finding in offline_findings(workflow, workflow.compile(), ())
-    ]
+@pytest.mark.parametrize(
+    ("options", "has_timer", "rule"),
+    [
+        ({"decorator": "conditional", "when": at_time(1_900_000_000)}, True, "unstated_expiry"),
+        ({"timeout": "1h"}, True, "unstated_expiry"),
+        ({"timeout": "40m", "deliver_to": Consumer(FORWARDER, chain_id=8453)}, True, "unstated_expiry"),
+        ({}, False, "unstated_expiry"),
+        (
+            {
+                "decorator": "conditional",
+                "when": lambda _: price_above(5),
+                "timeout": "1d",
+                "calls_expire": "5m",
+            },
+            True,
+            "early_expiry",
+        ),
+    ],
+    ids=[
+        "a wait",
+        "a long timeout",
+        "a long timeout and finality",
+        "started by hand",
+        "a computed condition",
+    ],
+)
+def test_calls_that_the_rule_would_not_protect_are_warned_of(options, has_timer, rule):
+    workflow, _ = build(**options)
+    if has_timer:
+        workflow.every("2h")
+    assert rule in [finding.rule for finding in offline_findings(workflow, workflow.compile(), ())]

@@ -25,6 +25,7 @@ from hourglass import (
 )
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
+from hourglass.testing.handlers import context_for
 from hourglass.workflow.encoding.value_codecs import BYTES, INT, value_type_of
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.streams.latest import StreamValue
@@ -143,7 +144,7 @@ async def test_an_operator_signs_no_observation_that_would_be_dropped(
     observe.__annotations__["return"] = type(value)
     workflow = Workflow("sample")
     workflow.coordination(**TERMS, reduce=rule)(observe)
-    monkeypatch.setattr(python_worker, "_build_context", lambda *_: None)
+    monkeypatch.setattr(python_worker, "_build_context", lambda *_: context_for(workflow.phases[0]))
     with pytest.raises(HandlerError, match=message) as refusal:
         await python_worker.perform(workflow, {"phase": 0})
     assert refusal.value.reason is Reason.HANDLER_WRONG_TYPE

@@ -7,21 +7,22 @@ from dataclasses import dataclass, field
 from weakref import WeakValueDictionary
 
 from aggregator.extensions.delivery.jobs.pending_results import PendingDelivery, WorkflowPhase
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.port import Chain
 from hourglass.common.bounded_cache import BoundedCache
+from hourglass.errors import RevertedError
+from hourglass.extensions.delivery.contracts.forwarder import RESULT_FORWARDER
 from hourglass.extensions.delivery.contracts.port import DeliveryRefusal, RefusalOutcome
 from hourglass.extensions.delivery.contracts.void_results import (
     MAX_COMPARED,
-    Decision,
     PastDelivery,
-    call_forwarder,
-    is_monitor,
-    may_be_decision,
+    Response,
+    is_response,
 )
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, WorkflowId
 from hourglass.workflow.starting_event import decode_event_payload
-from hourglass.workflow.streams.actions import split_terms
+from hourglass.workflow.streams.actions import holds_calls, is_owed, split_terms
 
 MAX_CONSUMERS = 4_096
 
@@ -56,7 +57,8 @@ class Decisions:
 
     async def may_be_void(self, workflow_id: WorkflowId, result: bytes) -> bool:
         """Return True if another delivery could make this result void."""
-        return may_be_decision((await self.read_workflow(workflow_id)).definition, result)
+        definition = (await self.read_workflow(workflow_id)).definition
+        return is_response(definition, result) or (holds_calls(result) and not is_owed(result))
 
     @asynccontextmanager
     async def exclusive(self, delivery: PendingDelivery) -> AsyncIterator[None]:
@@ -72,8 +74,8 @@ class Decisions:
         if not (others := self.delivered_after(consumer, delivery.started - 1)):
             return None
         workflow = await self.read_workflow(delivery.workflow_id)
-        decision = Decision(self.chain, workflow, delivery.arguments, delivery.completed, consumer)
-        if (voiding := await decision.find_voiding(others)) is None:
+        response = Response(self.chain, workflow, delivery.arguments, delivery.completed)
+        if (voiding := await response.find_voiding(others)) is None:
             return None
         error = f"the result is void, because execution 0x{voiding.execution.hex()} has served its need since"
         return DeliveryRefusal(RefusalOutcome.DECLINED, error, is_checked_on_chain=False)
@@ -86,14 +88,23 @@ class Decisions:
         different = [each for each in later if each.arguments.result not in (b"", result)][-MAX_COMPARED:]
         if not different or (need := await self._find_need(delivery)) is None:
             return None
-        if not is_monitor((await self.read_workflow(delivery.workflow_id)).definition):
-            answer = await call_forwarder(self.consumers_chain, consumer, "isDecision", result)
-            if answer != (1).to_bytes(WORD_BYTES):
-                return None  # The consumer takes both in their order, but the earlier one only first.
+        if not await self._forwarder_voids(consumer, result):
+            # Any other result must keep its place, because most consumers reject one that a later result has overtaken.
+            workflow = await self.read_workflow(delivery.workflow_id)
+            is_by_hand = delivery.start == (workflow.workflow_id, workflow.creator)
+            is_repeated = is_response(workflow.definition, result) and not is_by_hand
+            different = [each for each in different if is_repeated and each.started >= delivery.completed]
         for each in reversed(different):
             if await self._find_need(each) == need:
                 return each
         return None
+
+    async def _forwarder_voids(self, consumer: Address, result: bytes) -> bool:
+        data = load_contract(RESULT_FORWARDER).encode_call("isDecision", result)
+        try:
+            return await self.consumers_chain.call_latest(consumer, data) == (1).to_bytes(WORD_BYTES)
+        except RevertedError:
+            return False
 
     async def _find_need(self, delivery: PendingDelivery) -> bytes | None:
         result = delivery.arguments.result

@@ -47,6 +47,7 @@ from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.forwarder import (
     STREAM_FORWARDER,
+    name_earlier_forwarder,
     read_forwarder,
     update_gas_limit,
 )
@@ -315,6 +316,9 @@ class StreamFeedWork(Work[TrackedFeed]):
         if tracked.bound_of != forwarder:
             max_age_s = await (await reader_at_head(self.chain, forwarder, STREAM_FORWARDER))("maxAge")
             tracked.sendable_s = max(max_age_s - self.turns.pace.inclusion_time_s, max_age_s / 2)
+            # The guide of 0.8.0 promised an action for each check, so its keepers are only reported.
+            is_earlier = await name_earlier_forwarder(self.chain, forwarder, await self.chain.head())
+            tracked.record.max_backoff_s = 0 if is_earlier else tracked.value.max_backoff_s
         chain_time = (await self.chain.head()).timestamp if tracked.record.latest.action else 0
         tracked.record_read(found.stored[SINGLE].time, chain_time, self.now)
         return found

@@ -3,7 +3,9 @@
 Relayers treat a forwarder as a feed with one key, whose stored time is the block number of the latest action.
 """
 
-from hourglass.chain.port import Chain
+from hourglass.chain.contracts.builds import Build
+from hourglass.chain.contracts.code_identity import creates
+from hourglass.chain.port import Block, Chain
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.stream_feed import SINGLE, FeedPrices, reader_at_head
 from hourglass.reasons import Reason
@@ -12,6 +14,7 @@ from hourglass.workflow.streams.actions import Action
 from hourglass.workflow.streams.feed_updates import TimedPrice
 
 STREAM_FORWARDER, RESULT_FORWARDER = "StreamForwarder", "ResultForwarder"
+EARLIER_FORWARDERS = Build(STREAM_FORWARDER, "4362441f"), Build(RESULT_FORWARDER, "4362441f")
 OVERHEAD_GAS = 400_000
 """An allowance for a forwarder's own checks, and the longest proof's calldata."""
 MARGIN_PERCENT = 10
@@ -31,6 +34,12 @@ async def read_forwarder(chain: Chain, forwarder: Address) -> FeedPrices:
     except (RevertedError, ValueError) as error:
         detail = f"Chain {chain.chain_id} has no {STREAM_FORWARDER} at {forwarder}."
         raise ChainError(Reason.CONTRACT_MISSING, detail) from error
+
+
+async def name_earlier_forwarder(chain: Chain, address: Address, block: Block) -> str:
+    """Return the contract's name if it is a forwarder of release 0.8.0, and otherwise "". Raises ChainError."""
+    code = await chain.code_at(address, block)
+    return next((build.name for build in EARLIER_FORWARDERS if creates(build.contract.bytecode, code)), "")
 
 
 def state_after_action(block: int, payload_hash: bytes) -> FeedPrices:

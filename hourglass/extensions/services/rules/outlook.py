@@ -12,7 +12,7 @@ from hourglass.workflow.schedules.terms import DAY_S
 NOTE = ServiceState.HEALTHY
 RETIREMENT_NOTICE_S = 3 * DAY_S
 LACKS = {
-    "StreamForwarder": "It cannot be simulated between needs, and by default its calls outlast no outage of 2 minutes.",
+    "StreamForwarder": "It cannot be simulated between needs, and a call without effect is not slowed down.",
     "ResultForwarder": "It accepts a call whose need another call has served, and rejects `calls_expire`.",
 }
 NO_OVERDRAFT = (
