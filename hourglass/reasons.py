@@ -1072,8 +1072,9 @@ class Reason(Enum):
     CALL_FAILS = (
         "call_fails", Fault.AUTHOR,
         "A certified call would revert, so it is not sent.",
-        "The target rejects the call or its sender, the call needs more gas, or the forwarder does not list it.",
-        "Admit the forwarder, and check its `calls` and `gas_limit`. Filter a list with `ctx.chain.omit_failing`.",
+        "The target is paused or rejects the sender, a rival was faster, or the call is unlisted or needs more gas.",
+        "Read the error: a pause or a rival needs no change. Otherwise admit the forwarder, and check its `calls` and "
+        "`gas_limit`. Filter a list with `ctx.chain.omit_failing`.",
     )
     CALL_OVERDUE = (
         "call_overdue", Fault.AGGREGATOR,
@@ -1121,7 +1122,7 @@ class Reason(Enum):
         "feed_unpaid", Fault.AUTHOR,
         "The aggregator does not pay for this feed's updates.",
         "The creator's gas deposit does not cover the update, and the aggregator's `feeds_of` omits the creator.",
-        "Check `hourglass gas show` on the feed's chain, or run `hourglass stream --feed` yourself.",
+        "Check `hourglass gas show` on the chain of the feed or forwarder, or run `hourglass stream --feed` yourself.",
     )
     RESERVE_LOW = (
         "reserve_low", Fault.AUTHOR,

@@ -1,6 +1,6 @@
 """Dropping observations never leaves the result to a minority of a proposal's stake."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from types import SimpleNamespace
 from typing import Any
 
@@ -144,7 +144,8 @@ async def test_an_operator_signs_no_observation_that_would_be_dropped(
     observe.__annotations__["return"] = type(value)
     workflow = Workflow("sample")
     workflow.coordination(**TERMS, reduce=rule)(observe)
-    monkeypatch.setattr(python_worker, "_build_context", lambda *_: context_for(workflow.phases[0]))
+    context = replace(context_for(workflow.phases[0]), run_checked=None)
+    monkeypatch.setattr(python_worker, "_build_context", lambda *_: context)
     with pytest.raises(HandlerError, match=message) as refusal:
         await python_worker.perform(workflow, {"phase": 0})
     assert refusal.value.reason is Reason.HANDLER_WRONG_TYPE
