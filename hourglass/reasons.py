@@ -1073,8 +1073,7 @@ class Reason(Enum):
         "call_fails", Fault.AUTHOR,
         "A certified call would revert, so it is not sent.",
         "The target is paused or rejects the sender, a rival was faster, or the call is unlisted or needs more gas.",
-        "Read the error: a pause or a rival needs no change. Otherwise admit the forwarder, and check its `calls` and "
-        "`gas_limit`. Filter a list with `ctx.chain.omit_failing`.",
+        "Read the error. Unless it passes, admit the forwarder, fix `calls` or `gas_limit`, or use `omit_failing`.",
     )
     CALL_OVERDUE = (
         "call_overdue", Fault.AGGREGATOR,
