@@ -126,6 +126,8 @@ class ChainReads:
 
     async def simulate(self, request: Simulation) -> list[CallOutcome | None]:
         """Make the calls from a forwarder at the pinned block, in one request."""
+        if not request.calls:
+            return []  # No limit would count the request.
         self.budget.count_calls(request.calls)
         found = await self._read_uncounted(partial(self.point.chain.simulate_at, request))
         self.budget.count_bytes(sum(len(outcome.data) for outcome in found if outcome is not None))

@@ -113,10 +113,11 @@ def build_mock_consumers(
         consumers[address] = MemoryConsumer(
             StubConsumer(act, workflow.phases, [] if errors is None else errors).handle_result
         )
+    payloads = workflow._payloads if len(workflow._payloads or ()) < 2 else None
     for phase, definition in zip(workflow.phases, workflow.compile().phases, strict=True):
         if phase.value_type in (CALL, CALLS) and (consumer := phase.settings.consumer):
-            age_s = default_result_age_s(definition, phase.settings.calls_expire_s, workflow._payloads)
-            terms = ForwarderTerms(workflow._payloads is not None, age_s)
+            age_s = default_result_age_s(definition, phase.settings.calls_expire_s, payloads)
+            terms = ForwarderTerms(payloads is not None, age_s)
             consumers[consumer.account] = replace(consumers[consumer.account], forwarder=terms)
     return consumers
 

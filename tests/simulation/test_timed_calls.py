@@ -4,11 +4,14 @@ import asyncio
 from dataclasses import dataclass, replace
 
 import pytest
+from simulation.console_visitor import open_memory_sources
 from support.waiting import on_virtual_time
 
 from hourglass import Call, Context, Workflow, chain_event, contract, price_below
 from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.extensions.services.facts import DeclaredService
+from hourglass.extensions.services.reader import ServiceReader
 from hourglass.localnet.node_files import new_account
 from hourglass.testing.network import ADMIN, memory_network
 from hourglass.workflow.identifiers import Address
@@ -189,3 +192,65 @@ async def test_a_watcher_that_finds_its_need_again_acts_once_on_an_own_consumer(
         await network.restart_aggregators()
         await pass_time(network, 12)
     assert [each.execution_number for each in mined(network)] == [3]
+
+
+@pytest.mark.parametrize("also", ["nothing", "event", "second timer"])
+def test_the_newest_timed_decision_stays_in_effect(also):
+    @on_virtual_time
+    async def run():
+        workflow, rates = Workflow("rate", **QUORUM), [1]
+        workflow.every("1m")
+        if also == "event":
+            workflow.on_event(POOL, POOL.Drained)
+        if also == "second timer":
+            workflow.every("1h", payload=b"x")
+
+        @workflow.immediate(timeout="5m", deliver_to=FORWARDER, calls_expire="5m")
+        async def set_rate(ctx: Context) -> Call:
+            return POOL.pay(rates[0])
+
+        async with memory_network(workflow, consumers={FORWARDER: (target := Target())}) as network:
+            await network.completed(await network.execute(), set_rate)
+            rates[0] = 2
+            await network.completed(await network.execute(), set_rate)
+            await asyncio.sleep(1)
+            target.is_open = True
+            await network.restart_aggregators()
+            await pass_time(network, 12)
+            await pass_time(network, 12)
+        order = [each.result[-1] for each in mined(network)]
+        assert order[-1] == 2, order
+
+    run()
+
+
+@pytest.mark.parametrize("also", ["nothing", "event"])
+def test_an_expired_timed_call_is_cleared_by_the_next_that_acts(also):
+    @on_virtual_time
+    async def run():
+        workflow = Workflow("rate", **QUORUM)
+        workflow.every("1m")
+        if also == "event":
+            workflow.on_event(POOL, POOL.Drained)
+
+        @workflow.immediate(timeout="5m", deliver_to=FORWARDER, calls_expire="5m")
+        async def set_rate(ctx: Context) -> Call:
+            return POOL.pay(ctx.chain.block)
+
+        async def nothing(*_):
+            return []
+
+        async with memory_network(workflow, consumers={FORWARDER: (target := Target())}) as network:
+            await network.completed(await network.execute(), set_rate)
+            await pass_time(network, 600)
+            target.is_open = True
+            for _ in range(3):
+                await network.delivered(await network.execute(), set_rate)
+                await pass_time(network, 86_400)
+            sources = await open_memory_sources(network.chain, nothing, nothing)
+            health = await ServiceReader(sources).read_health(ADMIN.address, DeclaredService("rate"))
+        assert len(mined(network)) == 3
+        found = [(each.state.value, each.reason.code) for each in health.problems]
+        assert "call_expired" not in [code for _, code in found], found
+
+    run()

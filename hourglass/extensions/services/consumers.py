@@ -2,7 +2,7 @@
 
 from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from itertools import takewhile
+from itertools import islice, takewhile
 
 from hourglass.chain.executions.report_finality import last_final_block
 from hourglass.chain.fees.gas_deposits import GasDeposits
@@ -127,7 +127,7 @@ class ConsumerReader:
         self, undelivered: Sequence[Start], receiver: Receiver, consumer: Consumer
     ) -> AsyncIterator[Undelivered]:
         """Yield the calls that later deliveries do not make up for: a timer's may be empty, and a debt remains."""
-        source, executions = self.window_of_source, {start.execution for start in undelivered}
+        source, executions = self.window_of_source, {start.execution for start in self.starts}
         logs = await source.logs(
             MACHINE, source.chain.state_machine, "PhaseCompleted", None, receiver.phase.to_bytes()
         )
@@ -136,7 +136,16 @@ class ConsumerReader:
         }
         calls = [start for start in undelivered if results.get(start.execution)]
         owed = [start for start in calls if is_owed(results[start.execution])]
-        timed = [start for start in calls if decode_event_payload(start.payload) is None][:EDGE_RUNS]
+        waiting = {start.execution for start in undelivered}
+        latest = takewhile(
+            lambda start: start.execution in waiting,
+            (
+                start
+                for start in self.starts
+                if results.get(start.execution) and not decode_event_payload(start.payload)
+            ),
+        )
+        timed = islice(latest, EDGE_RUNS)
         for start in dict.fromkeys((*thin_out(owed), *timed)):
             result = results[start.execution]
             # On a destination chain, only a forwarder that knows the rule can tell whether a later call replaced it.

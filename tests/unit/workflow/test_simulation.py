@@ -1,10 +1,12 @@
 """`ctx.chain.simulate` and `ctx.chain.omit_failing` on mocks, and the agent's checks of their requests."""
 
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
+from agent.reading.chain_reads import ChainReads
 from agent.reading.read_limits import MAX_CALLS
 from hourglass import Call, ChainReadError, Consumer, Context, ContractError, Workflow, contract
 from hourglass.common.keccak import keccak
@@ -156,3 +158,8 @@ def test_validation_follows_calls_through_omit_failing_and_checks_a_simulations_
     assert (returned.chain_id, returned.functions[0].signature) == (None, "harvest(uint256)")
     assert review_code(correct, read) == ()
     assert {finding.rule.name for finding in review_code(mistaken, read)} == {"truth_value", "not_awaited"}
+
+
+async def test_an_empty_simulation_sends_no_request_that_a_limit_would_miss():
+    reads = ChainReads(SimpleNamespace(on_read=None, chain=None), 0)
+    assert await reads.simulate(SimpleNamespace(calls=())) == []

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from weakref import WeakValueDictionary
 
 from aggregator.extensions.delivery.jobs.pending_results import PendingDelivery, WorkflowPhase
@@ -25,6 +26,7 @@ from hourglass.workflow.starting_event import decode_event_payload
 from hourglass.workflow.streams.actions import holds_calls, is_owed, split_terms
 
 MAX_CONSUMERS = 4_096
+OWED_CALLS = b"owed"
 
 
 @dataclass(slots=True)
@@ -86,7 +88,7 @@ class Decisions:
         """Return the newest of these later results that differs from this one, and that its action would make void."""
         result = delivery.arguments.result
         different = [each for each in later if each.arguments.result not in (b"", result)][-MAX_COMPARED:]
-        if not different or (need := await self._find_need(delivery)) is None:
+        if not different or delivery.is_owed or (need := await self._find_need(delivery)) is None:
             return None
         if not await self._forwarder_voids(consumer, result):
             # Any other result must keep its place, because most consumers reject one that a later result has overtaken.
@@ -100,14 +102,23 @@ class Decisions:
         return None
 
     async def _forwarder_voids(self, consumer: Address, result: bytes) -> bool:
-        data = load_contract(RESULT_FORWARDER).encode_call("isDecision", result)
+        """Return True if these calls would void different ones, which takes a pinned payload."""
+        encode, call = (
+            load_contract(RESULT_FORWARDER).encode_call,
+            partial(self.consumers_chain.call_latest, consumer),
+        )
         try:
-            return await self.consumers_chain.call_latest(consumer, data) == (1).to_bytes(WORD_BYTES)
+            is_decision = await call(encode("isDecision", result)) == (1).to_bytes(WORD_BYTES)
+            return is_decision and any(await call(encode("payloadHash")))
         except RevertedError:
             return False
 
     async def _find_need(self, delivery: PendingDelivery) -> bytes | None:
         result = delivery.arguments.result
+        if delivery.is_owed and delivery.progress.paid_failures:
+            return (
+                OWED_CALLS  # They may draw on the same funds, and each has only a few attempts that cost gas.
+            )
         if not await self.may_be_void(delivery.workflow_id, result):
             return None
         execution = await self.chain.execution(delivery.arguments.execution_id)

@@ -7,7 +7,7 @@ from hourglass.common.keccak import keccak
 from hourglass.testing.fakes.chain.consumers import ConsumerReverted, ForwarderTerms, ReportedResult
 from hourglass.testing.fakes.chain.rules import AttemptStart
 from hourglass.testing.fakes.chain.transitions import CallState
-from hourglass.workflow.identifiers import Address
+from hourglass.workflow.identifiers import WORD_BYTES, Address
 from hourglass.workflow.streams.actions import MAX_LIFETIME_S, split_terms
 
 IS_ALLOWED = keccak(b"isAllowed(address,bytes)")[:SELECTOR_BYTES]
@@ -44,6 +44,8 @@ def read_result_forwarder(limits: ForwarderTerms | None, data: bytes) -> bytes:
         return contract.encode_result(
             "isDecision", _is_decision(limits, *contract.decode_arguments("isDecision", data))
         )
+    if limits is not None and data == contract.encode_call("payloadHash"):
+        return keccak(b"") if limits.is_pinned else bytes(WORD_BYTES)
     return b""
 
 

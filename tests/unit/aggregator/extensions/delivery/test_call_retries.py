@@ -1,12 +1,17 @@
 """The pace at which rejected calls are simulated again."""
 
+import asyncio
 from itertools import pairwise
+from types import SimpleNamespace
 
 import pytest
 
 from aggregator.extensions.delivery.jobs.call_retries import queue_owed, retry_policy_for
+from aggregator.extensions.delivery.jobs.decisions import Decisions
+from aggregator.extensions.delivery.jobs.pending_results import PendingDelivery
 from aggregator.leader_rotation import DELIVERY_RETRY_POLICY, RetryState, WorkState
 from hourglass import Call
+from hourglass.extensions.delivery.contracts.port import DeliveryArguments
 from hourglass.workflow.streams.actions import OWED, CallTerms, encode_calls
 
 CALLS = encode_calls(Call(b"\x07" * 20, b"work"))
@@ -48,3 +53,23 @@ def test_owed_calls_are_retried_one_a_minute_however_many_wait():
     for progress in waiting:
         queue_owed(progress, (other for other in waiting if other is not progress), 0)
     assert [progress.next_try for progress in waiting] == [60 * number for number in range(1, 201)]
+
+
+@pytest.mark.parametrize(("paid_failures", "most"), [(0, 3), (1, 1)])
+async def test_owed_calls_that_have_reverted_on_chain_are_sent_one_at_a_time(paid_failures, most):
+    async def read_workflow(_):
+        return SimpleNamespace(definition=None)
+
+    decisions, in_flight, counts = Decisions(None, None, read_workflow), set(), []
+
+    async def send(number):
+        arguments = DeliveryArguments(bytes([number]) * 32, 0, number, CallTerms(OWED).encode() + CALLS)
+        progress = RetryState(0, DELIVERY_RETRY_POLICY, paid_failures=paid_failures)
+        async with decisions.exclusive(PendingDelivery(arguments, bytes(32), 1, progress, is_owed=True)):
+            in_flight.add(number)
+            await asyncio.sleep(0)
+            counts.append(len(in_flight))
+            in_flight.remove(number)
+
+    await asyncio.gather(*map(send, range(3)))
+    assert max(counts) == most
