@@ -254,3 +254,56 @@ def test_an_expired_timed_call_is_cleared_by_the_next_that_acts(also):
         assert "call_expired" not in [code for _, code in found], found
 
     run()
+
+
+@pytest.mark.parametrize(("is_equal", "delivered"), [(False, 2), (True, 1)])
+def test_a_computed_condition_voids_only_an_equal_response(is_equal, delivered):
+    @on_virtual_time
+    async def run():
+        workflow = Workflow("waiter", **QUORUM)
+
+        @workflow.conditional(
+            when=lambda _: chain_event(POOL, POOL.Drained), timeout="1d", deliver_to=FORWARDER
+        )
+        async def pay(ctx: Context) -> int:
+            return 7 if is_equal else ctx.chain.block
+
+        async with memory_network(workflow, consumers={FORWARDER: (target := Target())}) as network:
+            async for execution in start_as_a_trusted_starter(network, 2):
+                await pass_time(network, 12)
+                network.log(POOL, POOL.Drained, 1)
+                await network.completed(execution, pay)
+            target.is_open = True
+            await pass_time(network, 12)
+        assert len(mined(network)) == delivered
+
+    run()
+
+
+@on_virtual_time
+async def test_a_debt_is_reported_although_other_results_crowd_its_log_out(monkeypatch):
+    for module in ("recent_logs", "consumers"):
+        monkeypatch.setattr(f"hourglass.extensions.services.{module}.MAX_LOGS", 5)
+    workflow = Workflow("payer", **QUORUM)
+
+    @workflow.immediate(timeout="5m", deliver_to=FORWARDER, calls_expire="never")
+    async def pay(ctx: Context) -> Call | None:
+        return POOL.pay(int(ctx.payload)) if ctx.payload else None
+
+    def reject_the_first(delivered):
+        if delivered.value == POOL.pay(1):
+            raise RuntimeError("blocked")
+
+    async def nothing(*_):
+        return []
+
+    async with memory_network(workflow, consumers={FORWARDER: reject_the_first}) as network:
+        await network.completed(await network.execute(b"1"), pay)
+        await network.delivered(await network.execute(b"2"), pay)
+        stranger = TransactionSender(network.chain, new_account())
+        for _ in range(5):
+            receipt = await stranger.send(ExecuteWorkflow(network.workflow_id, b""))
+            await network.completed(receipt.events[0].event.execution_id, pay)
+        sources = await open_memory_sources(network.chain, nothing, nothing)
+        health = await ServiceReader(sources).read_health(ADMIN.address, DeclaredService("payer"))
+    assert "consumer_failed" in [problem.reason.code for problem in health.problems]

@@ -15,6 +15,7 @@ from hourglass.extensions.delivery.contracts.void_results import PastDelivery, R
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.services.facts import Obstacle, Receiver, Run, Undelivered
 from hourglass.extensions.services.health import ServiceEffect
+from hourglass.extensions.services.recent_logs import MAX_LOGS
 from hourglass.extensions.services.runs import EDGE_RUNS, MACHINE, RunReader, Start, recent_events, thin_out
 from hourglass.extensions.services.sources import ServiceSources, Window, fields_of
 from hourglass.reasons import Reason
@@ -134,6 +135,14 @@ class ConsumerReader:
         results = {
             log.topics[1]: fields_of(MACHINE, log)["result"] for log in logs if log.topics[1] in executions
         }
+        if len(logs) >= MAX_LOGS:
+            # Other services' results have crowded out the earlier ones.
+            for start in thin_out([start for start in undelivered if start.block <= logs[0].block]):
+                run = await self.reader.read(source, start)
+                if receiver.phase in run.completions and (
+                    completed := run.state.phase(receiver.phase).completed
+                ):
+                    results[start.execution] = completed.result
         calls = [start for start in undelivered if results.get(start.execution)]
         owed = [start for start in calls if is_owed(results[start.execution])]
         waiting = {start.execution for start in undelivered}
@@ -233,7 +242,8 @@ class ConsumerReader:
             return replace(missing, refusal=Obstacle(error.reason, error.detail))
         if not isinstance(outcome, DeliveryRefusal):
             return missing
-        if outcome.outcome is RefusalOutcome.DELIVERED or outcome.error.startswith(SUPERSEDED_ERRORS):
+        is_superseded = outcome.error.startswith(SUPERSEDED_ERRORS) and not is_owed(completed.result)
+        if outcome.outcome is RefusalOutcome.DELIVERED or is_superseded:
             return None
         outcome = explain_expiry(outcome, completed.result)
         is_bare = outcome.reason is Reason.CONSUMER_FAILED and not outcome.error.startswith("the call ")

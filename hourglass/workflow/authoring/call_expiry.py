@@ -105,8 +105,8 @@ def default_result_age_s(phase: PhaseDefinition, lifetime_s: int | None, payload
     if lifetime_s is not None:
         # The signed lifetime decides, so a release can change it.
         return 0 if lifetime_s == OWED else phase.timeout_s + MAX_LIFETIME_S
-    if payloads is None:
-        return phase.timeout_s + DAY_S  # Nothing repeats an event.
+    if payloads is None or len(payloads) > 1:
+        return phase.timeout_s + DAY_S  # Each execution is work of its own, which nothing repeats.
     if not payloads or waits_for_condition(phase):
         # Beyond an hour, the forwarder takes no call for a decision that dates from its phase's start.
         return phase.timeout_s + MAX_LIFETIME_S

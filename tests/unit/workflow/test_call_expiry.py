@@ -132,3 +132,12 @@ def test_calls_that_the_rule_would_not_protect_are_warned_of(options, has_timer,
     if has_timer:
         workflow.every("2h")
     assert rule in [finding.rule for finding in offline_findings(workflow, workflow.compile(), ())]
+
+
+def test_timers_with_several_payloads_are_warned_of():
+    workflow, _ = build()
+    workflow.every("1m", payload=b"a")
+    workflow.every("1m", payload=b"b")
+    assert "unstated_expiry" in [
+        finding.rule for finding in offline_findings(workflow, workflow.compile(), ())
+    ]

@@ -18,6 +18,7 @@ from hourglass.extensions.delivery.contracts.void_results import (
     MAX_COMPARED,
     PastDelivery,
     Response,
+    has_one_need,
     is_response,
 )
 from hourglass.workflow.definition import RegisteredWorkflow
@@ -94,7 +95,7 @@ class Decisions:
             # Any other result must keep its place, because most consumers reject one that a later result has overtaken.
             workflow = await self.read_workflow(delivery.workflow_id)
             is_by_hand = delivery.start == (workflow.workflow_id, workflow.creator)
-            is_repeated = is_response(workflow.definition, result) and not is_by_hand
+            is_repeated = has_one_need(workflow.definition) and not is_by_hand
             different = [each for each in different if is_repeated and each.started >= delivery.completed]
         for each in reversed(different):
             if await self._find_need(each) == need:

@@ -19,7 +19,7 @@ from hourglass.reasons import Reason
 from hourglass.workflow.conditions.waiting import waits_for_condition
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.execution.events import PhaseCompleted
-from hourglass.workflow.execution.watching import is_watcher
+from hourglass.workflow.execution.watching import is_watcher, watches_present
 from hourglass.workflow.identifiers import BlockNumber, ExecutionId, PhaseIndex
 from hourglass.workflow.streams.actions import is_owed
 from hourglass.workflow.streams.alarms import decode_found
@@ -43,6 +43,11 @@ class PastDelivery(NamedTuple):
 def is_response(definition: WorkflowDefinition, result: bytes) -> bool:
     """Return True for a watcher's result that the watcher would produce again while its need remains."""
     return bool(result) and not is_owed(result) and is_watcher(definition)
+
+
+def has_one_need(definition: WorkflowDefinition) -> bool:
+    """Return True if even different responses serve one need. A condition that code computes may await events."""
+    return is_watcher(definition) and any(map(watches_present, definition.phases))
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,6 +102,8 @@ class Response:
             or own.payload != theirs.payload
             or own.initiator == workflow.creator
         ):
+            return False
+        if not has_one_need(workflow.definition) and phase.result_hash != keccak(self.arguments.result):
             return False
         version = await self.chain.workflow(theirs.workflow_id)
         if version is None or (version.creator, version.definition.name) != (
