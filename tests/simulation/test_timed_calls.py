@@ -282,7 +282,7 @@ def test_a_computed_condition_voids_only_an_equal_response(is_equal, delivered):
 
 @on_virtual_time
 async def test_a_debt_is_reported_although_other_results_crowd_its_log_out(monkeypatch):
-    for module in ("recent_logs", "consumers"):
+    for module in ("recent_logs", "runs", "consumers"):
         monkeypatch.setattr(f"hourglass.extensions.services.{module}.MAX_LOGS", 5)
     workflow = Workflow("payer", **QUORUM)
 
