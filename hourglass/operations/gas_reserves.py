@@ -8,9 +8,12 @@ from hourglass.chain.fees.gas_reserves import ACTION_KEYS, ACTION_RESERVE_WEI, G
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.port import Chain
 from hourglass.common.keccak import keccak
+from hourglass.operations.consumer_lookup import read_consumers
+from hourglass.operations.feeds.site import DeploymentSite
 from hourglass.operations.gas_deposits import send_to_deposits
 from hourglass.operations.payer import Payer
 from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.encoding import abi
 from hourglass.workflow.identifiers import Address, WorkflowId
 from hourglass.workflow.streams.series import decode_continuous_metadata
@@ -21,19 +24,33 @@ async def is_forwarder(chain: Chain, target: Address) -> bool:
     return await read_view(chain, target, "actedInBlock", "StreamForwarder") is not None
 
 
-async def read_pushed_keys(source: Chain, chain: Chain, feed: Address) -> frozenset[bytes]:
-    """Return the keys in the `deliver_when` of a guarded feed's latest workflow version. Raises ChainError."""
-    views = "workflowCreator", "workflowNameHash", "phaseIndex"
-    creator, name_hash, index = [await read_view(chain, feed, view) for view in views]
-    if None in (creator, name_hash, index):
-        return frozenset()
+async def read_latest_version(source: Chain, chain: Chain, feed: Address) -> RegisteredWorkflow | None:
+    """Return the latest version of a feed's or forwarder's workflow. Raises ChainError."""
+    views = "workflowCreator", "workflowNameHash"
+    creator, name_hash = [await read_view(chain, feed, view) for view in views]
+    if None in (creator, name_hash):
+        return None
     # The feed knows only the hash of the name, which the first version supplies.
     words = source.chain_id, source.state_machine, creator, name_hash, 1
     encoded = abi.encode(["uint256", "address", "address", "bytes32", "uint256"], words)
     first = await source.workflow(WorkflowId(keccak(encoded)))
-    latest = None if first is None else await source.latest_workflow(creator, first.definition.name)
+    return None if first is None else await source.latest_workflow(creator, first.definition.name)
+
+
+async def is_replaced(site: DeploymentSite, target: Address, is_left: bool) -> bool:
+    """Return True for a forwarder that the publication leaves, or that no latest version names. Raises ChainError."""
+    if not await is_forwarder(site.target.chain, target):
+        return False
+    latest = None if is_left else await read_latest_version(site.source.chain, site.target.chain, target)
+    named = {} if latest is None else await read_consumers(site.source, latest)
+    return all(each.account != target for each in named.values())
+
+
+async def read_pushed_keys(source: Chain, chain: Chain, feed: Address) -> frozenset[bytes]:
+    """Return the keys in the `deliver_when` of a guarded feed's latest workflow version. Raises ChainError."""
+    latest, index = await read_latest_version(source, chain, feed), await read_view(chain, feed, "phaseIndex")
     phases = () if latest is None else latest.definition.phases
-    if index >= len(phases) or not phases[index].is_stream:
+    if index is None or index >= len(phases) or not phases[index].is_stream:
         return frozenset()
     rule = decode_continuous_metadata(phases[index].metadata).deliver_when
     return frozenset() if rule is None else rule.keys

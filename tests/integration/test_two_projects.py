@@ -1,5 +1,6 @@
 """One account publishes the keeper template, and then the oracle template. Both keep their `funding`."""
 
+import json
 from dataclasses import replace
 
 import pytest
@@ -220,3 +221,44 @@ async def test_a_renamed_workflow_keeps_its_parts(service, monkeypatch):
     ran = await run(service, "release close service --yes")
     assert "Give up" not in ran.output
     assert await limits(service) == before
+
+
+async def test_no_publication_undoes_a_stop(service, monkeypatch):
+    await install_vault(service)
+    await launch(service, monkeypatch, "price-oracle", "oracle")
+    oracle_limits = await limits(service)
+    await service.command("fees deposit 0 --per-day 0")
+    for ran in (await launch(service, monkeypatch, "keeper"), await publish(service)):
+        said = " ".join(ran.output.split())
+        assert "has no daily budget" in said
+        assert "has a daily limit of 0" in said
+        assert "other services take" in said
+    assert (await amounts(service), await limits(service)) == ((BOTH[0], 0), (0, 0))
+
+    enter(service, monkeypatch, "oracle")
+    await service.command("fees deposit 0 --per-day 2")
+    assert await limits(service) == (oracle_limits[0] + 2 * KEEPER[1], BOTH[1]), "both parts were recorded"
+
+
+@pytest.mark.parametrize("chosen", [None, "0.1"])
+async def test_only_the_successor_of_a_replaced_forwarder_has_a_reserve(service, monkeypatch, chosen):
+    await install_vault(service)
+    await launch(service, monkeypatch, "keeper")
+    (old,) = await (await deposits_of(service)).targets(service.world.admin.address)
+    if chosen:
+        await service.command(f"gas cover {old} --reserve {chosen}")
+    file = service.folder / "addresses.json"
+    addresses = json.loads(file.read_text())
+    del addresses["31337"]["Forwarder"]
+    file.write_text(json.dumps(addresses))
+    call = "      - $Target.performUpkeep(bytes)\n"
+    edit(service, "hourglass.yaml", call, f"{call}      - $Target.pause()\n")
+    enter(service, monkeypatch, "service")
+    await service.command("deploy contracts")
+    await publish(service)
+    await service.world.advance(2 * 86_400 + 1)
+    said = " ".join((await publish(service)).output.split())
+    assert f"hourglass gas cover {old} --max-gas 0" in said
+    assert "Plan for chain" not in (await publish(service)).output
+    await launch(service, monkeypatch, "price-oracle", "oracle")
+    assert await reserves(service) == [0, ETHER // 10 if chosen else ETHER // 4, 2 * ETHER]

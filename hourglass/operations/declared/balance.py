@@ -112,19 +112,19 @@ class BalancePlanner:
             plan.steps.append(Step(self.payer.chain.chain_id, text, self._sponsor))
         plan.steps += self.later
         if pays_executions:
-            others_wei = await self._read_other_spending(review) if part.limit else 0
+            others_wei = await self._read_other_spending(review) if part.limit or not per_day else 0
             found = replace(review.forecast, event_limits=tuple(self.event_limits), others_day=others_wei)
             plan.funding = replace(review, forecast=found, balance=part.balance + wei, budget=per_day)
 
     def _choose_budget(self, part: Part, advised: int, is_new: bool) -> tuple[int, int]:
         """Return the project's part, and the account's budget, which other projects may need and is never lowered."""
         declared, current = self.budget.per_day, part.limit
-        if not current and not is_new:
+        if not current and (part.own or part.others or not is_new):
             self.plan.notes.append(
                 "! The balance has no daily budget, so it pays for nothing. To continue, run `hourglass fees deposit 0 "
                 "--per-day ETHER`."
             )
-            return part.own, 0
+            return max(part.own, declared or 0) or (advised if is_new else 0), 0
         if declared is None and not is_new:
             return part.own or min(advised, max(0, current - part.others)), current
         own = (part.own or advised) if declared is None else declared

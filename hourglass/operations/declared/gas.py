@@ -21,7 +21,7 @@ from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.measured_gas import FEED_UPDATE
 from hourglass.extensions.schedules.contracts.budget import DEFAULT_DEPOSIT_DAYS
 from hourglass.operations.aggregator_features import check_new_deposit
-from hourglass.operations.consumer_lookup import consumer_slots
+from hourglass.operations.consumer_lookup import consumer_slots, read_consumers
 from hourglass.operations.declared.feed import DeclaredFeed
 from hourglass.operations.declared.parts import Part
 from hourglass.operations.declared.plan import Plan, Step, describe_limits
@@ -36,7 +36,8 @@ from hourglass.operations.gas_deposits import (
     send_to_deposits,
     warn_about_unfunded_relayers,
 )
-from hourglass.operations.gas_reserves import choose_action_reserves, choose_reserve, set_reserve
+from hourglass.operations.gas_reserves import choose_action_reserves, choose_reserve, is_replaced, set_reserve
+from hourglass.operations.payer import Payer
 from hourglass.operations.project.funding_settings import GasBudget
 from hourglass.operations.review.action_costs import ActionCosts
 from hourglass.operations.review.action_review import ActionReview
@@ -46,13 +47,15 @@ from hourglass.workflow.schedules.terms import DAY_S
 from hourglass.workflow.streams.feed_updates import UpdateRule
 from hourglass.workflow.streams.series import decode_continuous_metadata, sends_calls
 
+_Lookup = Callable[[], Address | None]
+
 
 @dataclass(frozen=True, slots=True)
 class Covered:
     """A contract whose calls the deposit must pay for."""
 
     label: str
-    address: Callable[[], Address | None]
+    address: _Lookup
     """Returns None until an earlier step has deployed the contract."""
     is_feed: bool = True
     replaces: tuple[Address, ...] = ()
@@ -119,11 +122,21 @@ def find_covered(
     return covered
 
 
+async def find_result_destinations(payer: Payer, workflows: Sequence[str]) -> set[int]:
+    """Return the destination chains that get results of the workflows' registered versions. Raises ChainError."""
+    found: set[int] = set()
+    for name in workflows if payer.network.chains and payer.network.chain.reports else ():
+        if latest := await payer.chain.latest_workflow(payer.address, name):
+            phases, slots = latest.definition.phases, await read_consumers(payer, latest)
+            found |= {at for index, at in slots if at != payer.chain.chain_id and not phases[index].is_stream}
+    return found
+
+
 def _rule_of(stream: PhaseDefinition) -> UpdateRule | None:
     return decode_continuous_metadata(stream.metadata).deliver_when
 
 
-def _address_of(feed: DeclaredFeed) -> Callable[[], Address | None]:
+def _address_of(feed: DeclaredFeed) -> _Lookup:
     return lambda: feed.address
 
 
@@ -138,6 +151,7 @@ async def plan_gas(
     covered: Sequence[Covered],
     *,
     workflows: Sequence[str] = (),
+    has_delivered: bool = False,
     may_lower_limit: bool = True,
     advised_per_day: int = 0,
 ) -> GasBudget:
@@ -145,9 +159,10 @@ async def plan_gas(
 
     `workflows` identify the project. Without them, only a new deposit is paid. Without `may_lower_limit`, or if other
     projects share the deposit, a higher daily limit stays. `advised_per_day` is the least part of a new project that
-    declares none.
+    declares none. With `has_delivered`, the project counts as paid without a record, which earlier builds lack.
     """
-    payer = site.target
+    payer, chain_id = site.target, site.target.chain.chain_id
+    command = f"hourglass gas limit ETHER --chain {chain_id}"
     deposits = await GasDeposits.of_sponsor(payer.chain, payer.address)
     account, part = await deposits.account(payer.address), await Part.read(site, deposits, workflows)
     plan.notes += [] if account.has_terms else await check_new_deposit(payer.network)
@@ -155,17 +170,20 @@ async def plan_gas(
     own, deliveries = await _find_own(payer.chain, targets, covered, workflows), {payer.chain.state_machine}
     is_shared = bool(part.others or targets - own)
     # All projects' results use one contract. Its cover shows a payment only if some of the limit has no record.
-    has_paid = part.own or (own if part.limit > part.others else own - deliveries)
+    has_paid = part.own or has_delivered or (own if part.limit > part.others else own - deliveries)
     is_new = not account.has_terms or bool(workflows and is_shared and not has_paid)
     default = max(advised_per_day, budget.deposit // DEFAULT_DEPOSIT_DAYS) if is_new else part.own
     declared = default if budget.per_day is None else budget.per_day
     per_day, limit = part.choose(declared, is_new)
-    if budget.per_day is None and not is_new:
+    if is_stopped := account.has_terms and not part.limit and bool(part.own or is_shared):
+        per_day, limit = max(part.own, declared), 0
+        problem = f"The gas deposit on chain {chain_id} has a daily limit of 0, so it pays for nothing."
+        plan.notes.append(f"! {problem} To continue, run `{command}`.")
+    elif budget.per_day is None and not is_new:
         limit = account.per_day
     elif may_lower_limit and not (is_shared or is_new):
         per_day = limit = declared
     elif limit > part.others + declared and not is_new:
-        command = f"hourglass gas limit ETHER --chain {payer.chain.chain_id}"
         plan.notes.append(part.explain_kept(declared, "limit", command))
     planner = _GasPlanner(plan, site, budget.model_copy(update={"per_day": limit}), deposits, account, is_new)
     first_step = len(plan.steps)
@@ -177,12 +195,12 @@ async def plan_gas(
         interval_s = await planner.plan_cover(contract)
         wanted = sum(DAY_S // age_s for age_s in contract.heartbeats_s)
         updates_per_day += min(wanted, DAY_S // max(interval_s, 1))
-        await planner.note_replaced(contract)
+        await planner.note_replaced("feed", contract.replaces)
     if is_new and account.has_terms and not deposits.is_current:
         # An earlier build records no part, so only the cover keeps a run after an interruption from paying again.
         plan.steps += [plan.steps.pop(first_step) for _ in range(funding_steps)]
-    funded = await planner.plan_reserves(covered, targets)
-    await planner.note_low_limits(updates_per_day)
+    funded = await planner.plan_reserves(covered, targets, own)
+    await planner.note_low_limits(0 if is_stopped else updates_per_day)
     costs = ActionCosts.combine(each.actions for each in covered if each.actions)
     if costs is not None and site.destination_id is not None:
         await planner.note_actions(costs, funded.deposit)
@@ -353,7 +371,9 @@ class _GasPlanner:
             )
         return interval_s
 
-    async def plan_reserves(self, covered: Sequence[Covered], targets: set[Address]) -> GasBudget:
+    async def plan_reserves(
+        self, covered: Sequence[Covered], targets: set[Address], own: set[Address]
+    ) -> GasBudget:
         """Plan the feeds' and all forwarders' reserves. Return the project's amounts, without others' reserves."""
         owner, deposits, chain_id = self.site.target.address, self.deposits, self._chain_id
         if not deposits.is_current:
@@ -366,14 +386,22 @@ class _GasPlanner:
         own_wei, added_wei = await self._plan_feed_reserves(covered, unreserved)
         unreserved -= added_wei
         # A feed that the plan deploys has no address yet, and counts as another service.
-        addresses = {each.address() or ZERO_ADDRESS for each in covered}.union(targets)
-        chosen = await choose_action_reserves(deposits, owner, sorted(addresses), unreserved, self._limits[0])
+        addresses = {each.address() or ZERO_ADDRESS for each in covered}
+        former = {each for each in targets - addresses if await is_replaced(self.site, each, each in own)}
+        serving, kept = sorted((addresses | targets) - former), set[Address]()
+        chosen = await choose_action_reserves(deposits, owner, serving, unreserved, self._limits[0])
+        forwarders = [address for each in covered if each.actions and (address := each.address())]
+        for old in sorted(former & own):
+            await self.note_replaced("forwarder", [old])
+            reserve, new = await deposits.reserve(owner, old), {*forwarders} - targets
+            if len(new) == 1 and await deposits.is_chosen(owner, old, reserve):
+                chosen, kept = chosen | dict.fromkeys(new, reserve) | {old: replace(reserve, size=0)}, new
         for forwarder, reserve in chosen.items():
             purpose = f"the actions of the forwarder {forwarder}, on top of the shared daily limit"
             current = await deposits.reserve(owner, forwarder)
-            self._plan_reserve(_constant(forwarder), reserve, purpose, is_growth=current.is_set)
+            self._plan_reserve(_constant(forwarder), reserve, purpose, current.is_set, forwarder in kept)
             unreserved -= reserve.size - current.size
-        for forwarder in filter(None, (each.address() for each in covered if each.actions)):
+        for forwarder in forwarders:
             own_wei += (chosen.get(forwarder) or await deposits.reserve(owner, forwarder)).size
         return self.budget.model_copy(update={"deposit": max(0, unreserved + own_wei), "reserve": own_wei})
 
@@ -413,13 +441,13 @@ class _GasPlanner:
         return await can_have_reserve(self.site.target.chain, address)
 
     def _plan_reserve(
-        self, target: Callable[[], Address | None], reserve: GasReserve, purpose: str, is_growth: bool
+        self, target: _Lookup, reserve: GasReserve, purpose: str, is_growth: bool, by_hand: bool = False
     ) -> None:
         """Add a step. Growth after a top-up is optional, so that it does not stop a script that publishes."""
         text = f"Reserve {ETHER.format_amount(reserve.size)} of the gas deposit for {purpose}."
         send = partial(set_reserve, self.site.target, self.deposits.address)
         self.plan.steps.append(
-            Step(self._chain_id, text, lambda: send(target(), reserve), is_optional=is_growth)
+            Step(self._chain_id, text, lambda: send(target(), reserve, by_hand), is_optional=is_growth)
         )
 
     async def note_low_limits(self, updates_per_day: int) -> None:
@@ -453,11 +481,11 @@ class _GasPlanner:
         if problem := review.explain_low_deposit():
             self.plan.notes.append(f"! {problem} Run `hourglass fees deposit ETHER --chain {chain_id}`.")
 
-    async def note_replaced(self, contract: Covered) -> None:
-        """Name the replaced feeds that are still covered. They stay so, because a rollback may reconnect them."""
-        for address in contract.replaces:
+    async def note_replaced(self, kind: str, addresses: Sequence[Address]) -> None:
+        """Name the replaced contracts that are still covered. They stay so, because a rollback may reconnect them."""
+        for address in addresses:
             if (await self.deposits.target(self.site.target.address, address)).max_gas:
                 self.plan.notes.append(
-                    f"! The gas deposit on chain {self._chain_id} still covers the replaced feed {address}. Once no "
+                    f"! The gas deposit on chain {self._chain_id} still covers the replaced {kind} {address}. Once no "
                     f"rollback will need it, run `hourglass gas cover {address} --max-gas 0 --chain {self._chain_id}`."
                 )

@@ -22,7 +22,7 @@ from hourglass.operations.declared.connected import (
 )
 from hourglass.operations.declared.feed import DeclaredFeed, with_feeds
 from hourglass.operations.declared.feeds import PolicyPlanner
-from hourglass.operations.declared.gas import find_covered, note_uncovered, plan_gas
+from hourglass.operations.declared.gas import find_covered, find_result_destinations, note_uncovered, plan_gas
 from hourglass.operations.declared.needs import find_deliveries, read_needs
 from hourglass.operations.declared.payers.factory import resolve_payer
 from hourglass.operations.declared.plan import DailyLimits, Plan, Step
@@ -89,6 +89,8 @@ class Declarations:
     _daily_limits: DailyLimits = field(default_factory=dict)
     _changed: set[str] = field(default_factory=set)
     """The workflows that ran another release when this run began."""
+    _delivered_to: set[int] = field(default_factory=set)
+    """The destination chains that got the project's results before this run registered anything."""
     _lacked_funds: bool = False
     _has_shown_forecast: bool = False
     _has_sections: bool = False
@@ -99,6 +101,8 @@ class Declarations:
 
         Sends nothing. Raises ConfigError if a declaration cannot be applied, and ChainError.
         """
+        names = [*(each.name for each in self.definitions), *self.removed]
+        self._delivered_to = await find_result_destinations(self.payer, names)
         async with self._open_plan() as (plan, feeds, sites):
             definitions = [with_feeds(definition, feeds) for definition in self.definitions]
             if plan_switch is not None:
@@ -386,6 +390,7 @@ class Declarations:
                     budget,
                     covered,
                     workflows=[*(each.name for each in self.definitions), *self.removed],
+                    has_delivered=chain_id in self._delivered_to,
                     may_lower_limit=stated is not None and stated.per_day is not None,
                     advised_per_day=advised_wei if is_source else 0,
                 )

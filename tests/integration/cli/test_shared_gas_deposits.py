@@ -14,6 +14,7 @@ from hourglass.cli.common.sending import open_silent_payer
 from hourglass.errors import ConfigError
 from hourglass.operations.feeds.site import open_site
 from hourglass.testing.mock_server import serve_mock
+from hourglass.workflow.identifiers import Address
 
 pytestmark = pytest.mark.processes
 
@@ -53,6 +54,44 @@ async def test_a_part_on_a_destination_chain_survives_a_rename_and_another_proje
         author.write()
         await author.user.run_json("fees", "deposit", "0", "--per-day", per_day, "--chain", str(DESTINATION))
         assert await amounts() == ("2 ETH", limit)
+
+
+async def open_released_deposit(author: Author, wei: int, target: Address | None = None) -> None:
+    """Leave on the destination chain what a publication with release 0.8.0 did."""
+    async with (
+        open_silent_payer(load_network(author.user.folder / "network.yaml")) as payer,
+        open_site(payer, DESTINATION) as site,
+    ):
+        sponsor, terms = site.target, (ETHER // 10, 500 * 10**9, await payer.chain.aggregators())
+        await sponsor.deploy("GasDeposits", Build("GasDeposits", "4362441f").contract.bytecode)
+        await sponsor.send(build_call(GAS_DEPOSITS_0_8, "deposit", sponsor.address, value_wei=wei))
+        await sponsor.send(build_call(GAS_DEPOSITS_0_8, "setTerms", *terms))
+        target = target or sponsor.chain.state_machine
+        await sponsor.send(build_call(GAS_DEPOSITS_0_8, "setTarget", target, 5_000_000, 0))
+
+
+async def test_a_project_does_not_pay_again_after_the_remote_deliveries_are_replaced(author: Author) -> None:
+    declare_results(author, "first", "0.1 ether")
+    del author.project["funding"]
+    await author.publish()
+    await open_released_deposit(author, ETHER, Address(b"\x77" * 20))
+    declare_results(author, "first", "0.1 ether")
+    await author.publish()
+    assert (await author.gas(author.account.address, DESTINATION))[:2] == ("1 ETH", "0.1 ETH")
+
+
+async def test_only_a_new_project_pays_into_a_deposit_that_has_moved(author: Author) -> None:
+    async def publish(*names: str) -> tuple[str, str]:
+        for name in names:
+            declare_results(author, name, "0.1 ether")
+            await author.publish()
+        return (await author.gas(author.account.address, DESTINATION))[:2]
+
+    await open_released_deposit(author, 2 * ETHER)
+    assert await publish("first", "second") == ("2 ETH", "0.1 ETH")
+    await author.user.run("gas", "move", "--chain", str(DESTINATION))
+    assert await publish("first", "second") == ("2 ETH", "0.2 ETH")
+    assert await publish("third") == ("3 ETH", "0.3 ETH")
 
 
 async def test_no_deposit_is_opened_or_moved_where_an_aggregator_would_ignore_it(author: Author) -> None:
