@@ -25,7 +25,8 @@ class DepositForecasts:
         if (account := tracked.offer.account) is None:
             return None
         key, now = (work.chain.chain_id, tracked.value.creator), int(work.chain.clock())
-        spent, reserved_wei = self._spent.get(key, RecentSpending()), tracked.offer.reserve.all_reserves
+        spent = self._spent.get(key, RecentSpending())
+        reserved_wei = tracked.offer.reserve.all_reserves + tracked.offer.action_reserve
         read_at = now - min(work.now - tracked.read_at, now)
         if (day := int(read_at // DAY_S)) >= spent.day:
             today_wei = max(spent.spent_on_day(day * DAY_S), spent_today_wei(account, reserved_wei))

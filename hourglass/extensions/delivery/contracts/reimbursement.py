@@ -95,6 +95,8 @@ class Offer:
     chain_id: int = 0
     pays_only_others: bool = False
     """True if the deposit covers this contract, but does not list this relayer."""
+    action_reserve: int = 0
+    """The size of a forwarder's own reserve, which `reserve` leaves out."""
 
     @property
     def is_covered(self) -> bool:
@@ -173,10 +175,10 @@ class Reimbursements:
         is_shared = is_feed and len(account.relayers) > 1 and self.relayer in account.relayers
         share = await deposits.feed_share(sponsor, target, self.relayer) if is_shared else None
         reserve = await deposits.reserve(sponsor, target) if is_feed and own else GasReserve()
-        available = account.available if share is None else share.available
+        available, action_reserve = account.available if share is None else share.available, 0
         if deposits.is_current and reserve.keys == ACTION_KEYS:
             # `updateFeed` itself draws on a forwarder's reserve, so the node counts it among the ordinary funds.
-            available += reserve.left
+            available, action_reserve = available + reserve.left, reserve.size
             reserve = GasReserve(all_reserves=reserve.all_reserves - reserve.size)
         if account.available and not available:
             terms = Offer("This relayer has spent its half of the gas deposit's daily limit.")
@@ -193,6 +195,7 @@ class Reimbursements:
             paid_at=settings.paid_at,
             account=own,
             pays_only_others=own is None,
+            action_reserve=action_reserve,
             has_second_call=share is not None and share.has_second_call,
         )
 
