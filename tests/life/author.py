@@ -116,6 +116,9 @@ class Author:
     def set_paused(self, is_paused):
         self._call("TimedSchedule", self.schedule, "setPaused", is_paused)
 
+    def set_starter(self, is_trusted):
+        self._call("Deliveries", DELIVERIES, "setStarter", self.schedule, is_trusted)
+
     def set_gas_deposit(self, wei):
         self._has_withdrawn = True
         self.chain.set_models({GAS_DEPOSITS: replace(self.chain.state.models[GAS_DEPOSITS], balance=wei)})

@@ -133,8 +133,8 @@ class Chain:
 
     def mine(self, slot: int):
         ledger, is_orphaned = self.ledger, slot in self.orphaned_slots
-        if (previous := self.time_of(ledger.latest_block)) in self.orphaned_slots:
-            ledger.reorg(1, keep_transactions=previous not in self.dropped_slots, grow=-1)
+        if not is_orphaned:
+            self._replace_orphans()
         after_s = self.epoch + slot - ledger.head.timestamp
         waiting = ledger._pool if self.is_congested else []
         ledger._pool = [] if self.is_congested else ledger._pool
@@ -152,6 +152,18 @@ class Chain:
         self._logs = [entry for entry in self._logs if entry[0] != is_orphaned]
         self._amend_head(logs=(*ledger.latest_block.logs, *logs, *self._forwarded_logs()))
         self._credit_reimbursements()
+
+    def _replace_orphans(self):
+        """Remove the orphaned blocks at the head. The next block brings the chain back to its height."""
+        ledger, head, depth = self.ledger, self.time_of(self.ledger.latest_block), 0
+        while head - depth * BLOCK_S in self.orphaned_slots:
+            depth += 1
+        if depth:
+            ledger.reorg(depth, keep_transactions=head not in self.dropped_slots, grow=-depth)
+            waiting, ledger._pool = ledger._pool, []
+            for _ in range(depth - 1):
+                ledger.mine(BLOCK_S)
+            ledger._pool = waiting
 
     def _forwarded_logs(self):
         block = self.ledger.latest_block

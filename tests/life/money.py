@@ -64,7 +64,8 @@ def judge_forecast(world, health, before, days):
     for kind, parts in (("balance", ("balance", "locked")), ("gas deposit", ("gas deposit",))):
         if (spent := sum(before[part] - after[part] for part in parts)) <= 0:
             continue
-        true, shown = after[kind] * days / spent, days_left(health, kind)
+        reserved = world.chain.state.models[GAS_DEPOSITS].all_reserves if kind == "gas deposit" else 0
+        true, shown = (after[kind] - reserved) * days / spent, days_left(health, kind)
         world.log(f"forecast: the {kind} lasts {true:.0f} days, and is said to last {shown:.0f}")
         if not min(EARLIEST * true, MAX_FORECAST_DAYS) <= min(shown, MAX_FORECAST_DAYS) <= LATEST * true:
             yield f"the {kind} lasts {true:.0f} days at this pace, and is said to last {shown:.0f}"

@@ -143,6 +143,27 @@ NEIGHBOUR_NOISY = Cause(
     codes="schedule_runs_dry",
 )
 GAS_AT_LIMIT = Cause("gas costs the most that a schedule pays", None, codes="schedule_unpaid")
+GAS_TOO_DEAR = Cause(
+    "an event waits for gas that its schedule pays",
+    None,
+    "ScheduleStands|NodeNotReady fee_too_low",
+    is_obstacle=True,
+    codes="schedule_unpaid",
+    side_codes=NO_START_CODES,
+    shown_within_s=MINUTE,
+    is_unhealthy=True,
+)
+NEXT_START_PAUSED = Cause("the schedule of a running stream is paused", None, codes="service_stopped")
+HANDLER_FAILS = Cause(
+    "the handler fails on every operator",
+    None,
+    ABSENCE,
+    is_obstacle=True,
+    codes="quorum_not_reached handler_failed",
+)
+STARTER_UNTRUSTED = Cause(
+    "the author does not trust the schedule", None, is_obstacle=True, codes="start_unauthorized"
+)
 UPGRADE_UNFINISHED = Cause(
     "the policy will retire the running version", None, codes="version_not_trusted", shown_within_s=MINUTE
 )

@@ -5,10 +5,18 @@ from random import Random
 import pytest
 
 from life import call_events, events
+from life.episodes import EPISODES
 from life.test_ordinary_events import count_on_time, run
-from life.tours import TOURS, run_tour
+from life.tours import TOURS, run_episode, run_tour
 
 pytestmark = pytest.mark.timeout(600)
+
+
+@pytest.mark.parametrize("name", EPISODES)
+def test_an_episode_finds_no_fault(name):
+    verdict = run_episode(name)
+    assert not verdict.faults, "\n".join(verdict.faults)
+    assert verdict.counts["events"] == len(EPISODES[name].events)
 
 
 @pytest.mark.parametrize("template", TOURS)

@@ -6,6 +6,7 @@ from typing import NamedTuple
 from life import call_events as calls
 from life import events
 from life.chain import now
+from life.episodes import EPISODES
 from life.launch import DAY, HOUR, MINUTE, UNTIL_KEEPER
 from life.world import LAUNCHED_S, run_world
 
@@ -129,7 +130,14 @@ def run_tour(template, seed=0, trace=None, only=None):
     kinds, operators, _ = TOURS[template]
     random = Random(f"{template} {seed}")
     kinds = only or (random.sample(kinds, len(kinds)) if seed else kinds)
+    return run_in_order(template, kinds, operators, random, seed, trace)
 
+
+def run_episode(name, trace=None):
+    return run_in_order(*EPISODES[name], Random(name), 0, trace)
+
+
+def run_in_order(template, kinds, operators, random, seed, trace):
     async def script(world):
         world.spawn(events.transport_tables(world, random, 2 * HOUR, delays_s=(0,)))
         await world.until(LAUNCHED_S)
