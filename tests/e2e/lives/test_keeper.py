@@ -155,8 +155,9 @@ async def share_the_account(keeper: Project) -> Project:
     # The price rises further, so that no dip of the base fee lets the busy service spend its remainder.
     world.base_fee_wei, spent = SPIKE_WEI * 4 // 3, await work.read("calls")
     await serve_a_need(keeper)
+    await world.pass_minutes(4)
     assert await work.read("calls") == spent
-    await busy.expect("feed_unpaid")
+    await busy.expect("feed_unpaid", "call_overdue")
     world.base_fee_wei = BASE_FEE_WEI
     return busy
 
