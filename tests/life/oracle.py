@@ -107,7 +107,7 @@ TABLE_LATE = Cause(
     "the weekly table is overdue",
     "TableOverdue|TableGoingStale",
     codes="table_overdue table_stale",
-    shown_within_s=HOUR,
+    shown_within_s=4 * HOUR,  # The manual gives a table three hours to arrive.
 )
 TABLE_TOO_OLD = Cause(
     "the latest table would expire during a new phase",
@@ -348,7 +348,7 @@ def judge(works, within_s, unwanted, periods, firings, end) -> Verdict:
             verdict.counts["passed"] += 1
         elif work.done_at <= deadline:
             verdict.counts["on time" if work.done_at <= deadline_of(work, within_s, ()) else "held up"] += 1
-        elif work.done_at == inf and has_expired(work, periods):
+        elif has_expired(work, periods):  # A later event may still have served the need.
             verdict.counts["expired"] += 1
         elif work.done_at == inf or work.has_passed:
             verdict.add_fault("missed", work.due_at, work.what)

@@ -165,7 +165,10 @@ class Status:
             )
             if age_s > wait_s and not is_named:
                 yield f"{health.state.value} for {sorted(codes)} while {cause.name}"
-        if health.state not in (ServiceState.UNHEALTHY, ServiceState.UNKNOWN) and not is_blind:
+        # A known risk outranks the state `unknown`.
+        if health.state not in (ServiceState.UNHEALTHY, ServiceState.UNKNOWN) and not (
+            is_blind or is_unknown
+        ):
             for work in service.works:
                 shown_at = oracle.deadline_of(work, service.within_s, ()) + GRACE_S
                 if work.is_hidden:

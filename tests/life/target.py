@@ -52,7 +52,9 @@ class Target:
         self.called_at.append(time)
         if self.stuck is None:
             self._failed_at, self._refused_since, self._missed = -inf, inf, 0
-        work = next((work for work in service.outstanding if work.what == what), None)
+        # A later payout of the same amount is not the one that a missed table has lost.
+        fitting = (work for work in service.outstanding if work.what == what)
+        work = min(fitting, key=lambda work: oracle.has_expired(work, service.world.periods), default=None)
         if work and self.is_ineffective:
             self._record_futile(time)
         elif work:
