@@ -2,9 +2,8 @@
 
 from dataclasses import dataclass
 
-from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.transactions.pricing import refunded_tip
-from hourglass.common.amounts import WEI_PER_ETHER, WEI_PER_GWEI, format_gwei
+from hourglass.common.amounts import WEI_PER_ETHER, WEI_PER_GWEI, format_gwei, format_units
 from hourglass.common.keccak import keccak
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address
 
@@ -106,13 +105,18 @@ def describe_low_reserve(
     """Return a warning if the reserve for `subject` could not pay for a halt in a gas spike, or ""."""
     if not reserve.is_low(keys, max_gas_price):
         return ""
-    holds, needed_wei = ETHER.format_amount(reserve.left), halt_cost_wei(len(keys), max_gas_price)
+    holds, needed_wei = _format_ether(reserve.left), halt_cost_wei(len(keys), max_gas_price)
     if reserve.left >= needed_wei and keys <= reserve.keys:
-        holds = f"{ETHER.format_amount(reserve.allowance(1))} for any one key"
+        holds = f"{_format_ether(reserve.allowance(1))} for any one key"
         needed_wei = halt_cost_wei(1, max_gas_price)
     return (
         f"! The reserve for {subject} holds {holds}, but a halt at "
         f"{format_gwei(spike_base_fee_wei(max_gas_price))} needs "
-        f"{ETHER.format_amount(needed_wei)}. After a crash, the feed may keep serving "
+        f"{_format_ether(needed_wei)}. After a crash, the feed may keep serving "
         "the old price."
     )
+
+
+def _format_ether(wei: int) -> str:
+    # `tokens.py` imports the chain client, which reads receipts with this module's help.
+    return f"{format_units(wei, 18)} ETH"

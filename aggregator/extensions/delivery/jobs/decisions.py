@@ -91,11 +91,13 @@ class Decisions:
         different = [each for each in later if each.arguments.result not in (b"", result)][-MAX_COMPARED:]
         if not different or delivery.is_owed or (need := await self._find_need(delivery)) is None:
             return None
-        if not await self._forwarder_voids(consumer, result):
+        if not (holds_calls(result) and await self._forwarder_voids(consumer, result)):
             # Any other result must keep its place, because most consumers reject one that a later result has overtaken.
             workflow = await self.read_workflow(delivery.workflow_id)
             is_by_hand = delivery.start == (workflow.workflow_id, workflow.creator)
-            is_repeated = has_one_need(workflow.definition) and not is_by_hand
+            is_repeated = (
+                has_one_need(workflow.definition) and self.consumers_chain is self.chain and not is_by_hand
+            )
             different = [each for each in different if is_repeated and each.started >= delivery.completed]
         for each in reversed(different):
             if await self._find_need(each) == need:
