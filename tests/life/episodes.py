@@ -384,6 +384,17 @@ async def ticks_without_a_quorum_are_refunded(world, random):
     await world.sleep(bill.SETTLED_S)
 
 
+async def alarm_ends_a_stream_that_missed_ticks(world, random):
+    await world.watch(MINUTE)
+    with providers_down(world.operators[:1]):
+        await world.sleep(2 * DAY)
+    await world.watch(MINUTE)
+    world.service.demand(random)
+    await world.watch(5 * MINUTE)
+    expect_recount(world, -1)
+    await world.sleep(bill.SETTLED_S)
+
+
 async def cancelled_stream_is_charged(world, random):
     """It has no result that counts its ticks."""
     await world.sleep(2 * DAY)
@@ -475,6 +486,9 @@ EPISODES = {
     "feed's deposit": Episode("price-oracle", (deposit_drains_to_its_reserve, first_transaction_is_lost)),
     "keeper's deposit": Episode("keeper", (deposit_drains_to_its_reserve,)),
     "lowered charge": Episode("keeper", (ticks_without_a_quorum_are_refunded,), operators=2),
+    "monitor's lowered charge": Episode(
+        "security-monitor", (alarm_ends_a_stream_that_missed_ticks,), operators=2
+    ),
     "raised charge": Episode("keeper", (cancelled_stream_is_charged,)),
     "sealed pool": Episode("payer", (absence_outlasts_restarts_and_a_seal,), operators=4),
 }
