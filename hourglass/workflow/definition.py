@@ -63,6 +63,8 @@ MAX_CONFIRMATIONS = 2**24 - 1
 """The largest number of confirmations that fits in the contract's 24-bit field."""
 UNTIL_FINALIZED = MAX_CONFIRMATIONS
 """The value of a consumer's `confirmations` that requires the result's block to be finalized."""
+FINALITY_S = 1_800
+"""The time to allow for Ethereum's finality, for which a delivery to a destination chain waits."""
 DEFAULT_CONSUMER_GAS = 500_000
 """A consumer's default gas limit: enough to write three new storage slots and do some arithmetic."""
 MAX_CONSUMER_GAS = 10_000_000

@@ -16,7 +16,7 @@ from hourglass.workflow.conditions.trigger_conditions import (
     leaves_of,
 )
 from hourglass.workflow.conditions.waiting import awaited_conditions, is_awaited, waits_for_condition
-from hourglass.workflow.definition import UNTIL_FINALIZED, PhaseDefinition, TriggerMode
+from hourglass.workflow.definition import FINALITY_S, UNTIL_FINALIZED, PhaseDefinition, TriggerMode
 from hourglass.workflow.handler.context import Context
 from hourglass.workflow.phase_arguments import Duration, parse_seconds
 from hourglass.workflow.schedules.terms import DAY_S
@@ -24,8 +24,6 @@ from hourglass.workflow.streams.actions import CALL, CALLS, MAX_LIFETIME_S, MIN_
 
 CALL_DELIVERY_TIME_S = 300
 """The time in which a result's calls must be delivered on the source chain after their phase's timeout."""
-FINALITY_S = 1_800
-"""The time to allow for Ethereum's finality, for which a delivery to a destination chain waits."""
 UNSTATED_EXPIRY_MESSAGE = (
     "It does not state how long its calls last. Two calls for one need can then both act, even an hour or a day later, "
     'and a later call is lost. Write `calls_expire="5m"` for a response such as a pause, or `calls_expire="never"` for '

@@ -119,9 +119,8 @@ class Decisions:
     async def _find_need(self, delivery: PendingDelivery) -> bytes | None:
         result = delivery.arguments.result
         if delivery.is_owed and delivery.progress.paid_failures:
-            return (
-                OWED_CALLS  # They may draw on the same funds, and each has only a few attempts that cost gas.
-            )
+            # They may draw on the same funds, and each has only a few attempts that cost gas.
+            return OWED_CALLS
         if not await self.may_be_void(delivery.workflow_id, result):
             return None
         execution = await self.chain.execution(delivery.arguments.execution_id)

@@ -391,7 +391,7 @@ class DeliveryWork(Work[PendingDelivery]):
 
     async def _has_rivals(self, decisions: Decisions, delivery: PendingDelivery) -> bool:
         is_decision = await decisions.may_be_void(delivery.workflow_id, delivery.arguments.result)
-        return is_decision and len(self.pending.waiting_with(delivery)) > 1
+        return is_decision and len(self.pending.waiting_for(delivery.workflow_phase)) > 1
 
     async def _defer_to_newer(self, delivery: PendingDelivery) -> bool:
         """Let the newest decision about the need try first, because this one's action would make it void."""
@@ -402,7 +402,7 @@ class DeliveryWork(Work[PendingDelivery]):
             return False
         later = [
             each
-            for each in self.pending.waiting_with(delivery)
+            for each in self.pending.waiting_for(delivery.workflow_phase)
             if each.arguments.number > delivery.arguments.number
         ]
         if (newer := await decisions.find_newer(delivery, later, consumer.account)) is None:
@@ -496,7 +496,7 @@ class DeliveryWork(Work[PendingDelivery]):
 
     def _failing_owed(self, delivery: PendingDelivery) -> Iterator[RetryState]:
         """Yield the state of the phase's other owed calls that only simulations have rejected."""
-        for other in self.pending.waiting_with(delivery):
+        for other in self.pending.waiting_for(delivery.workflow_phase):
             is_failing = other.progress.state is WorkState.FAILING and not other.progress.paid_failures
             if other.is_owed and is_failing and other is not delivery and not self.is_unsponsored(other):
                 yield other.progress

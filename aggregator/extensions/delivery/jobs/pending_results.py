@@ -479,8 +479,7 @@ class PendingDeliveries:
         is_unsponsored = self.sponsorship.is_unsponsored((started.workflow_id, started.initiator))
         if self.get_consumer(*place) is None or is_unsponsored or place in self.same_block_disabled:
             return None
-        waiting = (each for each in self.iter_undelivered() if each.progress.state not in TERMINAL_STATES)
-        if any(delivery.workflow_phase == place for delivery in waiting):
+        if self.waiting_for(place):
             return None
         return DeliveryArguments(*key, self.started_before + started.number, result, started.workflow_id)
 
@@ -497,9 +496,8 @@ class PendingDeliveries:
         """Iterate over the deliveries that have no `Delivered` event yet."""
         return (delivery for delivery in self.deliveries.values() if delivery.delivered is None)
 
-    def waiting_with(self, delivery: PendingDelivery) -> list[PendingDelivery]:
-        """Return the undelivered results of the same phase that are not abandoned, in order."""
-        place = delivery.workflow_phase
+    def waiting_for(self, place: WorkflowPhase) -> list[PendingDelivery]:
+        """Return the undelivered results of a phase that are not abandoned, in order."""
         same = (each for each in self.iter_undelivered() if each.workflow_phase == place)
         return [each for each in same if each.progress.state not in TERMINAL_STATES]
 

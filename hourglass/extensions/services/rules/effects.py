@@ -21,10 +21,9 @@ from hourglass.extensions.services.rules.common import (
 from hourglass.reasons import Reason
 from hourglass.records.progress import PhaseProgress
 from hourglass.records.typed_results import decode_result
+from hourglass.workflow.definition import FINALITY_S
 from hourglass.workflow.execution.state import ExecutionStatus
 
-FINALITY_S = 1_800
-"""The further time for a result that a destination chain receives only once it is final on Ethereum."""
 STARTER_ADVICE = "The owner of its policy must list the schedule, with `hourglass policy allow-starter`."
 
 
