@@ -64,7 +64,7 @@ class Forecast:
     spike_price_wei: int = 0
     definitions: Sequence[WorkflowDefinition] = ()
     others_day: int = 0
-    """What the account's other services take from the same balance in a day."""
+    """The amount that the account's other services take from the same balance in a day."""
 
     @property
     def events_per_day(self) -> int | None:

@@ -80,7 +80,7 @@ class RegistrationReview:
     can_sponsor_schedules: bool = True
     """False if the network's schedules cannot spend that balance."""
     others_day_wei: int = 0
-    """What the creator's other workflows take from that balance in a day."""
+    """The amount that the creator's other workflows take from that balance in a day."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -26,7 +26,7 @@ RESTART_EVERY = "4d"
 OVERLAP_S = 300
 """The time by which an execution outlasts the start of its successor. Ticks end a minute before the timeout."""
 RESULT_FORWARDER_GAS = 160_000
-"""What a `ResultForwarder` may use of its gas limit itself: its checks, and one new storage slot under Amsterdam."""
+"""A `ResultForwarder`'s own part of its gas limit: its checks, and one new storage slot under Amsterdam."""
 
 
 def _majority_of_actions(observations: Sequence[Weighed[Action]]) -> Action:

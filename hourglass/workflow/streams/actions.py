@@ -34,7 +34,7 @@ OWED = 0
 
 @dataclass(frozen=True, slots=True)
 class CallTerms:
-    """What a phase states about its calls with `calls_expire`."""
+    """The terms that a phase states for its calls with `calls_expire`."""
 
     lifetime_s: int
     read_at: int = 0

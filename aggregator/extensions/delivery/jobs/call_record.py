@@ -38,7 +38,7 @@ class Check(NamedTuple):
 
 @dataclass(slots=True)
 class CallRecord:
-    """What became of the calls of one version of a `watch`, in all its executions."""
+    """The outcomes of the calls of one version of a `watch`, in all its executions."""
 
     interval_s: int
     max_backoff_s: int

@@ -1,1 +1,1 @@
-"""Who pays for a schedule: its owner's balance, or a deposit of its own. Nothing here does I/O."""
+"""The payer of a schedule: its owner's balance, or a deposit of its own. Nothing here does I/O."""

@@ -22,7 +22,7 @@ class SchedulePayer(ABC):
     paid_from: ClassVar[str]
     """The `paid from` column of `hourglass schedule list`."""
     limit_name: ClassVar[str]
-    """What the schedule's own daily limit is called."""
+    """The name of the schedule's own daily limit."""
 
     @abstractmethod
     def forecast(self, usage: Usage, funding: Funding) -> ScheduleOverview:

@@ -1,1 +1,1 @@
-"""Who pays for the schedules and the renewal account of a plan."""
+"""The payer of the schedules and the renewal account of a plan."""
