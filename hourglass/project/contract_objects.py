@@ -49,8 +49,10 @@ def contract(
     if chain_id is not None and (type(chain_id) is not int or chain_id < 1):
         raise DefinitionError(f"{label}: `chain_id` must be a number such as 8453, not {chain_id!r}.")
     if isinstance(name_or_address, str) and not strip_chain_prefix(name_or_address).startswith(("0x", "0X")):
-        address = look_up_address(find_caller_project(caller_file), name_or_address, chain_id)
+        name = name_or_address
+        address = look_up_address(find_caller_project(caller_file), name, chain_id)
     else:
+        name = name_or_address._abi.contract_name if isinstance(name_or_address, Contract) else ""
         try:
             address, chain_id = to_address(name_or_address), chain_of(name_or_address, chain_id)
         except ValueError as error:
@@ -64,7 +66,7 @@ def contract(
         raise DefinitionError(f"{label}: {error}.") from error
     if not declarations:
         raise DefinitionError(f"{label}: the ABI has no function, event or error.")
-    declared = ContractAbi.of(declarations)
+    declared = ContractAbi.of(declarations, name)
     for kind, members in (
         *(("function", each) for each in declared.functions.values()),
         ("error", declared.errors),

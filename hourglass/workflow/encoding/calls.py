@@ -37,6 +37,7 @@ class Call:
     """The declaration that decodes the return data, or None for raw calldata."""
     errors: tuple[FunctionSignature, ...] = field(compare=False, repr=False)
     """The custom errors that `describe_revert` decodes."""
+    _contract_name: str = field(compare=False, repr=False)
 
     def __init__(
         self,
@@ -56,6 +57,7 @@ class Call:
         assign(self, "chain_id", chain_id)
         assign(self, "function", function)
         assign(self, "errors", errors)
+        assign(self, "_contract_name", to._abi.contract_name if isinstance(to, Contract) else "")
 
     def __bool__(self) -> bool:
         if self.function is not None and self.function.declaration.is_view:

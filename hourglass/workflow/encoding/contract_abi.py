@@ -26,11 +26,13 @@ class ContractAbi:
     errors: tuple[FunctionSignature, ...]
     conflicts: dict[tuple[Kind, str], str]
     """For a signature whose declarations contradict each other, the difference. Only using it is an error."""
+    contract_name: str = ""
+    """The contract's name in `addresses.json`, for messages."""
 
     @classmethod
-    def of(cls, declarations: Iterable[Declaration]) -> "ContractAbi":
+    def of(cls, declarations: Iterable[Declaration], contract_name: str = "") -> "ContractAbi":
         """Group declarations. Of two with one signature, the later wins, as an override does."""
-        abi, errors = cls({}, {}, (), {}), []
+        abi, errors = cls({}, {}, (), {}, contract_name), []
         groups: dict[tuple[Kind, str], list[Declaration]] = {}
         for each in declarations:
             groups.setdefault((_kind_of(each), each.signature), []).append(each)

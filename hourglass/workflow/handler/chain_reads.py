@@ -33,6 +33,9 @@ from hourglass.workflow.streams.actions import encode_calls
 FIRST_BLOCK = BlockNumber(0)
 MIN_BATCH_CALLS = 4
 """The fewest concurrent calls that are batched. A batch takes two RPC requests."""
+WRONG_ABI_ADVICE = (
+    "The contract may have no function with this name and these types: check the address and the ABI"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -380,9 +383,11 @@ class ChainReader:
         try:
             data = await self._record_failure(self.source.call(call.to, call.data))
         except ContractError as error:
-            if not error.data:
-                raise
-            raise ContractError(call.describe_revert(error.data), data=error.data) from None
+            cause = call.describe_revert(error.data) if error.data else str(error)
+            if call.function is not None:
+                advice = f". {WRONG_ABI_ADVICE}" if cause == call.describe_revert(b"") else ""
+                cause = f"{_name_call(call)}: {cause}{advice}"
+            raise ContractError(cause, data=error.data) from None
         return _decode_result(call, data)
 
     async def simulate(self, call: Call) -> Any:
@@ -647,9 +652,13 @@ def _decode_result(call: Call, data: bytes) -> Any:
     try:
         return call.decode_result(data)
     except ValueError as error:
-        name = "the call" if call.function is None else call.function.signature
-        problem = "nothing" if not data else f"another type: {error}"
-        raise ContractError(f"{name} on {call.to} returned {problem}") from error
+        problem = f"another type: {error}" if data else "nothing, as an address without code does"
+        raise ContractError(f"{_name_call(call)} returned {problem}. {WRONG_ABI_ADVICE}") from error
+
+
+def _name_call(call: Call) -> str:
+    name = "the call" if call.function is None else call.function.signature
+    return f"{call._contract_name}.{name} on {call.to}".removeprefix(".")
 
 
 def to_slot(slot: object) -> int:

@@ -6,6 +6,7 @@ import pickle
 from collections import Counter
 from dataclasses import fields, replace
 from functools import partial
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -29,6 +30,7 @@ from hourglass.testing.handlers import context_for, logged
 from hourglass.workflow.encoding import abi
 from hourglass.workflow.encoding.abi_signatures import parse_function_signature
 from hourglass.workflow.encoding.contract_strings import bytes_to_text
+from hourglass.workflow.handler.chain_reads import WRONG_ABI_ADVICE
 from hourglass.workflow.identifiers import Address, BlockNumber
 
 POOL, BASE = Address(b"\x70" * 20), 8453
@@ -69,6 +71,31 @@ async def test_revert_data_reaches_the_handler() -> None:
     with pytest.raises(ContractError, match="0x12345678") as error:
         await remote(chain={POOL: {DEBT: revert}}).read(debt(0))
     assert error.value.data == b"\x12\x34\x56\x78"
+
+
+@pytest.mark.parametrize(
+    ("outcome", "problem", "blames_abi"),
+    [
+        (ContractError("the call reverted"), ": the call reverted.", True),
+        (b"", " returned nothing", True),
+        (b"\x01", " returned another type", True),
+        (ContractError(data=b"\x12\x34\x56\x78"), ": the call reverted with 0x12345678", False),
+    ],
+)
+async def test_a_failed_read_names_the_contract_and_the_function(
+    outcome: bytes | ContractError, problem: str, blames_abi: bool
+) -> None:
+    async def call(*_: object) -> bytes:
+        if isinstance(outcome, ContractError):
+            raise outcome
+        return outcome
+
+    source: Any = SimpleNamespace(call=call)
+    pool = contract("Pool", abi="function paused() view returns (bool)")
+    with pytest.raises(ContractError) as error:
+        await replace(remote(chain={}), source=source).read(pool.paused())
+    assert str(error.value).startswith(f"Pool.paused() on {pool.paused().to}{problem}")
+    assert (WRONG_ABI_ADVICE in str(error.value)) == blames_abi
 
 
 async def test_every_reader_has_the_header_of_its_block() -> None:
