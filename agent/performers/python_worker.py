@@ -42,7 +42,13 @@ from hourglass.project.handler_sources import (
 from hourglass.project.provided_modules import hide_other_modules
 from hourglass.project.sandbox_errors import explain_denials
 from hourglass.project.shadowed_modules import ShadowGuard
-from hourglass.project.tracebacks import first_leaf, format_frames, format_traceback, own_frames
+from hourglass.project.tracebacks import (
+    LOAD_ERROR_PREFIX,
+    first_leaf,
+    format_frames,
+    format_traceback,
+    own_frames,
+)
 from hourglass.project.workflow_files import load_for_handlers
 from hourglass.reasons import Fault, Reason
 from hourglass.runtime.remote_reads import RemoteChainSource
@@ -520,7 +526,8 @@ async def serve(requests: int, responses: int, options: Message, specs: list[str
     except Exception as error:
         reason = error.reason if isinstance(error, HourglassError) else Reason.CODE_DOES_NOT_LOAD
         if not isinstance(error, HourglassError):
-            traceback.print_exc()
+            for line in traceback.format_exc().splitlines():
+                sys.stderr.write(f"{LOAD_ERROR_PREFIX} {line}\n")
         failed = describe_load_error(error, sources)[:MAX_ERROR_LENGTH]
         send({"failed": failed, "reason": reason.code, "sources": sources})
         return

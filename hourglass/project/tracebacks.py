@@ -15,6 +15,8 @@ MAX_FRAMES, MAX_FRAMES_CHARACTERS = 16, 1_024
 MAX_TRACEBACK_CHARACTERS = 3_500
 """Maximum length of a traceback in the operator's log."""
 MAX_CAUSES = 3
+LOAD_ERROR_PREFIX = "load error |"
+"""Marks each logged line of a failed load's traceback. `hourglass dev` prints one message instead."""
 
 
 class Frame(NamedTuple):

@@ -13,6 +13,7 @@ from typing import BinaryIO
 
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.common.terminal_text import sanitize_for_terminal
+from hourglass.project.tracebacks import LOAD_ERROR_PREFIX
 
 POLL_INTERVAL_S = 0.25
 MAX_REMEMBERED = 10_000
@@ -47,7 +48,7 @@ class HandlerOutput:
                     return None
                 self._failures.put_most_recent((execution, phase, line), True)
                 return f"{operator}, execution 0x{execution[:8]}:\n{rest.get('traceback', line)}"
-            case {"event": "handler", "line": str(line)}:
+            case {"event": "handler", "line": str(line)} if not line.startswith(LOAD_ERROR_PREFIX):
                 at, counts = self._lines.get(line) or (now, Counter[str]())
                 if now - at > COPY_WINDOW_S:
                     counts.clear()
