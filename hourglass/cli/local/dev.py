@@ -205,7 +205,9 @@ def dev(
     project = None if folder is None else LocalProject(folder, print_with_time)
     if project is not None:
         served = served or project.specs
-    served = served or (DEFAULT_WORKFLOW,)
+    if not served:
+        warn(f"{Path.cwd()} has no project (hourglass.yaml), so an example workflow runs instead.")
+        served = (DEFAULT_WORKFLOW,)
     given, stakes = parse_assignments(environment or ()), parse_stakes(stake or (), operators)
     settings = DevConfig() if folder is None else load_project(folder).dev
     secrets, mocks = parse_secrets(secret or ()), parse_assignments(mock or ())

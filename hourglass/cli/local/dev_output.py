@@ -13,6 +13,14 @@ if TYPE_CHECKING:
     from hourglass.localnet.local_network import LocalNetwork
     from hourglass.workflow.authoring.workflow import Workflow
 
+EXAMPLE_NOTE = (
+    "This network serves only Hourglass's example workflow, as it does in any folder without a project. To run your "
+    "own, create a project with `hourglass new NAME` and run `hourglass dev` in its folder, or pass --workflow FILE.py."
+)
+RELOAD_NOTE = (
+    "When you save a change to a workflow's file, the operators run it at once, until you publish a release."
+)
+
 
 def print_with_time(message: str) -> None:
     """Print a message with Rich markup after the time of day."""
@@ -86,9 +94,7 @@ def print_network_summary(
         out.print(f"  {command}", soft_wrap=True)
     settings = network.folder / network.agents[0].name / "config.yaml"
     out.print(f"  hourglass doctor --config {settings}", soft_wrap=True)
-    out.print(
-        "\nWhen you save a change to a workflow's file, the operators run it at once, until you publish a release."
-    )
+    out.print(f"\n{EXAMPLE_NOTE if DEFAULT_WORKFLOW in workflows else RELOAD_NOTE}", soft_wrap=True)
 
 
 def execute_command(spec: str, workflow: "Workflow") -> str:
