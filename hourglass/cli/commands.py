@@ -48,10 +48,11 @@ SECTIONS = {
         ),
         "workflow": CommandEntry(
             "hourglass.cli.workflow.app:app",
-            "Validate, draw, register, execute, trigger and cancel workflows.",
+            "Check a workflow with `workflow validate`. Draw, register, execute, trigger or cancel it.",
         ),
         "release": CommandEntry(
-            "hourglass.cli.release.app:app", "Build, publish and verify the code that operators run."
+            "hourglass.cli.release.app:app",
+            "Send your code to operators with `release publish`. Build or verify a release.",
         ),
         "schedule": CommandEntry(
             "hourglass.cli.schedule.app:app", "Run workflows on a schedule or on events, and list past runs."
@@ -192,13 +193,14 @@ SECTIONS = {
 """The commands, grouped by the kind of user that needs them."""
 COMMANDS = {name: entry for section in SECTIONS.values() for name, entry in section.items()}
 EVERYDAY_COMMANDS = {
-    "Build a service": ("new", "dev", "workflow", "release", "schedule"),
-    "Use results": ("solidity", "deploy", "consumer", "stream"),
-    "Own an AVS": ("avs", "guardian", "bus", "aggregator"),
-    "Operate a node (start with `avs join`)": ("agent", "health", "doctor"),
-    "Follow executions and fees": ("status", "why", "fees"),
+    "Build a service": ("new", "dev", "workflow", "release"),
+    "Follow its executions": ("status", "why", "logs"),
+    "Go further": ("demo", "schedule", "deploy", "fees"),
+    "Own an AVS, or operate a node (start with `avs join`)": ("avs", "agent", "doctor"),
 }
-"""The commands that `hourglass --help` describes, by role. It lists only the names of the others."""
+"""The commands that `hourglass --help` describes, an author's first. It lists only the names of the others."""
+AUTHOR_SUBCOMMANDS = {"validate": "workflow", "publish": "release"}
+"""The group of each subcommand that authors may expect at the top level."""
 NODE_COMMANDS = frozenset({"agent", "aggregator"})
 DEVTOOLS = "hourglass.devtools"
 """The developer tools package, which an installation may omit."""
@@ -254,7 +256,11 @@ class RootGroup(Group):
         self.commands: Any = LazyCommands()
 
     def get_command(self, ctx: Context, cmd_name: str) -> TyperCommand | TyperGroup | None:
-        """Import a command. Fail with a usage error if it belongs to the developer tools and they are missing."""
+        """Import a command. Fail with a usage error for a subcommand's name, or for a missing developer tool."""
+        if cmd_name in AUTHOR_SUBCOMMANDS and not ctx.resilient_parsing:
+            ctx.fail(
+                f"No such command {cmd_name!r}. Run `hourglass {AUTHOR_SUBCOMMANDS[cmd_name]} {cmd_name}`."
+            )
         try:
             command: TyperCommand | TyperGroup | None = self.commands.get(cmd_name)
         except ModuleNotFoundError as error:

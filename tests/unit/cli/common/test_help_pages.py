@@ -63,6 +63,22 @@ def test_root_help_describes_a_few_commands_for_each_role() -> None:
     assert all(len(names) <= 5 for _, names in listed)
 
 
+def test_root_help_starts_with_the_commands_of_an_author() -> None:
+    page = CliRunner().invoke(app, ["--help"], env={"COLUMNS": "120"}).stdout
+    described = re.findall(r"^│ (\w+)", page, re.MULTILINE)
+    assert described[:8] == ["new", "dev", "workflow", "release", "status", "why", "logs", "demo"]
+    assert {"bus", "guardian"}.isdisjoint(described)
+    assert "`workflow validate`" in page
+    assert "`release publish`" in page
+
+
+@pytest.mark.parametrize("command", ["workflow validate", "release publish"])
+def test_a_subcommand_without_its_group_is_a_usage_error_that_names_the_group(command: str) -> None:
+    result = CliRunner().invoke(app, command.split()[1:])
+    assert result.exit_code == 2
+    assert f"`hourglass {command}`" in result.stderr
+
+
 def test_root_help_names_every_other_command_once_after_the_everyday_ones() -> None:
     everyday, _, others = CliRunner().invoke(app, ["--help"]).stdout.partition("More commands.")
     described = re.findall(r"^│ (\w+)", everyday, re.MULTILINE)
