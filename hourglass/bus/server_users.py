@@ -11,7 +11,7 @@ them. Each site therefore has its own account.
 Permissions cannot restrict a stream's configuration either, and some options, such as atomic batches, use disk space
 beyond every limit. An author therefore only writes to a bucket, which the administrator creates with a separate key.
 Both keys belong to an account of the author's own, with a storage limit and room for one stream. The account exports a
-single subject, on which guests read the bucket.
+single subject, on which agents and aggregators read the bucket.
 """
 
 import re
@@ -41,6 +41,12 @@ accounts {{
     ]
     exports: [
 {exports}
+    ]
+    mappings {{
+{download_mappings}
+    }}
+    imports: [
+{bucket_imports}
     ]
   }}
 
@@ -154,9 +160,13 @@ def render_cluster_users(
     users = {name: user for name, user in users.items() if user.bucket is None}
     downloads = tuple(get_message(bucket.stream) for bucket in authors)
     bucket_imports = [_render_import(get_message(bucket.stream), bucket.name) for bucket in authors]
-    hosts = {name: user for name, user in users.items() if not user.is_guest}
+    hosts = {
+        name: _also_publishing(user, map(forwarded_subject, downloads))
+        for name, user in users.items()
+        if not user.is_guest
+    }
     aggregators = {
-        name: _with_forwarded_subjects(user, ())
+        name: _with_forwarded_subjects(user, downloads)
         for name, user in users.items()
         if user.is_guest and user.sends_large_messages
     }
@@ -170,7 +180,7 @@ def render_cluster_users(
         name: _unique_subjects(user.permissions.publish for user in site.users.values())
         for name, site in sites.items()
     }
-    readers = tuple(subjects_by_account)
+    readers = (*subjects_by_account, "HOURGLASS", *([AGGREGATORS] if aggregators else []))
     subjects_by_account[AGGREGATORS] = _unique_subjects(
         users[name].permissions.publish for name in aggregators
     )
@@ -187,11 +197,13 @@ def render_cluster_users(
     return CLUSTER.format(
         hosts=_render_users(hosts, "      "),
         exports="\n".join(_render_export(*entry) for entry in accounts_by_subject.items()),
+        download_mappings=_render_mappings(downloads),
+        bucket_imports="\n".join(bucket_imports),
         guests=_render_users(guests, "      "),
         asked=JS_API_PREFIX,
         passed=FORWARDED_JS_API_PREFIX,
         imports="\n".join([*map(_render_import, subjects_by_account[GUESTS]), *bucket_imports]),
-        aggregators=_aggregator_account(aggregators, subjects_by_account[AGGREGATORS]),
+        aggregators=_aggregator_account(aggregators, subjects_by_account[AGGREGATORS], bucket_imports),
         sites="".join(
             SITE.format(
                 name=quote(name),
@@ -207,7 +219,7 @@ def render_cluster_users(
     )
 
 
-def _aggregator_account(users: Mapping[str, User], imported: tuple[str, ...]) -> str:
+def _aggregator_account(users: Mapping[str, User], imported: tuple[str, ...], buckets: list[str]) -> str:
     """Render the aggregators' guest account. It is omitted without users, because a new account needs a restart."""
     if not users:
         return ""
@@ -215,7 +227,7 @@ def _aggregator_account(users: Mapping[str, User], imported: tuple[str, ...]) ->
         users=_render_users(users, "      "),
         asked=JS_API_PREFIX,
         passed=FORWARDED_JS_API_PREFIX,
-        imports="\n".join(map(_render_import, imported)),
+        imports="\n".join([*map(_render_import, imported), *buckets]),
     )
 
 
@@ -241,9 +253,7 @@ def _author_account(
         account_bytes=(bucket.max_bytes + HEADROOM_BYTES) * replicas,
         max_payload=MAX_MESSAGE_BYTES,
         users=_render_users(users, "      "),
-        mappings="\n".join(
-            f"      {quote(subject)}: {quote(forwarded_subject(subject))}" for subject in mapped
-        ),
+        mappings=_render_mappings(mapped),
         export=_render_export(get_message(bucket.stream), readers),
         imports="\n".join(map(_render_import, imported)),
     )
@@ -281,6 +291,15 @@ def _with_forwarded_subjects(user: User, downloads: tuple[str, ...]) -> User:
     """
     publish = tuple(map(forwarded_subject, (*user.permissions.publish, *downloads)))
     return replace(user, permissions=replace(user.permissions, publish=publish))
+
+
+def _also_publishing(user: User, subjects: Iterable[str]) -> User:
+    publish = (*user.permissions.publish, *subjects)
+    return replace(user, permissions=replace(user.permissions, publish=publish))
+
+
+def _render_mappings(subjects: Iterable[str]) -> str:
+    return "\n".join(f"      {quote(subject)}: {quote(forwarded_subject(subject))}" for subject in subjects)
 
 
 def _render_export(subject: str, account_names: Iterable[str]) -> str:

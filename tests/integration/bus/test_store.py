@@ -45,6 +45,7 @@ from hourglass.localnet.nats_server import NatsServer, free_port
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
 from messages.node_permissions import (
+    StreamRights,
     author_access,
     author_name,
     bucket_admin_access,
@@ -73,7 +74,8 @@ def admitted(creator: Address, mib: int = 1) -> tuple[BusMember, BusMember]:
     return author(creator, mib), admin(creator, mib)
 
 
-MEMBERS = (*ALL_MEMBERS, *admitted(CAROL), *admitted(DAVE))
+GUEST_AGGREGATOR = aggregator(Address(b"\xee" * 20), StreamRights.NONE)
+MEMBERS = (*ALL_MEMBERS, GUEST_AGGREGATOR, *admitted(CAROL), *admitted(DAVE))
 
 
 async def configure(bus: SecuredBus, *creators: Address) -> None:
@@ -106,6 +108,7 @@ async def store_of(bus: SecuredBus, member: BusMember, **changes: Any) -> NatsSt
 
 async def test_both_operators_read_both_authors_bundles(bus: SecuredBus) -> None:
     readers = [await store_of(bus, agent(operator)) for operator in (ALICE, BOB)]
+    readers += [await store_of(bus, member) for member in (aggregator(), GUEST_AGGREGATOR)]
     assert await read(readers[0], CAROL, bundle(0)) is None
     for seed, creator in enumerate((CAROL, DAVE)):
         writer, progress = await store_of(bus, author(creator)), Mock()
@@ -173,7 +176,8 @@ async def test_only_the_author_writes_a_bucket(bus: SecuredBus) -> None:
     digest = await carol.put(CAROL, bundle(0))
     await (await store_of(bus, author(DAVE))).put(DAVE, bundle(1))
     before = await carol.connection.fetch_stream_info(BUCKET.stream, TIMEOUT_S)
-    for member, allowed in ((author(DAVE), DAVE), (agent(ALICE), CAROL), (observer(), CAROL)):
+    readers = (agent(ALICE), observer(), aggregator(), GUEST_AGGREGATOR)
+    for member, allowed in ((author(DAVE), DAVE), *((reader, CAROL) for reader in readers)):
         node = await bus.connect(member)
         with pytest.raises(BusError) as raised:
             await NatsStore(node).put(CAROL, bundle(1))
@@ -374,6 +378,7 @@ async def test_agent_behind_a_leaf_reads_buckets_and_nothing_more(tmp_path: Path
             await NatsStore(carol).put(CAROL, bundle(seed))
         await bob.publish(response_subject(BOB), b"response")
         assert await read(NatsStore(bob), CAROL, bundle(4)) == bundle(4)
+        assert await read(NatsStore(sender), CAROL, bundle(4)) == bundle(4)
         assert await read(NatsStore(bob), DAVE, bundle(4)) is None
         stored = await carol.fetch_stream_info(BUCKET.stream, TIMEOUT_S)
         assert stored is not None
