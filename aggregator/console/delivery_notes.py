@@ -10,10 +10,19 @@ from dataclasses import dataclass
 from aggregator.console.formats import DisplayState, Icon
 from hourglass.reasons import Reason
 from hourglass.records.progress import CallAttempts
-from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
+from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex, TxHash
 
 SEVERITY = (Icon.FAILED, Icon.WARNING, Icon.RUNNING)
 """The icons of unfinished deliveries, worst first."""
+
+
+@dataclass(frozen=True, slots=True)
+class Receipt:
+    """The transaction in which a consumer contract processed a result."""
+
+    consumer: Address
+    block: BlockNumber
+    transaction: TxHash
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,6 +39,7 @@ class DeliveryNote:
     revert_data: bytes = b""
     """The error with which a forwarder rejects the latest calls. `GET /progress` reports it."""
     attempts: CallAttempts | None = None
+    receipt: Receipt | None = None
 
     @property
     def is_problem(self) -> bool:

@@ -2,13 +2,14 @@
 
 from collections.abc import Collection, Iterator
 
-from aggregator.console.delivery_notes import DeliveryNote
+from aggregator.console.delivery_notes import DeliveryNote, Receipt
 from aggregator.console.formats import DisplayState, Icon
 from aggregator.extensions.delivery.jobs.deliveries import DeliveryWork
 from aggregator.extensions.delivery.jobs.pending_results import STREAM_RESULT_NOT_DELIVERED, PendingDelivery
 from aggregator.extensions.delivery.jobs.stream_feeds import FEED_REFRESH_INTERVAL_S, StreamFeedWork
 from aggregator.extensions.delivery.jobs.tracked_forwarder import TrackedForwarder
 from aggregator.leader_rotation import WorkState
+from hourglass.extensions.delivery.contracts.port import Delivered
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ExecutionId
 
@@ -38,12 +39,15 @@ def describe_deliveries(
 ) -> Iterator[DeliveryNote]:
     """Describe the deliveries of these executions. `chain_id` is None for the source chain."""
     subject = "Delivery to the consumer contract" + ("" if chain_id is None else f" on chain {chain_id}")
+    for key, logged in job.receipts.items():
+        if key[0] in executions and isinstance(logged.event, Delivered):
+            receipt = Receipt(logged.event.consumer, logged.block, logged.tx_hash)
+            yield DeliveryNote(*key, f"{subject}: delivered", receipt=receipt)
     for key, delivery in job.pending.deliveries.items():
-        progress = delivery.progress
-        if key[0] in executions and progress.error != STREAM_RESULT_NOT_DELIVERED:
-            tries = f" after {progress.tries} tries" if progress.tries > 1 else ""
-            error = f": {progress.error}" if progress.error else ""
-            yield DeliveryNote(*key, f"{subject}: {delivery.state}{tries}{error}", _classify(delivery))
+        if key[0] in executions and key not in job.receipts and delivery.error != STREAM_RESULT_NOT_DELIVERED:
+            tries = f" after {delivery.progress.tries} tries" if delivery.progress.tries > 1 else ""
+            error = f"{tries}: {delivery.error}" if delivery.error else ""
+            yield DeliveryNote(*key, f"{subject}: {delivery.state}{error}", _classify(delivery))
     for key in job.pending.dropped:
         if key[0] in executions:
             yield DeliveryNote(
@@ -85,4 +89,4 @@ def _classify(delivery: PendingDelivery) -> DisplayState | None:
     if delivery.delivered is not None:
         return None
     # A delivery that is unpaid, or whose chain is unreachable, stays due.
-    return FAILING if progress.state is WorkState.DUE and progress.error else UNFINISHED.get(progress.state)
+    return FAILING if progress.state is WorkState.DUE and delivery.error else UNFINISHED.get(progress.state)

@@ -18,9 +18,11 @@ import structlog
 from aggregator.extensions.delivery.jobs.call_retries import queue_owed
 from aggregator.extensions.delivery.jobs.decisions import Decisions
 from aggregator.extensions.delivery.jobs.pending_results import (
+    ALREADY_PENDING,
     STREAM_RESULT_NOT_DELIVERED,
     PendingDeliveries,
     PendingDelivery,
+    ResultKey,
     WorkflowPhase,
 )
 from aggregator.leader_rotation import (
@@ -40,6 +42,7 @@ from hourglass.chain.calls import SubmitPhaseResult
 from hourglass.chain.events.past_events import BackfillBatch
 from hourglass.chain.events.watcher import HeadAdvanced
 from hourglass.chain.fees.tokens import ETHER
+from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.consumer_errors import explain_expiry
 from hourglass.extensions.delivery.contracts.port import (
@@ -67,6 +70,7 @@ INITIAL_BACKFILL = BlockSpan(1_000, 1_000)
 
 This range is enough to find most pending deliveries.
 """
+MAX_RECEIPTS = 2_048
 
 log = structlog.get_logger(__name__)
 
@@ -94,6 +98,10 @@ class DeliveryWork(Work[PendingDelivery]):
     decisions: Decisions | None = None
     """If None, only consumers keep a need from being served twice."""
     pending: PendingDeliveries = field(default_factory=PendingDeliveries)
+    receipts: BoundedCache[ResultKey, LoggedDeliveryEvent] = field(
+        default_factory=lambda: BoundedCache(MAX_RECEIPTS)
+    )
+    """The latest `Delivered` events, from which the console shows a delivery's consumer and transaction."""
     given_up: int = 0
     """The number of deliveries abandoned since the node started."""
     subsidized: int = 0
@@ -129,6 +137,7 @@ class DeliveryWork(Work[PendingDelivery]):
         """Discard all state and start following events from block `first`."""
         self.pending = PendingDeliveries(first, self.waits)
         self._is_following = self._has_recent_history = False
+        self.receipts.clear()
         if self.decisions is not None:
             self.decisions.rewind(BlockNumber(0))
 
@@ -137,6 +146,7 @@ class DeliveryWork(Work[PendingDelivery]):
         if isinstance(logged, LoggedEvent | LoggedDeliveryEvent):
             self.pending.add(logged.block, logged.event, self.now)
             self._record_delivery(logged.block, logged.event)
+            self._keep_receipt(logged)
             if isinstance(logged.event, Delivered) and self._is_following:
                 self.delivered(logged.event.execution_id)
 
@@ -150,6 +160,9 @@ class DeliveryWork(Work[PendingDelivery]):
         self.pending.add_backfilled(events, self.now, earlier.is_last)
         for block, event in events:
             self._record_delivery(block, event)
+        for logged in reversed(earlier.events):
+            if len(self.receipts) < MAX_RECEIPTS:
+                self._keep_receipt(logged)
         if earlier.is_last or self.pending.first - earlier.first >= INITIAL_BACKFILL.to_blocks(
             self.turns.pace.block_s
         ):
@@ -159,8 +172,14 @@ class DeliveryWork(Work[PendingDelivery]):
     def rewind(self, first_removed: BlockNumber) -> None:
         """Undo the events of blocks that a reorg removed."""
         self.pending.rewind(first_removed, self.now)
+        for key in [key for key, logged in self.receipts.items() if logged.block >= first_removed]:
+            del self.receipts[key]
         if self.decisions is not None:
             self.decisions.rewind(first_removed)
+
+    def _keep_receipt(self, logged: object) -> None:
+        if isinstance(logged, LoggedDeliveryEvent) and isinstance(logged.event, Delivered):
+            self.receipts[logged.event.execution_id, logged.event.phase_index] = logged
 
     def _record_delivery(self, block: BlockNumber, event: object) -> None:
         if isinstance(event, Delivered) and self.decisions is not None:
@@ -476,7 +495,7 @@ class DeliveryWork(Work[PendingDelivery]):
     async def _diagnose_revert(self, delivery: PendingDelivery, error: RevertedError) -> None:
         """Simulate again to find out why a sent delivery reverted. Usually another aggregator delivered first."""
         if error.is_foretold:
-            raise ChainError(error.reason, "Another account's transaction is already pending.") from error
+            raise ChainError(error.reason, ALREADY_PENDING) from error
         found: DeliverResult | DeliveryRefusal = await self.deliveries.prepare_delivery(
             delivery.arguments, self.turns.me
         )
@@ -566,7 +585,7 @@ class DeliveryWork(Work[PendingDelivery]):
                 "number": delivery.arguments.number,
                 "state": delivery.state,
                 "tries": delivery.progress.tries,
-                "error": delivery.progress.error,
+                "error": delivery.error,
                 "next_try_in_s": (
                     None
                     if delivery.delivered is not None or delivery.progress.state in TERMINAL_STATES

@@ -98,6 +98,8 @@ MAX_DROPPED = 10_000
 STREAM_RESULT_NOT_DELIVERED = (
     "a stream phase delivers its values to a feed, so its final result is not delivered"
 )
+ALREADY_PENDING = "Another transaction is already pending."
+"""Ends the error of a try that has met a delivery in flight, such as this node's own for the result's block."""
 UNKNOWN_BLOCK = BlockNumber(-1)
 """The block number that is recorded when the real block is unknown.
 
@@ -142,6 +144,12 @@ class PendingDelivery:
     def state(self) -> str:
         """The delivery state shown in the status API and in metrics."""
         return self.progress.state.value if self.delivered is None else "delivered"
+
+    @property
+    def error(self) -> str:
+        """The error that keeps the result from its consumer now, or an empty string."""
+        is_over = self.delivered is not None or self.progress.error.endswith(ALREADY_PENDING)
+        return "" if is_over else self.progress.error
 
 
 @dataclass(frozen=True, slots=True)

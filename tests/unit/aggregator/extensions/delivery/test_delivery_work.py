@@ -9,7 +9,9 @@ from typing import Any
 import pytest
 from structlog.testing import capture_logs
 
+from aggregator.console import delivery_notes
 from aggregator.event_dispatcher import EventDispatcher
+from aggregator.extensions.delivery.console_notes import describe_deliveries
 from aggregator.extensions.delivery.jobs import pending_results
 from aggregator.extensions.delivery.jobs.deliveries import DeliveryWork
 from aggregator.leader_rotation import (
@@ -300,6 +302,40 @@ def test_a_backlog_is_delivered_only_as_far_as_a_top_up_pays() -> None:
         for chain.paid_deliveries in (2, 6):
             await asyncio.sleep(TOP_UP_POLL_S + 2 * BLOCK_S)
             assert chain.delivered() == list(range(1, chain.paid_deliveries + 1))
+
+    play(story, AGGREGATORS[:1])
+
+
+def test_a_delivery_in_flight_is_no_failure_and_leaves_a_receipt_without_an_error() -> None:
+    first = ExecutionId((1).to_bytes(32, "big"))
+
+    async def meet_pending_delivery(_: Call) -> Receipt:
+        error = RevertedError(Reason.CALL_FAILS, "AlreadyDelivered")
+        error.is_foretold = True
+        raise error
+
+    async def story(chain: Chain) -> None:
+        (work,) = chain.works
+        work.send = meet_pending_delivery
+        chain.complete(1)
+        await asyncio.sleep(20)
+        (note,) = describe_deliveries(work, {first})
+        assert work.pending.deliveries[first, PHASE].progress.error
+        assert (note.unfinished.word, work.status(first)[0]["error"]) == ("Delivering", "")
+
+        chain.trouble = lambda _: DeliveryRefusal(RefusalOutcome.TRY_AGAIN, "busy")
+        await asyncio.sleep(100)
+        assert work.status(first)[0]["error"] == "busy"
+        block = len(chain.blocks)
+        chain.pool.append(Delivered(first, PHASE, FEED))
+        await asyncio.sleep(2 * BLOCK_S)
+        (note,) = describe_deliveries(work, {first})
+        assert (note.unfinished, note.receipt) == (None, delivery_notes.Receipt(FEED, block, TX))
+        assert (note.sentence.endswith(": delivered"), work.status(first)[0]["error"]) == (True, "")
+
+        chain.reorg(len(chain.blocks) - block)
+        await asyncio.sleep(2 * BLOCK_S)
+        assert [note.receipt for note in describe_deliveries(work, {first})] == [None]
 
     play(story, AGGREGATORS[:1])
 
