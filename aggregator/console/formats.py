@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import Enum
 
-from hourglass.workflow.execution.state import OPEN, ExecutionState, ExecutionStatus, PhaseStatus, status_at
+from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import Address, ChainTime, PhaseIndex
 from hourglass.workflow.review.drawing.diagram import format_duration
 
@@ -83,9 +83,8 @@ PHASES = {
     PhaseStatus.CONDITIONAL_WAITING: DisplayState(Icon.RUNNING, "Waiting for trigger"),
     PhaseStatus.TIMED_OUT: DisplayState(Icon.FAILED, "Timed out"),
     PhaseStatus.SKIPPED: DisplayState(Icon.STOPPED, "Skipped"),
+    PhaseStatus.INTERRUPTED: DisplayState(Icon.STOPPED, "Interrupted"),
 }
-INTERRUPTED = DisplayState(Icon.STOPPED, "Interrupted")
-"""The display state of a phase that was still open when its execution ended."""
 WATCHING = DisplayState(Icon.RUNNING, "Watching")
 ALARM, IDLE = DisplayState(Icon.DONE, "Alarm"), DisplayState(Icon.STOPPED, "Idle")
 """The display states of a stream with `until` that ended at an alarm, and of one that ended without."""
@@ -100,6 +99,4 @@ EXECUTIONS = {
 
 def phase_display_state(execution: ExecutionState, index: PhaseIndex, as_of: ChainTime) -> DisplayState:
     """Return a phase's display state at `as_of`, which is the execution's end time or the current time."""
-    status = status_at(execution.phase(index), as_of)
-    is_over = execution.status is not ExecutionStatus.RUNNING
-    return INTERRUPTED if is_over and status in OPEN else PHASES[status]
+    return PHASES[execution.status_of(index, as_of)]

@@ -19,7 +19,7 @@ ROOT = Path(__file__).parents[2]
 SOURCES = ROOT / "contracts" / "src"
 PYTHON_RULES = ROOT / "hourglass" / "workflow"
 STATUSES: dict[str, tuple[PhaseStatus | ExecutionStatus, ...]] = {
-    "PhaseStatus": tuple(PhaseStatus),
+    "PhaseStatus": tuple(status for status in PhaseStatus if status is not PhaseStatus.INTERRUPTED),
     "ExecutionStatus": tuple(ExecutionStatus),
 }
 RULE = re.compile(r"(?:[A-Z][a-z]+){2,}")

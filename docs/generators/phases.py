@@ -10,10 +10,10 @@ from aggregator import session_driver as driver
 from generators.prose import NOTE, table
 from hourglass.cli.config.schema import attribute_docstrings, collapse_to_one_line
 from hourglass.testing.fakes.chain import calls as memory_performance
-from hourglass.testing.fakes.chain.after_deadline import DeadlineAction
 from hourglass.workflow import definition, validation
 from hourglass.workflow.definition import FailurePolicy, TriggerMode
 from hourglass.workflow.execution import state as execution
+from hourglass.workflow.execution.after_deadline import DeadlineAction
 from hourglass.workflow.execution.state import (
     EXECUTION_TRANSITIONS,
     TRANSITIONS,

@@ -122,7 +122,7 @@ def reconstruct_attempts(events: Iterable[E]) -> list[AttemptEvents[E]]:
                 is_failed = isinstance(event, WorkflowFailed)
                 for attempt in running.pop(event.execution_id).values():
                     is_overdue = is_failed and attempt.started.deadline <= latest_missed_deadline
-                    ended.append(replace(attempt, last=entry, is_overdue=is_overdue))
+                    ended.append(replace(attempt, execution=execution, last=entry, is_overdue=is_overdue))
             case _:
                 pass
     return [*ended, *(attempt for by_phase in running.values() for attempt in by_phase.values())]

@@ -29,7 +29,7 @@ from hourglass.records.attempt import CertifiedResult, PhaseAttempt
 from hourglass.records.attempt_events import AttemptEvents, PhaseInputs
 from hourglass.records.event_log import EventLog
 from hourglass.workflow.execution.events import LoggedEvent, PhaseTimedOut
-from hourglass.workflow.execution.state import PhaseStatus, status_at
+from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.identifiers import (
     BlockNumber,
     ChainTime,
@@ -71,7 +71,9 @@ async def read_attempt(log: EventLog, events: LoggedAttempt) -> PhaseAttempt:
         events.inputs(phase),
         await log.block_timestamp(events.first.block),
         started.deadline,
-        status_at(events.execution.phase(started.phase_index), log.now),
+        PhaseStatus.TIMED_OUT
+        if events.is_overdue
+        else events.execution.status_of(started.phase_index, log.now),
         log.now,
         started.waiting,
         reported_at,

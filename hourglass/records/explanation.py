@@ -18,7 +18,7 @@ from hourglass.workflow.conditions.trigger_description import describe_condition
 from hourglass.workflow.conditions.trigger_encoding import decode
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.execution.events import PhaseFailed, PhaseSkipped, WorkflowEvent, WorkflowFailed
-from hourglass.workflow.execution.state import OPEN, ExecutionState, ExecutionStatus, PhaseStatus, status_at
+from hourglass.workflow.execution.state import OPEN, ExecutionState, ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 
 
@@ -64,7 +64,7 @@ async def explain_execution(
         if error.reason in RETRYABLE_RPC_REASONS or state.started is None:
             raise
         # The phase's status can be read from the chain even without its operator table.
-        status = status_at(state, execution_log.now)
+        status = execution.status_of(index, execution_log.now)
         status_sentence = (
             f"Phase {index} ({definition.phases[index].name}): {status.name.lower().replace('_', ' ')}."
         )
@@ -97,10 +97,8 @@ async def _explain_phase(
             earlier_verdicts = [
                 await sources.build_verdict(attempt, is_latest=False) for attempt in attempts[:-1]
             ]
-            return replace(
-                explanation,
-                sentence=explanation.sentence + _describe_earlier_causes(earlier_verdicts, explanation.cause),
-            )
+            sentence = explanation.sentence + _describe_earlier_causes(earlier_verdicts, explanation.cause)
+            return replace(explanation, sentence=sentence)
     not_started = _explain_unstarted_phase(
         [logged.event for logged in log.events], definition, execution, index
     )
@@ -175,6 +173,10 @@ def _explain_unstarted_phase(
     if waits_for is None:
         sentence = f"{name} was not needed: it is the fallback for a phase that has not failed."
         return Explanation(sentence, Reason.PHASE_NOT_OPEN)
+    if execution.status is ExecutionStatus.CANCELLED:
+        return Explanation(
+            f"{name} never started, because its execution was cancelled.", Reason.EXECUTION_CANCELLED
+        )
     itself = (
         ", which has not started either" if execution.phase(waits_for).status is PhaseStatus.PENDING else ""
     )

@@ -15,7 +15,7 @@ from hourglass.records.status_answers import (
 from hourglass.records.stream_health import STOPPED_REASONS, describe_problems, describe_state
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.execution.events import LoggedEvent
-from hourglass.workflow.execution.state import OPEN, ExecutionState, PhaseStatus, status_at
+from hourglass.workflow.execution.state import OPEN, ExecutionState, PhaseStatus
 from hourglass.workflow.identifiers import Address, ChainTime, PhaseIndex
 
 UNDECIDED = OPEN | {PhaseStatus.PENDING}
@@ -54,7 +54,7 @@ def _chain_columns(
     now: ChainTime,
 ) -> dict[str, Any]:
     state = execution.phase(PhaseIndex(index))
-    status, completed = status_at(state, now), state.completed
+    status, completed = execution.status_of(PhaseIndex(index), now), state.completed
     seconds_left = state.started.deadline - now if state.started is not None and status in OPEN else ""
     signed_bps = (
         None if completed is None else completed.signed_weight * FULL_BASIS_POINTS // completed.total_weight

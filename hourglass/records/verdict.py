@@ -269,7 +269,7 @@ def _determine_cause(
     reported: Sequence[Problem],
 ) -> str:
     """Return the reason code of the attempt's cause, or an empty string if there is none."""
-    if attempt.status is PhaseStatus.COMPLETED:
+    if attempt.status in (PhaseStatus.COMPLETED, PhaseStatus.INTERRUPTED):
         return ""
     if attempt.is_condition_unmet:
         return Reason.CONDITION_UNMET.code

@@ -105,6 +105,8 @@ class VerdictText:
         verdict, attempt = self.verdict, self.verdict.attempt
         left = f"{format_duration(attempt.deadline - attempt.as_of)} left"
         is_skipped = attempt.status is PhaseStatus.SKIPPED
+        if attempt.status is PhaseStatus.INTERRUPTED:
+            return "was interrupted, because its execution had ended"
         if verdict.stream is not None:
             blocked = self._aggregator_reason_clause() if verdict.is_aggregators_fault else ""
             return f"is a stream with {left}, and is {describe_state(verdict.stream)}{blocked}"

@@ -44,8 +44,8 @@ class RecordedAttempt:
 
     @property
     def status(self) -> PhaseStatus:
-        """The phase status after the attempt's last event. It stays ACTIVE if the execution ended first."""
-        return self.events.execution.phase(self.terms.slot.phase_index).status
+        """The phase status after the attempt's last event."""
+        return self.events.execution.status_of(self.terms.slot.phase_index, self.events.first.at)
 
     @property
     def ended_at(self) -> ChainTime | None:

@@ -19,6 +19,7 @@ from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.execution.state import ExecutionState, PhaseState, PhaseStatus
 from hourglass.workflow.identifiers import (
     Address,
+    ChainTime,
     ExecutionId,
     PhaseIndex,
     WorkflowId,
@@ -142,7 +143,9 @@ def _format_execution_state(
 
     `undelivered` maps phase indices to the errors of their consumers.
     """
-    statuses = {phase.name: execution.phase(PhaseIndex(index)).status for index, phase in enumerate(phases)}
+    statuses = {
+        phase.name: execution.status_of(PhaseIndex(index), ChainTime(0)) for index, phase in enumerate(phases)
+    }
     refusal_texts = dict.fromkeys(
         f"{phases[refusal.slot.phase_index].name!r}: {refusal.reason_code}. {refusal.detail}".strip()
         for refusal in refusals

@@ -4,7 +4,7 @@ import asyncio
 
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.memory_nodes import POLL_S
-from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus, status_at
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 
 FINAL_STATUSES = (PhaseStatus.COMPLETED, PhaseStatus.SKIPPED)
@@ -35,7 +35,7 @@ async def wait_for_status(
             if (state := block.state.executions.get(execution)) is None:
                 continue
             current = state.phase(phase).status
-            if status in (current, status_at(state.phase(phase), block.header.timestamp)):
+            if status in (current, state.status_of(phase, block.header.timestamp)):
                 return True
             if current in FINAL_STATUSES or state.status is not ExecutionStatus.RUNNING:
                 return False

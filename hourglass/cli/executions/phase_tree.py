@@ -17,6 +17,7 @@ STATUS_STYLES: Mapping[str, str] = {
     "CONDITIONAL_WAITING": "cyan",
     "PENDING": "dim",
     "SKIPPED": "dim",
+    "INTERRUPTED": "dim",
 }
 """The display style of each status. Statuses that are not listed are red."""
 

@@ -29,7 +29,7 @@ from hourglass.workflow.identifiers import Address, ChainTime, ExecutionId, Phas
 
 
 class PhaseStatus(IntEnum):
-    """The status of a phase. The values match the contract's enum."""
+    """The status of a phase. The values up to SKIPPED match the contract's enum."""
 
     PENDING = 0
     """The phase has not started. An ordinary phase waits for its dependencies. A fallback waits until the phase that it
@@ -51,6 +51,8 @@ class PhaseStatus(IntEnum):
     """The condition did not hold by the deadline, or earlier results make it false. The execution continues without the
     phase.
     """
+    INTERRUPTED = 7
+    """The execution failed or was cancelled while the phase was open. The contract itself never returns this value."""
 
 
 class ExecutionStatus(IntEnum):
@@ -74,15 +76,18 @@ OPEN = frozenset({PhaseStatus.ACTIVE, PhaseStatus.CONDITIONAL_WAITING})
 TRANSITIONS: Mapping[PhaseStatus, frozenset[PhaseStatus]] = MappingProxyType(
     {
         PhaseStatus.PENDING: OPEN | {PhaseStatus.FAILED, PhaseStatus.SKIPPED},
-        PhaseStatus.ACTIVE: frozenset({PhaseStatus.COMPLETED, PhaseStatus.TIMED_OUT, PhaseStatus.SKIPPED}),
+        PhaseStatus.ACTIVE: frozenset(
+            {PhaseStatus.COMPLETED, PhaseStatus.TIMED_OUT, PhaseStatus.SKIPPED, PhaseStatus.INTERRUPTED}
+        ),
         PhaseStatus.CONDITIONAL_WAITING: frozenset(
-            {PhaseStatus.ACTIVE, PhaseStatus.TIMED_OUT, PhaseStatus.SKIPPED}
+            {PhaseStatus.ACTIVE, PhaseStatus.TIMED_OUT, PhaseStatus.SKIPPED, PhaseStatus.INTERRUPTED}
         ),
         # The next attempt starts, or fails to start because there is no usable operator table.
         PhaseStatus.TIMED_OUT: OPEN | {PhaseStatus.FAILED},
         PhaseStatus.COMPLETED: frozenset(),
         PhaseStatus.FAILED: frozenset(),
         PhaseStatus.SKIPPED: frozenset(),
+        PhaseStatus.INTERRUPTED: frozenset(),
     }
 )
 """The status changes that a phase may make. The contract follows the same rules."""
@@ -150,6 +155,16 @@ class ExecutionState:
         if self.status is not ExecutionStatus.RUNNING:
             return ()
         return tuple(sorted(i for i, phase in self.phases.items() if phase.status in OPEN))
+
+    def status_of(self, index: PhaseIndex, now: ChainTime) -> PhaseStatus:
+        """Return the status to show for a phase at block time `now`. No phase of an ended execution is open."""
+        phase = self.phase(index)
+        if self.status is ExecutionStatus.RUNNING or phase.status not in OPEN or phase.started is None:
+            return status_at(phase, now)
+        # The first timeout may fail the execution, so that equally late phases get no event of their own.
+        late = (other.started for other in self.phases.values() if other.status is PhaseStatus.TIMED_OUT)
+        was_overdue = any(started and started.deadline >= phase.started.deadline for started in late)
+        return PhaseStatus.TIMED_OUT if was_overdue else PhaseStatus.INTERRUPTED
 
     def is_resolved(self, index: PhaseIndex) -> bool:
         """Return True if the phases that depend on this phase may start.

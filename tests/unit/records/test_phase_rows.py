@@ -1,5 +1,6 @@
 """What `hourglass status` makes of what the chain and aggregators say."""
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -9,8 +10,9 @@ from support.samples import DEADLINE, EXECUTION, OPERATORS, STARTED, STARTED_AT,
 from hourglass.cli.executions.phase_tree import build_phase_tree
 from hourglass.records.phase_rows import phase_rows
 from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.execution.events import PhaseTimedOut, WorkflowCancelled, WorkflowFailed
 from hourglass.workflow.execution.state import ExecutionState, apply_event
-from hourglass.workflow.identifiers import ChainTime, WorkflowId
+from hourglass.workflow.identifiers import ChainTime, PhaseIndex, WorkflowId
 
 NOT_BEGUN = ExecutionState(EXECUTION, WorkflowId(bytes(32)), OPERATORS[0], b"")
 BEGUN = apply_event(NOT_BEGUN, STARTED)
@@ -57,3 +59,29 @@ def test_row_shows_aggregator_progress_beside_the_chain_status(
 def test_result_not_mined_by_the_deadline_is_not_progress() -> None:
     (row,) = phase_rows(BEGUN, [], DEFINITION, ChainTime(DEADLINE + 1), [CERTIFIED])
     assert (row["status"], row["progress"]) == ("TIMED_OUT", "")
+
+
+@pytest.mark.parametrize("now", [STARTED_AT, DEADLINE + 1])
+@pytest.mark.parametrize("waiting", [False, True])
+def test_cancelled_execution_has_no_open_phase_and_none_that_times_out_later(
+    now: ChainTime, waiting: bool
+) -> None:
+    begun = apply_event(NOT_BEGUN, replace(STARTED, waiting=waiting))
+    cancelled = apply_event(begun, WorkflowCancelled(EXECUTION, OPERATORS[0]))
+    (row,) = phase_rows(cancelled, [], DEFINITION, now, [CERTIFIED])
+    assert (row["status"], row["seconds left"], row["progress"]) == ("INTERRUPTED", "", "")
+
+
+@pytest.mark.parametrize(("deadline", "status"), [(DEADLINE, "TIMED_OUT"), (DEADLINE + 600, "INTERRUPTED")])
+def test_parallel_phase_of_a_failed_execution_timed_out_only_if_it_was_late_too(
+    deadline: ChainTime, status: str
+) -> None:
+    execution = BEGUN
+    for event in (
+        replace(STARTED, phase_index=PhaseIndex(1), deadline=deadline),
+        PhaseTimedOut(EXECUTION, STARTED.phase_index, STARTED.attempt, DEADLINE),
+        WorkflowFailed(EXECUTION, STARTED.phase_index),
+    ):
+        execution = apply_event(execution, event)
+    rows = phase_rows(execution, [], WorkflowDefinition("work", (phase(), phase())), ChainTime(DEADLINE + 1))
+    assert [(row["status"], row["seconds left"]) for row in rows] == [("TIMED_OUT", ""), (status, "")]

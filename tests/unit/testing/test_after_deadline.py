@@ -7,8 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from support import samples
 
-from hourglass.testing.fakes.chain.after_deadline import DeadlineAction, action_after_deadline
 from hourglass.workflow.definition import PhaseOptions, TriggerMode
+from hourglass.workflow.execution.after_deadline import DeadlineAction, action_after_deadline
 from hourglass.workflow.execution.state import PhaseState, PhaseStatus
 from hourglass.workflow.identifiers import Attempt, ChainTime
 from hourglass.workflow.phases import PhaseType

@@ -25,7 +25,7 @@ from hourglass.records.progress import PhaseProgress, Progress
 from hourglass.workflow.conditions.trigger_encoding import decode
 from hourglass.workflow.conditions.trigger_rules import evaluate_from_results
 from hourglass.workflow.definition import PhaseDefinition
-from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus, status_at
+from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.execution.watching import watches_present
 from hourglass.workflow.identifiers import ChainTime
 from hourglass.workflow.phases import PhaseType
@@ -134,12 +134,14 @@ def judge_outcomes(
     ]
     # Executions overlap, so the one that started last need not have the latest outcome.
     for run, index, phase in sorted(phases, key=lambda each: each[0].end_of(each[1]), reverse=True):
-        definition, status = run.version.definition.phases[index], status_at(phase, ChainTime(facts.now))
-        is_cancelled = run.state.status is ExecutionStatus.CANCELLED and phase.status is not status
+        definition, status = (
+            run.version.definition.phases[index],
+            run.state.status_of(index, ChainTime(facts.now)),
+        )
         is_recorded = phase.status is status or (
             phase.started is not None and facts.now > phase.started.deadline + GRACE_S
         )
-        if definition.name in settled or is_cancelled or not is_recorded:
+        if definition.name in settled or not is_recorded:
             continue
         if status in (PhaseStatus.COMPLETED, PhaseStatus.SKIPPED):
             # A fallback's earlier failure no longer matters once its primary phase has worked.

@@ -38,7 +38,6 @@ from hourglass.chain.calls import (
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
 from hourglass.chain.quorum_limits import MAX_TABLE_AGE_S
 from hourglass.errors import DefinitionError, RevertedError
-from hourglass.testing.fakes.chain.after_deadline import DeadlineAction, action_after_deadline
 from hourglass.testing.fakes.chain.at_cost.calls import perform_vault_call
 from hourglass.testing.fakes.chain.at_cost.executions import Executions
 from hourglass.testing.fakes.chain.at_cost.recounts import Recounts
@@ -81,6 +80,7 @@ from hourglass.workflow.definition import (
     RegisteredWorkflow,
 )
 from hourglass.workflow.encoding import abi
+from hourglass.workflow.execution.after_deadline import DeadlineAction, action_after_deadline
 from hourglass.workflow.execution.events import (
     ConditionalTriggerActivated,
     PhaseCompleted,

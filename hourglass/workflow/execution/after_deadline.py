@@ -1,7 +1,4 @@
-"""Models what the contract's `checkPhaseTimeout` does when an attempt ends without a result.
-
-The fake chain and the tests use this model.
-"""
+"""Models what the contract's `checkPhaseTimeout` does when an attempt ends without a result."""
 
 from enum import Enum
 
