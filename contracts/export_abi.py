@@ -96,6 +96,7 @@ CONTRACTS_FOR_PROJECTS = (
     "services/local/Coin",
     "services/local/InterestVault",
     "services/local/PaperMarket",
+    "services/local/Pool",
     "services/local/Vault",
 )
 """The contracts that generated projects deploy. Their sources ship through the link hourglass/solidity."""

@@ -6,7 +6,7 @@ on other hosts, run `python -m hourglass.testing.price_feed PORT`.
 
 import asyncio
 import sys
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from random import Random
 
@@ -16,7 +16,7 @@ SERIES_CENTS = (499_812, 500_140, 500_455, 500_120, 499_930, 501_015)
 HIGH_SERIES_CENTS = tuple(cents + 1_500 for cents in SERIES_CENTS)
 """A price series that stays above 5,000 dollars, so that the example workflow's condition holds."""
 NOISE_CENTS = 75
-SCALES = {"BTC-USD": 19.0, "SOL-USD": 0.04}
+SCALES = {"BTC-USD": 19.0, "SOL-USD": 0.04, "USDX-USD": 0.0002}
 """The factor by which a pair's price differs from the series. Other pairs get the series itself."""
 PRICE_HOSTS = ("a.prices.example", "b.prices.example", "c.prices.example")
 """The host names for which this server responds on local networks. They use the reserved domain `.example`, so they
@@ -26,9 +26,16 @@ never reach a real server.
 
 @asynccontextmanager
 async def serve_prices(
-    seed: int, series: Sequence[int] = SERIES_CENTS, host: str = "127.0.0.1", port: int = 0
+    seed: int,
+    series: Sequence[int] = SERIES_CENTS,
+    host: str = "127.0.0.1",
+    port: int = 0,
+    prices: Mapping[str, float] | None = None,
 ) -> AsyncIterator[str]:
-    """Serve prices for the duration of the context. Yields the base URL, to which each operator appends its name."""
+    """Serve prices for the duration of the context. Yields the base URL, to which each operator appends its name.
+
+    A pair that is in `prices` at the time of a request has that price in dollars, instead of the series.
+    """
     last_step: dict[str, int] = {}
 
     async def price(request: web.Request) -> web.Response:
@@ -36,6 +43,8 @@ async def serve_prices(
         if request.host in PRICE_HOSTS:
             operator = f"{operator}@{request.host}"
         pair = request.match_info.get("pair", "")
+        if prices and pair in prices:
+            return web.json_response({"price": prices[pair], "source": "set by story.py"})
         if pair in SCALES:
             operator = f"{operator}/{pair}"
         step = last_step[operator] = last_step.get(operator, -1) + 1

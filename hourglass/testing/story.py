@@ -20,6 +20,7 @@ from typing import Any
 from hourglass.chain.encoding.codec import SELECTOR_BYTES
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.chain.gas_limits import GAS_CAP
+from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.consumer_errors import error_text
 from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.development_chain import PUBLISH_S
@@ -32,6 +33,7 @@ from hourglass.workflow.identifiers import Address
 
 POLL_S = 0.1
 WAIT_TIMEOUT_S = 120.0
+COMPLETED_TOPIC = "0x" + keccak(b"WorkflowCompleted(bytes32)").hex()
 EXTRA_GAS = 200_000
 """The gas that a transaction gets beyond twice its estimate. A lending market, for example, accrues interest only if
 time has passed since the estimate's block.
@@ -57,6 +59,10 @@ class LocalChain:
     """The block time in whole seconds, rounded up. A value of 0 means that each transaction is mined immediately."""
     feeds: Mapping[str, Address] = field(default_factory=dict)
     """The addresses of the `feeds` in `hourglass.yaml`, by name. They are deployed after `prepare`."""
+    prices: dict[str, float] = field(default_factory=dict)
+    """Sets dollar prices in the mock API of `hourglass dev`. After `prices["USDX-USD"] = 0.9`, the URL
+    `https://a.prices.example/USDX-USD` returns `{"price": 0.9}`.
+    """
 
     @classmethod
     def from_anvil(cls, anvil: Anvil, say: Callable[[str], None]) -> "LocalChain":
@@ -171,6 +177,20 @@ class LocalChain:
                 await asyncio.sleep(POLL_S)
         await asyncio.sleep(PUBLISH_S)
         return returned
+
+    async def until_completed(self, count: int = 1) -> None:
+        """Wait until executions have completed, for example to show that one of them did nothing.
+
+        Args:
+            count: The number of executions, of any workflow, since the network started.
+
+        Raises:
+            TimeoutError: Fewer executions completed within 120 seconds.
+        """
+        query = {"fromBlock": "earliest", "topics": [COMPLETED_TOPIC]}
+        async with asyncio.timeout(WAIT_TIMEOUT_S):
+            while len(await self.rpc.request("eth_getLogs", query)) < count:
+                await asyncio.sleep(POLL_S)
 
     async def _to_call(
         self, to: Contract | Address | Call, function: FunctionLike, arguments: tuple[Any, ...]

@@ -22,6 +22,7 @@ EFFECTS = {
     "governance": ("Governor has acted on `execute`: 1", "Carol has her 1,000 coins"),
     "yield": ("Treasury has acted on `move`", "coins are in Steady now"),
     "fraud-desk": ("Freezer has acted on `freeze`", "The customer's account is not frozen"),
+    "depeg-guard": ("The pool is still open", "`pause`: Pool.pause()", "The pool is paused"),
 }
 """What a contract does, and what comes of it."""
 FAULTS = {"price-oracle": "observed wrong values", "keeper": "computed another call"}

@@ -64,7 +64,7 @@ from hourglass.workflow.starting_event import StartingEvent, encode_event_payloa
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
 AVS, THIEF = Address(b"\xbb" * 20), "0x" + "7e" * 20
-API_RESPONSE = {"price": 5_001, "outcome": "yes", "confidence": 0.9, "sources": ["a"]}
+API_RESPONSE = {"outcome": "yes", "confidence": 0.9, "sources": ["a"]}
 
 
 @dataclass(frozen=True)
@@ -76,6 +76,7 @@ class Scenario:
     payload: Any = b""
     event: tuple[Any, ...] = ()
     """The emitter, signature and arguments of the event that starts the execution."""
+    price: float = 5_001
 
 
 def keeper(module: ModuleType) -> Scenario:
@@ -108,6 +109,13 @@ def fraud_desk(module: ModuleType) -> Scenario:
     return Scenario(module.desk, {module.TOKEN: token}, event=transfer)
 
 
+def depeg_guard(module: ModuleType) -> Scenario:
+    pool = module.pool
+    return Scenario(
+        module.guard, {pool: {"paused": False}}, event=(pool, pool.LargeWithdrawal, 5_000), price=0.9
+    )
+
+
 def resolver(module: ModuleType) -> Scenario:
     market = {
         "windowEnds(uint256)(uint256)": 1,
@@ -126,6 +134,7 @@ SCENARIOS: dict[Path, Callable[[ModuleType], Scenario]] = {
     TEMPLATES / "governance/workflow.py": governance,
     TEMPLATES / "yield/workflow.py": yield_keeper,
     TEMPLATES / "fraud-desk/workflow.py": fraud_desk,
+    TEMPLATES / "depeg-guard/workflow.py": depeg_guard,
     EXAMPLES / "price_agreement/workflow.py": lambda module: Scenario(module.oracle),
     # The hourly oracle has the same phases, and would take twenty times as long to simulate.
     EXAMPLES / "price_oracle/workflow.py": lambda module: Scenario(module.price_oracle("oracle", 5, 90)),
@@ -205,7 +214,8 @@ async def execute_on_ethereum(scenario: Scenario, visit: Visit | None = None) ->
     signer, deliveries = Signer(MemoryJournal(), keys), MemoryDeliveries(chain)
     signer.record_heartbeat(ledger.head.timestamp)
     secrets = dict.fromkeys(workflow.permissions.secrets, "key-1234")
-    egress = mock_egress(workflow.permissions, lambda _: httpx.Response(200, json=API_RESPONSE), secrets)
+    body = API_RESPONSE | {"price": scenario.price}
+    egress = mock_egress(workflow.permissions, lambda _: httpx.Response(200, json=body), secrets)
     performer = DirectPerformer({definition_hash(definition): workflow}, egress=egress)
     handlers = Handlers(performer, config.handler_timeout_s)
     connections = Connections(chain, MemoryBus(hub), signer, handlers, initiators=MemoryInitiators(chain))

@@ -85,7 +85,7 @@ def creation_codes(folder: Path) -> dict[str, bytes]:
     return codes
 
 
-@pytest.mark.parametrize("template", templates())
+@pytest.mark.parametrize("template", EARLIER_CODES)
 def test_a_template_deploys_the_same_contracts_as_its_earlier_positional_file(
     template: str, tmp_path: Path
 ) -> None:

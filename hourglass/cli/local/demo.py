@@ -81,7 +81,7 @@ async def _run_demo(template: str) -> None:
             message = f"Warning: this system has no sandbox, so handlers run with your permissions. {cause}\n"
             err.print(message, style="yellow")
         async with (
-            serve_example_prices(PRICES_CENTS) as feed_url,
+            serve_example_prices(PRICES_CENTS, project.prices) as feed_url,
             start_local(
                 _plan_with_faulty_operator(feed_url, folder / template, project.specs),
                 lambda message: out.print(parse_markup(f"  [green]✓[/green] {escape(message)}")),

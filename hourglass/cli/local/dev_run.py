@@ -40,8 +40,8 @@ async def run_dev_network(
     from hourglass.localnet.local_network import start_local
     from hourglass.localnet.server_exits import supervise
 
-    folder = None if project is None else project.folder
-    async with serve_example_prices() as feed_url, open_fork(fork, folder, warn) as upstream:
+    folder, prices = (None, None) if project is None else (project.folder, project.prices)
+    async with serve_example_prices(prices=prices) as feed_url, open_fork(fork, folder, warn) as upstream:
         resolved_plan = await plan(feed_url)
         if upstream is not None:
             resolved_plan = replace(resolved_plan, upstream=upstream, chain_id=FORK_CHAIN)

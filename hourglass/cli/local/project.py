@@ -39,6 +39,8 @@ class LocalProject:
     """What the project file needs to know of the workflows, if it was read in advance."""
     feeds: "dict[str, Address]" = field(default_factory=dict)
     """The declared feeds that `register` has deployed, by name. The source chain's address comes first."""
+    prices: dict[str, float] = field(default_factory=dict)
+    """The prices that `story.py` has set for the mock price API, by pair."""
 
     @property
     def specs(self) -> tuple[str, ...]:
@@ -160,8 +162,9 @@ class LocalProject:
             if hasattr(story, hook_name):
                 self.say(f"`{hook_name}` in {STORY_FILE} is written for mocks. A fork runs only `{name}`.")
             return
+        chain = replace(LocalChain.from_anvil(network.anvil, self.say), feeds=self.feeds, prices=self.prices)
         try:
-            await hook(replace(LocalChain.from_anvil(network.anvil, self.say), feeds=self.feeds))
+            await hook(chain)
         except HourglassError:
             raise
         except Exception as error:
