@@ -5,6 +5,7 @@ Each command imports its implementation lazily. Importing all of them up front w
 
 import json
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Annotated
 
@@ -175,6 +176,7 @@ async def register(
     from hourglass.operations.review.deployed_forwarders import review_deployed_forwarders
     from hourglass.operations.review.offline import offline_findings
     from hourglass.project.workflow_files import load_workflow
+    from hourglass.workflow.review.code_review.rules import RULE_NAMES
     from hourglass.workflow.review.definition_warnings import Severity
 
     # Load the network first, so that the workflow's contract addresses resolve on the network's chain.
@@ -183,7 +185,11 @@ async def register(
     definition = workflow.compile()
     triggers = tuple(map(parse_address_argument, trigger_source or ()))
     findings = offline_findings(workflow, definition, triggers)
-    print_warnings(findings, definition)
+    # Registering distributes no code, so an error in a handler does not prevent it.
+    print_warnings(
+        [replace(each, severity=Severity.WARNING) if each.rule in RULE_NAMES else each for each in findings],
+        definition,
+    )
     payer = await context.payer()
     deployed = await review_deployed_forwarders(payer.chain, network, workflow, payer.address)
     print_warnings(deployed, definition)

@@ -11,6 +11,7 @@ from hourglass.operations.project.settings import unknown_contracts
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import TriggerMode, WorkflowDefinition
 from hourglass.workflow.identifiers import Address, PhaseIndex
+from hourglass.workflow.review.code_review.loop_variables import review_loops
 from hourglass.workflow.review.code_review.review import review_code
 from hourglass.workflow.review.definition_warnings import Finding, Severity, find_definition_warnings
 
@@ -30,9 +31,17 @@ def offline_findings(
             findings.append(
                 Finding(Severity.WARNING, "no_trigger_source", NO_TRIGGER_SOURCE_MESSAGE, PhaseIndex(index))
             )
-    in_code = review_code(workflow, lambda file: "".join(linecache.getlines(file)))
-    findings += [Finding(Severity.WARNING, issue.rule.name, str(issue), issue.phase) for issue in in_code]
+    for issue in (
+        *review_code(workflow, _read_source, workflow.hosts),
+        *review_loops(workflow, _read_source),
+    ):
+        severity = Severity.ERROR if issue.is_error else Severity.WARNING
+        findings.append(Finding(severity, issue.rule.name, str(issue), issue.phase))
     if project := find_project_of(workflow):
         problems = find_call_problems(workflow, *project)
         findings += [Finding(Severity.ERROR, FORWARDER_RULE, text, phase) for phase, text in problems]
     return findings + unknown
+
+
+def _read_source(file: str) -> str:
+    return "".join(linecache.getlines(file))

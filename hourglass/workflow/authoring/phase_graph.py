@@ -81,7 +81,9 @@ class PhaseGraph(AutomaticStarts):
 
     def _add_phase(self, phase: Phase[T]) -> Phase[T]:
         if any(phase.name == other.name for other in self.phases):
-            raise DefinitionError(f"phase {phase.name!r}: another phase has this name.")
+            raise DefinitionError(
+                f"phase {phase.name!r}: another phase has this name. In a loop, give each its own `name=`."
+            )
         if phase.reducer is not None:
             require_fit(phase.reducer, phase.value_type.shape, f"phase {phase.name!r}")
         check_calls_expire(phase)

@@ -120,6 +120,10 @@ class NameResolver:
                 expression = self._assignments.get(expression.id, expression)
         return expression
 
+    def is_local(self, name: str) -> bool:
+        """Return True if the name is a parameter or a variable of the function."""
+        return name in self._locals
+
     def is_defined(self, name: str) -> bool:
         """Return True if the name is defined as a local, closure variable, global or builtin."""
         return (

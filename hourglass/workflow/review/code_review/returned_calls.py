@@ -53,7 +53,7 @@ def find_returned_calls(handler: object, read: ReadSource) -> Iterator[ReturnedC
 
 def _returned_values(function: ast.AST) -> Iterator[ast.expr]:
     """Yield the expressions that the function may return, alone or in a list."""
-    nodes, followed = list(_own_nodes(function)), set[str]()
+    nodes, followed = list(own_nodes(function)), set[str]()
     pending = [node.value for node in nodes if isinstance(node, ast.Return) and node.value]
     while pending:
         match value := pending.pop():
@@ -97,9 +97,9 @@ def _last_values(nodes: list[ast.AST], variable: str) -> list[ast.expr]:
     return [*assigned[-1:], *added]
 
 
-def _own_nodes(node: ast.AST) -> Iterator[ast.AST]:
+def own_nodes(node: ast.AST) -> Iterator[ast.AST]:
     """Yield a function's nodes in source order, without those of nested functions."""
     for child in ast.iter_child_nodes(node):
         if not isinstance(child, ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda):
             yield child
-            yield from _own_nodes(child)
+            yield from own_nodes(child)

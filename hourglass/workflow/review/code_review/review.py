@@ -8,7 +8,7 @@ suppresses all findings on a line, and `# hourglass: ignore[clock]` suppresses o
 import ast
 import inspect
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from types import FunctionType
 from typing import Any
@@ -23,9 +23,12 @@ from hourglass.workflow.review.code_review.address_keys import find_mixed_addres
 from hourglass.workflow.review.code_review.contract_uses import find_contract_misuse
 from hourglass.workflow.review.code_review.dispatch import find_dispatched_functions
 from hourglass.workflow.review.code_review.expressions import find_order_dependent_sets, find_unawaited_calls
+from hourglass.workflow.review.code_review.guards import find_guarded_nodes
+from hourglass.workflow.review.code_review.http_requests import find_undeclared_hosts
 from hourglass.workflow.review.code_review.names import NameResolver, ResolvedName
 from hourglass.workflow.review.code_review.rules import (
     ADDRESS_KEY,
+    CONTEXT_TYPES,
     ENVIRONMENT,
     FAILS_IN_SANDBOX,
     INDEXED,
@@ -52,7 +55,6 @@ LOGGING_METHODS = ("debug", "info", "warning", "error", "exception", "critical",
 OPERATOR_ATTRIBUTES = ("hourglass.Context.operator", "hourglass.TaskContext.operator")
 """The qualified names of `ctx.operator`. This attribute is the only part of the context that differs between operators.
 """
-CONTEXT_TYPES = ("hourglass.Context", "hourglass.TaskContext")
 
 RESULT_ACCESSORS = frozenset({"hourglass.Context.result", "hourglass.Context.has_result"})
 
@@ -71,7 +73,9 @@ class CodeFinding:
     code: str
     rule: CodeRule = field(compare=False)
     phase: PhaseIndex | None = field(default=None, compare=False)
-    """The phase whose code contains the finding, or None for the TaskMailbox task handler."""
+    """The phase whose code contains the finding, or None for several phases or the task handler."""
+    is_error: bool = field(default=False, compare=False)
+    """True if the code always fails, and nothing may catch the failure or switch the code off."""
 
     def __str__(self) -> str:
         name = self.file.rpartition("/")[2]
@@ -89,26 +93,37 @@ class _FunctionVisit:
     """True if the function runs on the event loop rather than in a thread."""
     is_guess: bool = False
     """True if the phase may never call the function. Only what fails in every phase is then reported."""
+    is_guarded: bool = False
+    """True if a caller may catch the function's errors."""
 
 
-def review_code(workflow: Workflow, read: ReadSource) -> tuple[CodeFinding, ...]:
-    """Lint all handlers of a workflow. Return the findings by phase, each phase's sorted by file and line."""
+def review_code(
+    workflow: Workflow, read: ReadSource, hosts: Sequence[str] | None = None
+) -> tuple[CodeFinding, ...]:
+    """Lint all handlers of a workflow. Return the findings by phase, each phase's sorted by file and line.
+
+    If `hosts` is given, a request to any other host is a finding.
+    """
     sources, findings = SourceCache(read), []
     for phase in workflow.phases:
-        # The stream of `Workflow.watch` has no tolerance: an operator signs only the calls that it computed itself.
-        observes = PLANS[phase.phase_type].observes and phase.value_type is not ACTION
-        entry_points: list[_EntryPoint] = [
-            (phase.handler, not observes, True),
-            (phase.watch, False, True),
-            (phase.when, True, True),
-            *((event_filter, True, True) for event_filter in event_filters_of(phase.when)),
-        ]
-        if phase.reducer is not None:
-            entry_points += [(part.reduce, True, False) for part in leaf_reducers(phase.reducer)]
-        findings += _review_function(entry_points, sources, phase.index, _unreadable_phases(workflow, phase))
+        unreadable = _unreadable_phases(workflow, phase)
+        findings += _review_function(entry_points_of(phase), sources, hosts, phase.index, unreadable)
     if workflow.task_handler is not None:
-        findings += _review_function([(workflow.task_handler, True, True)], sources, None)
+        findings += _review_function([(workflow.task_handler, True, True)], sources, hosts, None)
     return tuple(findings)
+
+
+def entry_points_of(phase: Phase[Any]) -> list[_EntryPoint]:
+    """Return the functions that operators call for a phase."""
+    # The stream of `Workflow.watch` has no tolerance: an operator signs only the calls that it computed itself.
+    observes = PLANS[phase.phase_type].observes and phase.value_type is not ACTION
+    return [
+        (phase.handler, not observes, True),
+        (phase.watch, False, True),
+        (phase.when, True, True),
+        *((event_filter, True, True) for event_filter in event_filters_of(phase.when)),
+        *((part.reduce, True, False) for part in (leaf_reducers(phase.reducer) if phase.reducer else ())),
+    ]
 
 
 def _unreadable_phases(workflow: Workflow, phase: Phase[Any]) -> frozenset[Phase[Any]]:
@@ -124,6 +139,7 @@ def _unreadable_phases(workflow: Workflow, phase: Phase[Any]) -> frozenset[Phase
 def _review_function(
     starts: list[_EntryPoint],
     sources: "SourceCache",
+    hosts: Sequence[str] | None,
     phase: PhaseIndex | None,
     unreadable_phases: frozenset[Phase[Any]] = frozenset(),
 ) -> list[CodeFinding]:
@@ -134,7 +150,7 @@ def _review_function(
     ]
     project_dir = pending[0].function.__code__.co_filename.rpartition("/")[0] if pending else ""
     seen: set[_FunctionVisit] = set()
-    findings: set[CodeFinding] = set()
+    findings: dict[CodeFinding, CodeFinding] = {}
     while pending:
         visit = pending.pop()
         if visit in seen or not is_user_code(visit.function, project_dir):
@@ -143,18 +159,25 @@ def _review_function(
         node = sources.find_function_node(visit.function)
         if node is None:
             continue
-        reader = _FunctionChecker(visit, NameResolver(visit.function, node), node, unreadable_phases)
+        names = NameResolver(visit.function, node)
+        guarded = set(ast.walk(node)) if visit.is_guarded else find_guarded_nodes(node, names)
+        reader = _FunctionChecker(visit, names, node, unreadable_phases, guarded)
         reader.check()
         pending += reader.callees
         file = visit.function.__code__.co_filename
+        if hosts is not None:
+            reader.violations += find_undeclared_hosts(node, names, hosts)
         for violation, rule in reader.violations:
             if (rule in FAILS_IN_SANDBOX or not visit.is_guess) and not sources.is_suppressed(
                 file, violation, rule
             ):
                 code = ast.unparse(violation)
                 excerpt = code if len(code) <= MAX_EXCERPT_LENGTH else code[:MAX_EXCERPT_LENGTH] + "…"
-                findings.add(CodeFinding(file, violation.lineno, excerpt, rule, phase))
-    ordered = sorted(findings)
+                is_error = rule.always_fails and violation not in guarded
+                finding = CodeFinding(file, violation.lineno, excerpt, rule, phase, is_error)
+                if is_error or finding not in findings:
+                    findings[finding] = finding
+    ordered = sorted(findings.values())
     # Code that uses Polars calls it on most lines.
     repeated = [finding for finding in ordered if finding.rule is POLARS][1:]
     return [finding for finding in ordered if finding not in repeated]
@@ -172,6 +195,8 @@ class SourceCache:
     """A cache of parsed source files."""
 
     read: ReadSource
+    trees: dict[str, ast.AST] = field(default_factory=dict)
+    """The syntax tree of each file in which a function was looked up."""
     _lines: dict[str, list[str]] = field(default_factory=dict)
     _functions: dict[str, dict[tuple[int, str], ast.AST]] = field(default_factory=dict)
     """Functions by file, line and name."""
@@ -183,8 +208,9 @@ class SourceCache:
             text = self.read(code.co_filename) or ""
             self._lines[code.co_filename] = text.splitlines()
             try:
+                tree = self.trees[code.co_filename] = ast.parse(text)
                 # If functions on one line share a key, keep the outer function, which contains the inner one.
-                found = reversed(list(_iter_function_nodes(ast.parse(text))))
+                found = reversed(list(_iter_function_nodes(tree)))
                 self._functions[code.co_filename] = dict(found)
             except (SyntaxError, ValueError):
                 self._functions[code.co_filename] = {}
@@ -197,6 +223,11 @@ class SourceCache:
             if comment and (comment[1] is None or rule.name in re.split(r"[, ]+", comment[1])):
                 return True
         return False
+
+
+def body_of(function: Any) -> list[ast.AST]:
+    """Return the statements of a function's node, or the expression of a lambda's."""
+    return function.body if isinstance(function.body, list) else [function.body]
 
 
 def _iter_function_nodes(tree: ast.AST) -> Iterator[tuple[tuple[int, str], ast.AST]]:
@@ -220,13 +251,14 @@ class _FunctionChecker:
     node: ast.AST
     unreadable_phases: frozenset[Phase[Any]]
     """Phases whose results this function is not allowed to read."""
+    guarded: set[ast.AST]
+    """The nodes whose failure need not fail the phase."""
     violations: list[tuple[ast.expr, CodeRule]] = field(default_factory=list)
     callees: list[_FunctionVisit] = field(default_factory=list)
 
     def check(self) -> None:
         """Collect the function's findings, and the other functions that it calls or references."""
-        body = self.node.body if isinstance(self.node.body, list) else [self.node.body]  # type: ignore[attr-defined]
-        for child in body:
+        for child in body_of(self.node):
             self._check_node(child, self.visit.is_on_loop)
         for candidate, is_guess in find_dispatched_functions(self.node, self.names):
             self._queue_callee(ResolvedName("", candidate), False, is_guess)
@@ -279,7 +311,10 @@ class _FunctionChecker:
             rule = NOT_IN_AFTER if any(read is phase for phase in self.unreadable_phases) else rule
         if rule is not None:
             self.violations.append((node, rule))
-        self._queue_callee(meaning, is_on_loop)
+        # A decorator may catch the errors of the function that it wraps.
+        self._queue_callee(
+            meaning, is_on_loop, is_guarded=node in self.guarded or hasattr(meaning.value, "__wrapped__")
+        )
         match node.func:
             case ast.Name(id=name):
                 if not self.names.is_defined(name):
@@ -307,14 +342,18 @@ class _FunctionChecker:
                 return find_rule(self.names.resolve(function).qualified_names, call)
         return None
 
-    def _queue_callee(self, meaning: ResolvedName, is_on_loop: bool, is_guess: bool = False) -> None:
+    def _queue_callee(
+        self, meaning: ResolvedName, is_on_loop: bool, is_guess: bool = False, is_guarded: bool = True
+    ) -> None:
         function = meaning.python_function()
         if function is not None:
             runs_there = is_on_loop or bool(function.__code__.co_flags & inspect.CO_COROUTINE)
             if is_guess or self.visit.is_guess:
                 self.callees.append(_FunctionVisit(function, False, False, is_guess=True))
             else:
-                self.callees.append(_FunctionVisit(function, self.visit.is_deterministic, runs_there))
+                self.callees.append(
+                    _FunctionVisit(function, self.visit.is_deterministic, runs_there, is_guarded=is_guarded)
+                )
 
     def _check_context_access(self, node: ast.AST) -> None:
         if not self.visit.is_deterministic or not isinstance(node, ast.Attribute):

@@ -16,6 +16,7 @@ class CodeRule:
     operators".
     """
     remedy: str
+    always_fails: bool = False
 
 
 CLOCK = CodeRule(
@@ -78,7 +79,18 @@ INDEXED = CodeRule(
     "assumes that the event's first parameters are indexed, because none is marked",
     'write `indexed` after their types, as in "Paid(uint256,address indexed)"; if none is indexed, ignore this rule',
 )
-INVALID_CALL = CodeRule("abi", "always fails", "compare it with the contract's ABI")
+INVALID_CALL = CodeRule("abi", "always fails", "compare it with the contract's ABI", always_fails=True)
+UNDECLARED_HOST = CodeRule(
+    "host",
+    "always fails, because its host is not declared",
+    'add "{}" to `Workflow(..., hosts=[...])`',
+    always_fails=True,
+)
+LOOP_VARIABLE = CodeRule(
+    "loop_variable",
+    "is read after its loop has ended, so the phases {phases} all get its last value, {value}",
+    "add the parameter `{0}={0}` to the function that reads it, or create each phase in a factory function",
+)
 NEVER_MATCHES = CodeRule(
     "filter",
     "can never match",
@@ -105,16 +117,17 @@ RULE_NAMES = frozenset(
     for rule in (
         *(CLOCK, TIME_ZONE, RANDOMNESS, NETWORK, FILES, ENVIRONMENT, HASH, SET_ORDER, OPERATOR),
         *(UNDEFINED, NOT_AWAITED, BLOCKING, INDEXED, NOT_IN_AFTER, *FAILS_IN_SANDBOX),
-        *(INVALID_CALL, NEVER_MATCHES, UNDECODED, ADDRESS_KEY),
+        *(INVALID_CALL, NEVER_MATCHES, UNDECODED, ADDRESS_KEY, UNDECLARED_HOST, LOOP_VARIABLE),
     )
 )
 """The names of all rules."""
 
-_HTTP = ("get", "post", "put", "patch", "delete", "head", "options", "request")
+CONTEXT_TYPES = ("hourglass.Context", "hourglass.TaskContext")
+HTTP_VERBS = ("get", "post", "put", "patch", "delete", "head", "options", "request")
 _SYNC_HTTP = {
-    *(f"{module}.{verb}" for module in ("requests", "httpx", "httpx2") for verb in _HTTP),
-    *(f"requests.Session.{verb}" for verb in _HTTP),
-    *(f"httpx.Client.{verb}" for verb in _HTTP),
+    *(f"{module}.{verb}" for module in ("requests", "httpx", "httpx2") for verb in HTTP_VERBS),
+    *(f"requests.Session.{verb}" for verb in HTTP_VERBS),
+    *(f"httpx.Client.{verb}" for verb in HTTP_VERBS),
     "httpx.stream",
     "urllib.request.urlopen",
     "urllib.request.urlretrieve",
@@ -127,8 +140,8 @@ _PROCESSES = {f"subprocess.{name}" for name in ("run", "call", "check_call", "ch
 }
 _BLOCKING = _SYNC_HTTP | _PROCESSES | {"builtins.input", "web3.Web3.eth."}
 _NETWORK = _SYNC_HTTP | {
-    *(f"httpx.AsyncClient.{verb}" for verb in _HTTP),
-    *(f"aiohttp.ClientSession.{verb}" for verb in _HTTP),
+    *(f"httpx.AsyncClient.{verb}" for verb in HTTP_VERBS),
+    *(f"aiohttp.ClientSession.{verb}" for verb in HTTP_VERBS),
     "aiohttp.ClientSession",
     "aiohttp.request",
     "asyncio.open_connection",
@@ -154,7 +167,7 @@ _NETWORK = _SYNC_HTTP | {
 _SOCKETS = _NETWORK - {
     "socket.gethostname",
     "web3.AsyncWeb3.eth.",
-    *(f"httpx.AsyncClient.{verb}" for verb in _HTTP),
+    *(f"httpx.AsyncClient.{verb}" for verb in HTTP_VERBS),
 }
 """The names of functions that need a network socket.
 

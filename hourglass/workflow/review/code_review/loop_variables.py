@@ -1,0 +1,106 @@
+"""Finds phases that a loop creates, and that all read the last value of one of the loop's variables."""
+
+import ast
+import dis
+from collections.abc import Iterator
+from dataclasses import replace
+from types import CodeType, FunctionType
+
+from hourglass.workflow.authoring.authored_phase import Phase
+from hourglass.workflow.authoring.workflow import Workflow
+from hourglass.workflow.review.code_review.names import NameResolver, ResolvedName
+from hourglass.workflow.review.code_review.returned_calls import own_nodes
+from hourglass.workflow.review.code_review.review import (
+    CodeFinding,
+    ReadSource,
+    SourceCache,
+    body_of,
+    entry_points_of,
+    is_user_code,
+)
+from hourglass.workflow.review.code_review.rules import LOOP_VARIABLE
+
+LOOPS = ast.For | ast.While | ast.ListComp | ast.DictComp | ast.GeneratorExp
+_SharedRead = tuple[str, ast.Name, int, str]
+"""A file, a function's first read of a variable, the identity of the variable's storage, and the value's text."""
+
+
+def review_loops(workflow: Workflow, read: ReadSource) -> Iterator[CodeFinding]:
+    """Yield a finding for each read of a loop's variable that several phases share."""
+    sources, readers = SourceCache(read), dict[_SharedRead, list[str]]()
+    for phase in workflow.phases:
+        for shared in _find_loop_reads([start for start, _, _ in entry_points_of(phase)], sources):
+            readers.setdefault(shared, []).append(phase.name)
+    for (file, node, _, value), phases in readers.items():
+        if len(phases) > 1 and not sources.is_suppressed(file, node, LOOP_VARIABLE):
+            explanation = LOOP_VARIABLE.explanation.format(phases=", ".join(phases), value=value)
+            rule = replace(
+                LOOP_VARIABLE, explanation=explanation, remedy=LOOP_VARIABLE.remedy.format(node.id)
+            )
+            yield CodeFinding(file, node.lineno, node.id, rule)
+
+
+def _find_loop_reads(starts: list[object], sources: SourceCache) -> Iterator[_SharedRead]:
+    """Yield the reads by a phase's functions, and by the author's functions that they refer to."""
+    functions = [function for start in starts if (function := ResolvedName("", start).python_function())]
+    folder = functions[0].__code__.co_filename.rpartition("/")[0] if functions else ""
+    creators = {name for function in functions for name in function.__qualname__.split(".")}
+    for function in functions:  # the list grows
+        if not is_user_code(function, folder) or (node := sources.find_function_node(function)) is None:
+            continue
+        code, outer = function.__code__, NameResolver(function, ast.Pass())
+        storage = dict.fromkeys(_read_globals(code), id(function.__globals__))
+        storage |= zip(code.co_freevars, map(id, function.__closure__ or ()), strict=True)
+        values = {name: outer.resolve_constant(ast.Name(name)) for name in storage}
+        unreported = storage.keys() & _varying_names(sources.trees[code.co_filename], node, creators)
+        for use in (
+            each for child in body_of(node) for each in ast.walk(child) if isinstance(each, ast.Name)
+        ):
+            if use.id in unreported:
+                unreported.remove(use.id)
+                value = values[use.id]
+                text = f"the phase {value.name}" if isinstance(value, Phase) else f"{value!r:.60}"
+                yield code.co_filename, use, storage[use.id], text
+        for value in (*values.values(), *(function.__defaults__ or ())):
+            if isinstance(value, FunctionType) and value not in functions:
+                functions.append(value)
+
+
+def _read_globals(code: CodeType) -> Iterator[str]:
+    yield from (each.argval for each in dis.get_instructions(code) if each.opname == "LOAD_GLOBAL")
+    for nested in code.co_consts:
+        if isinstance(nested, CodeType):
+            yield from _read_globals(nested)
+
+
+def _varying_names(module: ast.AST, function: ast.AST, creators: set[str]) -> Iterator[str]:
+    """Yield the variables that change in the loops that contain the function, or that name one of `creators`."""
+    for loop in ast.walk(module):
+        if not isinstance(loop, LOOPS) or not any(
+            each is function or getattr(each, "id", getattr(each, "name", "")) in creators
+            for each in ast.walk(loop)
+        ):
+            continue
+        for node in own_nodes(loop):
+            if (
+                isinstance(node, ast.Name)
+                and isinstance(node.ctx, ast.Store)
+                and not _is_constant(node, loop)
+            ):
+                yield node.id
+        for node in (child for parent in (loop, *own_nodes(loop)) for child in ast.iter_child_nodes(parent)):
+            # Without a decorator or a default, each iteration defines an equivalent function.
+            if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef) and (
+                node.decorator_list or node.args.defaults
+            ):
+                yield node.name
+
+
+def _is_constant(target: ast.Name, loop: ast.AST) -> bool:
+    """Return True if every iteration assigns the same literal to the target."""
+    return any(
+        isinstance(statement, ast.Assign)
+        and target in statement.targets
+        and not any(isinstance(each, ast.Name) for each in ast.walk(statement.value))
+        for statement in ast.iter_child_nodes(loop)
+    )
