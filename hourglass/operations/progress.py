@@ -2,6 +2,7 @@
 
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
+from dataclasses import replace
 from typing import TypeVar
 
 from hourglass.chain.calls import Call, Receipt
@@ -12,6 +13,19 @@ from hourglass.workflow.review.definition_warnings import Finding, Severity
 T = TypeVar("T")
 AskConsent = Callable[[str], None]
 """Receives a question before an operation sends anything that is hard to undo. It raises an exception to decline."""
+
+
+def merge_repeated_warnings(findings: Sequence[Finding], definition: WorkflowDefinition) -> list[Finding]:
+    """Replace a warning that several phases have with one warning that names the phases."""
+    groups: dict[Finding, list[str]] = {}
+    for finding in findings:
+        if finding.severity is Severity.WARNING and finding.phase is not None:
+            groups.setdefault(replace(finding, phase=None), []).append(
+                repr(definition.phases[finding.phase].name)
+            )
+    repeated = {shared: ", ".join(phases) for shared, phases in groups.items() if len(phases) > 1}
+    merged = [replace(shared, text=f"phases {phases}: {shared.text}") for shared, phases in repeated.items()]
+    return merged + [finding for finding in findings if replace(finding, phase=None) not in repeated]
 
 
 class Progress:
@@ -26,7 +40,7 @@ class Progress:
 
     def findings(self, findings: Sequence[Finding], definition: WorkflowDefinition) -> None:
         """Receive the findings of a workflow's review. Its warnings become messages."""
-        for finding in findings:
+        for finding in merge_repeated_warnings(findings, definition):
             if finding.severity is Severity.WARNING:
                 phase = "" if finding.phase is None else f"phase {definition.phases[finding.phase].name!r}: "
                 self.note(f"! {phase}{finding.text} ({finding.rule})")

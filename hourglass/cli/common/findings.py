@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from rich.markup import escape
 
 from hourglass.cli.common.screen import err, parse_markup
+from hourglass.operations.progress import merge_repeated_warnings
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.review.definition_warnings import Finding
 
@@ -13,7 +14,7 @@ MARKS = {"error": "[red]✗[/red]", "warning": "[yellow]![/yellow]", "fine": "[g
 
 def print_warnings(findings: Sequence[Finding], definition: WorkflowDefinition) -> None:
     """Print the findings that are warnings to stderr."""
-    for finding in findings:
+    for finding in merge_repeated_warnings(findings, definition):
         if finding.severity.value != "warning":
             continue
         prefix = (

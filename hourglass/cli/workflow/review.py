@@ -30,6 +30,7 @@ from hourglass.extensions.delivery.contracts.receivers import UNPROTECTED_CONSUM
 from hourglass.extensions.delivery.contracts.remote_consumers import reports_client_or_none
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.operations.network_config import NetworkConfig
+from hourglass.operations.progress import merge_repeated_warnings
 from hourglass.operations.project.changes import review_contracts
 from hourglass.operations.project.policy_settings import PolicyConfig
 from hourglass.operations.project.settings import find_project, load_project
@@ -389,11 +390,14 @@ def print_review(report: WorkflowReview) -> None:
     table.add_column("phase")
     table.add_column("findings", overflow="fold")
     names = report.network.names if report.network is not None else {}
-    overall = _finding_lines(report.findings, None, names)
+    findings = (
+        merge_repeated_warnings(report.findings, report.definition) if report.definition else report.findings
+    )
+    overall = _finding_lines(findings, None, names)
     if overall:
         table.add_row("", parse_markup("\n".join(overall)))
     for index, phase in enumerate(report.definition.phases if report.definition else ()):
-        lines = _finding_lines(report.findings, index, names)
+        lines = _finding_lines(findings, index, names)
         if report.network_review is not None:
             lines.append(
                 f"[dim]≈ {report.network_review.submission_gas[index]:,} gas to submit its result[/dim]"
