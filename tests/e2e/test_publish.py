@@ -194,7 +194,7 @@ async def test_publish_needs_a_ready_quorum_and_detects_a_changed_handler(
     ) as author:
         waiting = await author.run("release", "publish", "--timeout", "1s")
         assert waiting.returncode == 4, waiting.stderr
-        assert re.search(r"On chain \d+: announce\(ticker, \d+\) of 0x", waiting.stderr)
+        assert re.search(r"On chain \d+: announce a release of ticker, at 0x", waiting.stderr)
         assert await author.play.chain.latest_workflow(author.play.admin.address, "ticker") is None
 
         async def has_every_operator_decided() -> bool:

@@ -35,6 +35,18 @@ MAX_DEPTH = 4
 MAX_SUMMARIZED_NUMBER = 2**128
 """Numbers at or above this limit mean "unlimited" and are omitted from summaries."""
 PLAIN_WORD = re.compile(r"[\w.-]{1,64}", re.ASCII)
+PLAIN_SUMMARIES = {
+    ("registerWorkflow", "name"): "register the workflow {name}",
+    ("registerWorkflowWithOptions", "name"): "register the workflow {name}",
+    ("storeHashesOnly", "workflowId"): "store only the hashes of the workflow's long results",
+    ("setConsumer", "workflowId"): "deliver the results of phase {phaseIndex} to {consumer}",
+    ("announce", "project"): "announce a release of {project}",
+    ("propose", "name"): "propose the definition of {name} to a trust policy",
+    ("create", "terms"): "create a timed schedule",
+    ("createForEvents", "terms"): "create a schedule for events",
+    ("createForEventsFrom", "terms"): "create a schedule for events",
+}
+"""The words for the calls that publishing a workflow makes, by the names of the function and its first parameter."""
 
 
 def describe_call(call: Call, chain: EvmChain) -> tuple[str, str]:
@@ -92,6 +104,14 @@ def _describe(call: CallContract, is_summary: bool, depth: int = 0) -> tuple[str
         inner = "; ".join(_describe(inner, is_summary, depth + 1)[1] for inner in nested.calls)
         shown.append(inner if is_summary else f"calls=[{inner}]")
         parameters = [pair for index, pair in enumerate(parameters) if index not in nested.parameters]
+    if (
+        is_summary
+        and parameters
+        and (words := PLAIN_SUMMARIES.get((function.name, parameters[0][0]["name"])))
+    ):
+        named = {parameter["name"]: _summarize_word(str(value)) for parameter, value in parameters}
+        place = f" on chain {named['chainId']}" if "chainId" in named else ""
+        return function.name, f"{words.format_map(named)}{place}, at {to}{ether}"
     if is_summary:
         listed = ", ".join(_summarize_arguments(parameters, shown))
         return function.name, f"{function.name}{f'({listed})' if listed else ''} of {to}{ether}"

@@ -178,6 +178,14 @@ def test_a_summary_has_the_recipient_the_main_arguments_and_the_value() -> None:
         (started, f"executeWorkflow of {MACHINE}, with 0.5 ETH"),
         (CallContract(TIMELOCK, scheduling), f"executeBatch(setOpen(True) of {OTHER}) of {TIMELOCK}"),
         (CallContract(OTHER, b"", 10**18), f"1 ETH to {OTHER}"),
+        (
+            CallContract(MACHINE, encode_call("WorkflowStateMachine", "storeHashesOnly", ZERO, 2)),
+            f"store only the hashes of the workflow's long results, at {MACHINE}",
+        ),
+        (
+            CallContract(OTHER, encode_call("Reports", "setConsumer", ZERO, 1, 8453, ACCOUNT, 1, 0)),
+            f"deliver the results of phase 1 to {ACCOUNT} on chain 8453, at {OTHER}",
+        ),
         (CallContract(FACTORY, SALT + b"code"), f"deploy a contract to {compute_create2_address(b'code')}"),
         (CallContract(OTHER, b"1234"), f"unknown function 0x31323334 of {OTHER}"),
     ):
