@@ -10,14 +10,15 @@ import os
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field
-from datetime import datetime
 from pathlib import Path
 from shlex import quote
 from typing import TYPE_CHECKING, Any
 
 from rich.markup import escape
 
-from hourglass.cli.common.screen import out, parse_markup
+from hourglass.cli.common.network import load_network
+from hourglass.cli.common.screen import out
+from hourglass.cli.local.dev_output import print_with_time
 from hourglass.cli.local.handler_output import read_new_log_records
 from hourglass.errors import HourglassError
 from hourglass.runtime.cli_command import CLI_COMMAND
@@ -30,6 +31,8 @@ if TYPE_CHECKING:
 POLL_INTERVAL_S = 0.25
 MISSING_SET_RULE = "TableMissing"
 """The rule name under which `workflow validate` reports a missing operator set."""
+CONTRACT_RULES = ("changed_contract", "missing_contract")
+"""The rules under which it reports a contract that must be deployed again."""
 NO_SCHEDULE_ERROR = "has no schedule"
 
 
@@ -51,6 +54,8 @@ class ReloadWatcher:
     """The consumer address of each phase at the last check, by workflow."""
     _starts: dict[str, int] = field(default_factory=dict)
     """The number of schedules that each workflow declared at the last check."""
+    _versions: dict[str, int] = field(default_factory=dict)
+    """The registered version of each workflow after its last edit."""
     _running_versions: dict[str, set[str]] = field(default_factory=dict)
     """The names of the operators that have loaded each version of the code."""
     _failed_versions: set[str] = field(default_factory=set)
@@ -83,8 +88,8 @@ class ReloadWatcher:
             case {"event": event, "code": code, "detail": detail} if event == NOT_RELOADED:
                 if code not in self._failed_versions:
                     self._failed_versions.add(code)
-                    _print_with_time(f"[red]{escape(_relative_paths(detail))}[/red]")
-                    _print_with_time("Operators keep running the previous code until that is fixed.")
+                    print_with_time(f"[red]{escape(_relative_paths(detail))}[/red]")
+                    print_with_time("Operators keep running the previous code until that is fixed.")
             case {"event": event, "code": code, "files": files, "redefined": redefined} if event == RELOADED:
                 reloaded_by = self._running_versions.setdefault(code, set())
                 reloaded_by.add(node.name)
@@ -96,37 +101,47 @@ class ReloadWatcher:
                     await self._announce_reload(files, redefined, len(reloaded_by))
 
     async def _announce_reload(self, files: Sequence[str], redefined: Sequence[str], operators: int) -> None:
+        """Update the network to match an edit, and announce the edit once a new execution would run it."""
+        print_with_time("[dim]Checking the edit, and updating the network …[/dim]")
         released = await self._released() if self.served else {}
-        unreleased = [workflow.name for spec, workflow in self.served.items() if spec not in released]
-        _print_with_time(describe_reload(files, operators, list(released.values()), unreleased))
-        for spec in redefined:
-            if spec not in self.schedules and spec not in released:
-                _print_with_time(
-                    "The workflow's definition has changed, too, and operators serve only the new definition. "
-                    "Register it:"
-                )
-                _print_register_command(spec)
+        unregistered = [spec for spec in redefined if spec not in self.schedules and spec not in released]
+        for spec in unregistered:
+            print_with_time(
+                "The workflow's definition has changed, and operators serve only the new definition. Register it:"
+            )
+            _print_register_command(spec)
+        is_ready = self.served.keys().isdisjoint(unregistered)
         for spec in self.served:
-            is_complete, consumers_changed = await self._validate_edited_workflow(spec, spec in released)
-            if not is_complete or spec in released:
-                continue
-            if spec in self.schedules:
-                await self._register(spec, spec in redefined)
-                await self._sync_schedules(spec)
-                if spec in redefined and self.schedules[spec] and _needs_restart(self.served[spec]):
-                    await self._restart_streams(spec)
-            elif consumers_changed and spec not in redefined and not await self._has_current_consumers(spec):
-                _print_with_time(
-                    "The workflow now delivers its results to another contract. Register the change:"
-                )
-                _print_register_command(spec)
+            is_ready &= await self._apply_edit(spec, spec in redefined, spec in released)
+        if is_ready:
+            unreleased = [workflow.name for spec, workflow in self.served.items() if spec not in released]
+            print_with_time(describe_reload(files, operators, list(released.values()), unreleased))
+        else:
+            print_with_time(
+                "[yellow]Until that is resolved, running and new executions may stall or fail.[/yellow]"
+            )
+
+    async def _apply_edit(self, spec: str, is_redefined: bool, is_released: bool) -> bool:
+        """Validate a workflow, and register it if it has schedules. Return False if the user must act."""
+        report, rules = await self._validate(spec)
+        before, now = self._consumers[spec], [phase["consumer"] for phase in report["phases"]]
+        self._consumers[spec] = now
+        lacks_schedule = self._report_new_schedule(spec, report["starts"], is_released)
+        if is_released or MISSING_SET_RULE in rules:
+            return is_released
+        if spec in self.schedules:
+            return await self._register(spec) and rules.isdisjoint(CONTRACT_RULES)
+        if now and now != before and not is_redefined and not await self._has_current_consumers(spec):
+            print_with_time("The workflow now delivers its results to another contract. Register the change:")
+            _print_register_command(spec)
+            return False
+        return not lacks_schedule and rules.isdisjoint(CONTRACT_RULES)
 
     async def _released(self) -> dict[str, str]:
         """Return the workflows whose latest version runs a published release, as a map from spec (FILE.py:NAME) to
         name.
         """
         from hourglass.chain.client import EvmChain
-        from hourglass.cli.common.network import load_network
         from hourglass.workflow.release import release_of
 
         released = {}
@@ -148,87 +163,114 @@ class ReloadWatcher:
             self.network.network_file, creator, self.served[spec].name
         )
 
-    async def _validate_edited_workflow(self, spec: str, is_released: bool) -> tuple[bool, bool]:
-        """Validate the edited workflow and print the findings.
-
-        Returns two flags: whether the network has all the required operator sets, and whether the consumers changed.
-        """
+    async def _validate(self, spec: str) -> tuple[dict[str, Any], set[str]]:
+        """Validate the edited workflow and print the findings. Return the report, and the rules of its findings."""
         from hourglass.workflow.review.code_review.rules import RULE_NAMES
 
         _, stdout, _ = await self._run_command("workflow", "validate", spec)
         report: dict[str, Any] = json.loads(stdout) if stdout else {"phases": [], "starts": 0}
         phases = report["phases"]
-        findings = [finding for phase in phases for finding in phase["findings"]]
-        for text in dict.fromkeys(finding["text"] for finding in findings if finding["rule"] in RULE_NAMES):
-            _print_with_time(f"[yellow]![/yellow] {escape(text)}")
+        rules = {
+            each["text"]: each["rule"] for part in (report, *phases) for each in part.get("findings", ())
+        }
+        for text, rule in rules.items():
+            if rule in (*RULE_NAMES, *CONTRACT_RULES):
+                print_with_time(f"[yellow]![/yellow] {escape(text)}")
         phases_without_set = [
             phase["name"]
             for phase in phases
             if any(finding["rule"] == MISSING_SET_RULE for finding in phase["findings"])
         ]
         if phases_without_set:
-            _print_with_time(
+            print_with_time(
                 f"[red]✗[/red] This network lacks the operator set of {escape(', '.join(phases_without_set))}: restart "
                 "`hourglass dev`."
             )
-        if report["starts"] > self._starts.get(spec, 0) and spec not in self.schedules:
-            command = f"schedule create {quote(_relative_paths(spec))}"
-            if is_released and self.deposit is not None:
-                command = "release publish"
-            _print_with_time(
-                "The edit declares a new schedule. If it does not exist yet, this command creates it:"
-            )
-            if self.deposit is not None:
-                command += f" --deposit {self.deposit}"
-            out.print(f"  hourglass {command}", soft_wrap=True)
-        self._starts[spec] = report["starts"]
-        before, now = self._consumers[spec], [phase["consumer"] for phase in phases]
-        self._consumers[spec] = now
-        return not phases_without_set, bool(now) and now != before
+        return report, set(rules.values())
 
-    async def _register(self, spec: str, is_redefined: bool) -> None:
+    def _report_new_schedule(self, spec: str, starts: int, is_released: bool) -> bool:
+        """Print a command and return True if the edit declares a schedule that only the user can create."""
+        before, self._starts[spec] = self._starts.get(spec, 0), starts
+        if starts <= before or spec in self.schedules:
+            return False
+        command = f"schedule create {quote(_relative_paths(spec))}"
+        if is_released and self.deposit is not None:
+            command = "release publish"
+        print_with_time(
+            "The edit declares a new schedule. If it does not exist yet, this command creates it:"
+        )
+        if self.deposit is not None:
+            command += f" --deposit {self.deposit}"
+        out.print(f"  hourglass {command}", soft_wrap=True)
+        return True
+
+    async def _register(self, spec: str) -> bool:
+        """Register the edited workflow, and move its schedules and executions to it. Return False after a failure."""
         failed, stdout, stderr = await self._run_command("workflow", "register", spec)
         if failed:
-            _print_with_time(f"The new definition could not be registered: {escape(stderr)}")
-            return
+            print_with_time(f"[red]✗[/red] The edit could not be registered: {escape(stderr.strip())}")
+            return False
         created = json.loads(stdout)
-        name = escape(created["workflow"])
-        if is_redefined:
-            _print_with_time(
-                f"{name} is now registered as version {created['version']}. New executions use it."
-            )
+        name, version = escape(created["workflow"]), created["version"]
+        is_new, self._versions[spec] = version != self._versions.get(spec, 1), version
+        if is_new:
+            print_with_time(f"{name} is now registered as version {version}.")
         elif created["gas used"]:
-            _print_with_time(f"The results of {name} now go to the contracts that the new code names.")
+            print_with_time(f"The results of {name} now go to the contracts that the new code names.")
+        needs_restart = is_new and (_needs_restart(self.served[spec]) or await self._cancel_outdated(spec))
+        is_synced = await self._sync_schedules(spec)
+        if needs_restart and self.schedules[spec] and self.served[spec].schedules:
+            await self._restart_streams(spec)
+        return is_synced
 
-    async def _sync_schedules(self, spec: str) -> None:
-        """Create the schedules that the edited workflow defines, and delete those that it no longer defines."""
+    async def _cancel_outdated(self, spec: str) -> bool:
+        """Cancel the executions that operators no longer serve, and return True if there were any."""
+        from hourglass.cli.local.declared_schedules import cancel_outdated
+
+        name = self.served[spec].name
+        try:
+            cancelled = await cancel_outdated(
+                load_network(self.network.network_file), name, self.schedules[spec]
+            )
+        except HourglassError as error:
+            print_with_time(escape(f"Executions of earlier versions of {name} may stall: {error}"))
+            return False
+        for execution in cancelled:
+            print_with_time(
+                f"[yellow]![/yellow] Execution 0x{execution.hex()[:8]} is cancelled: it started on an earlier "
+                f"definition of {escape(name)}, which operators no longer serve."
+            )
+        return bool(cancelled)
+
+    async def _sync_schedules(self, spec: str) -> bool:
+        """Create the edited workflow's schedules, and delete its earlier ones. Return False after a failure."""
         own_schedules = self.schedules[spec]
         options = () if self.deposit is None else ("--deposit", self.deposit)
         failed, stdout, stderr = await self._run_command("schedule", "create", spec, *options)
         if failed and NO_SCHEDULE_ERROR not in stderr:
-            _print_with_time(f"The workflow's schedules could not be changed: {escape(stderr)}")
-            return
+            print_with_time(f"The workflow's schedules could not be changed: {escape(stderr)}")
+            return False
         created = {} if failed else {row["schedule"]: row for row in json.loads(stdout)}
         for schedule_address in own_schedules - created.keys():
             await self._run_command("schedule", "delete", schedule_address, as_json=False)
-            _print_with_time(f"Schedule {schedule_address} has ended: the new code does not have it.")
+            print_with_time(f"Schedule {schedule_address} has ended: the new code does not have it.")
         for address in created.keys() - own_schedules:
-            _print_with_time(f"Schedule {address} is new. Every: {escape(created[address]['every'])}")
+            print_with_time(f"Schedule {address} is new. Every: {escape(created[address]['every'])}")
         own_schedules.clear()
         own_schedules.update(created)
+        return True
 
     async def _restart_streams(self, spec: str) -> None:
         """Start the new version now. Operators no longer serve the running one, and its schedule may wait for days."""
-        from hourglass.cli.common.network import load_network
         from hourglass.cli.local.declared_schedules import restart_streams
 
         name = self.served[spec].name
         try:
             await restart_streams(load_network(self.network.network_file), name, self.schedules[spec])
         except HourglassError as error:
-            _print_with_time(escape(f"{name} could not be restarted: {error}"))
+            print_with_time(escape(f"{name} could not be restarted: {error}"))
         else:
-            _print_with_time(escape(f"{name} has restarted with the new version."))
+            print_with_time(escape(f"{name} has restarted with the new version."))
 
     async def _run_command(self, *arguments: str, as_json: bool = True) -> tuple[bool, str, str]:
         """Run a `hourglass` command in a subprocess, so that the edited files are loaded afresh.
@@ -255,7 +297,6 @@ class ReloadWatcher:
 async def read_consumers(network_file: Path, creator: "Address", name: str) -> list[str | None]:
     """Return the consumer address of each phase of a workflow's latest version. Empty if none is registered."""
     from hourglass.chain.client import EvmChain
-    from hourglass.cli.common.network import load_network
     from hourglass.extensions.delivery.contracts.consumers import require_deliveries
     from hourglass.workflow.identifiers import PhaseIndex
 
@@ -309,7 +350,3 @@ def _print_register_command(spec: str) -> None:
 def _relative_paths(text: str) -> str:
     """Make the paths in the text relative to the current folder."""
     return text.replace(f"{Path.cwd()}/", "")
-
-
-def _print_with_time(message: str) -> None:
-    out.print(parse_markup(f"[dim]{datetime.now():%H:%M:%S}[/dim] {message}"), soft_wrap=True)

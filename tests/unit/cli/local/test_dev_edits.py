@@ -2,9 +2,11 @@
 
 import asyncio
 import json
+from dataclasses import dataclass, field
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
+from unittest.mock import AsyncMock
 
 import pytest
 from support.waiting import on_virtual_time
@@ -140,3 +142,78 @@ async def test_a_new_schedule_gets_the_command_that_creates_it_once(
     await edit_twice(monkeypatch, {"phases": [{"consumer": None, "findings": []}], "starts": 1}, released)
     suggested = [line.strip() for line in capsys.readouterr().out.splitlines() if "--deposit" in line]
     assert suggested == [f"hourglass {command} --deposit 10"]
+
+
+@dataclass
+class ScheduledEdit:
+    """A network with one event schedule. It records the steps of an edit, with the output that preceded each."""
+
+    capsys: pytest.CaptureFixture[str]
+    failing: str = ""
+    rule: str = "operators"
+    version: int = 2
+    steps: list[str] = field(default_factory=list)
+    printed: str = ""
+
+    async def run(self, *arguments: str, as_json: bool = True) -> tuple[bool, str, str]:
+        self.steps.append(step := arguments[1])
+        self.printed += self.capsys.readouterr().out
+        assert "run the new code" not in self.printed
+        phase = {"name": "rate", "consumer": None, "findings": [{"rule": self.rule, "text": "The finding."}]}
+        outputs = {
+            "validate": {"phases": [phase], "starts": 1},
+            "register": {"workflow": "rates", "version": self.version, "gas used": 0},
+            "create": [{"schedule": "0xNew", "every": "event of 0x11"}],
+        }
+        return step == self.failing, json.dumps(outputs.get(step)), "The refusal."
+
+    async def cancel(self, *_: object) -> list[bytes]:
+        self.steps.append("cancel")
+        return [b"\xab" * 32]
+
+    async def announce(self, monkeypatch: pytest.MonkeyPatch, redefined: list[str]) -> str:
+        monkeypatch.setattr(ReloadWatcher, "_run_command", self.run)
+        monkeypatch.setattr(ReloadWatcher, "_released", AsyncMock(return_value={}))
+        monkeypatch.setattr(dev_edits, "load_network", lambda _: None)
+        monkeypatch.setattr("hourglass.cli.local.declared_schedules.cancel_outdated", self.cancel)
+        watcher = ReloadWatcher(
+            cast("Any", SimpleNamespace(network_file=None)), {FILE: RATES}, {FILE: {"0xOld"}}, "1"
+        )
+        await watcher._announce_reload([FILE], redefined, 3)
+        return self.printed + self.capsys.readouterr().out
+
+
+@pytest.mark.parametrize("redefined", [[FILE], []])
+async def test_a_new_version_is_announced_last_and_names_the_executions_that_would_stall(
+    redefined: list[str], monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    printed = await (edit := ScheduledEdit(capsys)).announce(monkeypatch, redefined)
+    assert edit.steps == ["validate", "register", "cancel", "create", "delete"]
+    assert "0xabababab is cancelled" in printed
+    assert "run the new code" in printed.splitlines()[-1]
+
+
+async def test_a_changed_trigger_is_announced_after_its_schedule_and_cancels_nothing(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    printed = await (edit := ScheduledEdit(capsys, version=1)).announce(monkeypatch, [])
+    assert edit.steps == ["validate", "register", "create", "delete"]
+    assert "run the new code" in printed.splitlines()[-1]
+
+
+@pytest.mark.parametrize(
+    ("failing", "rule", "cause"),
+    [
+        ("register", "operators", "The refusal."),
+        ("create", "operators", "The refusal."),
+        ("", "changed_contract", "The finding."),
+        ("", "TableMissing", "lacks the operator set"),
+    ],
+)
+async def test_an_edit_that_an_event_would_not_run_is_not_announced(
+    failing: str, rule: str, cause: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    printed = await ScheduledEdit(capsys, failing, rule).announce(monkeypatch, [FILE])
+    assert cause in printed
+    assert "run the new code" not in printed
+    assert "may stall" in printed
