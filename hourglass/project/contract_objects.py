@@ -7,18 +7,18 @@ from pathlib import Path
 from hourglass.errors import DefinitionError
 from hourglass.project.contract_addresses import find_caller_project, look_up_address
 from hourglass.secrets.files import decode_text
+from hourglass.workflow.encoding.abi_declarations import Declaration, Kind
 from hourglass.workflow.encoding.abi_json import AbiSource, read_declarations
-from hourglass.workflow.encoding.abi_signatures import FunctionSignature
 from hourglass.workflow.encoding.calls import Contract, chain_of
-from hourglass.workflow.encoding.contract_abi import ContractAbi
+from hourglass.workflow.encoding.contract_abi import ContractAbi, kind_of
 from hourglass.workflow.identifiers import Address, strip_chain_prefix, to_address
 
 MAX_ABI_FILE_BYTES = 16 * 2**20
 ABI_FILE_SUFFIXES = (".json", ".abi", ".sol")
 requested_abi_files: set[Path] = set()
 """The files that the most recently loaded workflow read. A build checks that the bundle has them."""
-loaded_declarations: dict[tuple[str, str], FunctionSignature] = {}
-"""Each function and error that `contract` has read, by kind and signature. Commands decode messages with them."""
+loaded_declarations: dict[tuple[Kind, str], Declaration] = {}
+"""Each declaration that `contract` has read, by kind and signature. Commands decode messages with them."""
 
 
 def contract(
@@ -66,13 +66,8 @@ def contract(
         raise DefinitionError(f"{label}: {error}.") from error
     if not declarations:
         raise DefinitionError(f"{label}: the ABI has no function, event or error.")
-    declared = ContractAbi.of(declarations, name)
-    for kind, members in (
-        *(("function", each) for each in declared.functions.values()),
-        ("error", declared.errors),
-    ):
-        loaded_declarations.update(((kind, member.signature), member) for member in members)
-    return Contract(address, declared, chain_id)
+    loaded_declarations.update(((kind_of(each), each.signature), each) for each in declarations)
+    return Contract(address, ContractAbi.of(declarations, name), chain_id)
 
 
 def is_abi_path(text: str) -> bool:

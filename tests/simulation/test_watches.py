@@ -161,7 +161,7 @@ def test_a_reverting_call_is_green_on_no_page_until_the_target_accepts_it() -> N
         for path in ("/console/", "/console/streams", "/console/executions"):
             assert {icon for icon, _ in badges_of(pages[path])} == {"failed"}
             assert f"call 0x{SERVE.hex()} to {TARGET} reverts with paused" in text_of(pages[path])
-        assert f"100 % call 0x{SERVE.hex()} to {TARGET}" in text_of(pages["/console/executions"])
+        assert f"100 % {TARGET}.0x{SERVE.hex()}(" in text_of(pages["/console/executions"])
 
         change_target(run, reverts_during=range(0))
         await until(330)

@@ -16,9 +16,10 @@ from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.extensions.delivery.contracts.reports_port import is_delivery_complete
 from hourglass.extensions.delivery.status_client import fetch_deliveries, fetch_feeds, fetch_remote_deliveries
 from hourglass.operations.network_config import NetworkConfig, read_access_token
-from hourglass.operations.project.call_names import CallNames, needs_names
+from hourglass.operations.project.call_names import CallNames
 from hourglass.reasons import Reason
 from hourglass.records.event_log import EventLog
+from hourglass.records.names import needs_names
 from hourglass.workflow.definition import UNTIL_FINALIZED
 from hourglass.workflow.execution.events import PhaseCompleted
 from hourglass.workflow.execution.state import ExecutionStatus

@@ -97,7 +97,9 @@ async def _open_monitor(context: Context, workflow: str | None, creator: str | N
         services = [each for each in services if each.name == workflow] or [DeclaredService(workflow, 1)]
     stack = await context.enter_resource(AsyncExitStack())
     account = parse_address_argument(creator) if creator else None
-    return ServiceMonitor(stack, network, services, account, names=CallNames.of_loaded(project))
+    return ServiceMonitor(
+        stack, network, services, account, names=CallNames.of_loaded(project, network.chain.chain_id)
+    )
 
 
 def open_webhook(url: str, token_file: Path | None) -> Webhook:

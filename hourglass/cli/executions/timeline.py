@@ -19,9 +19,10 @@ from hourglass.cli.common.progress import show_progress
 from hourglass.common.terminal_text import sanitize_for_terminal
 from hourglass.errors import HourglassError
 from hourglass.operations.arguments import resolve_phase
-from hourglass.operations.project.call_names import CallNames, needs_names
+from hourglass.operations.project.call_names import CallNames
 from hourglass.records.answers import Source
 from hourglass.records.event_log import EventLog
+from hourglass.records.names import needs_names
 from hourglass.records.node_logs import LogReader, log_files
 from hourglass.records.read_position import ReadPosition, with_cursor
 from hourglass.records.sources import Sources

@@ -2,7 +2,7 @@
 
 import asyncio
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 
@@ -16,7 +16,6 @@ from hourglass.monitoring.status_client import fetch_records
 from hourglass.operations.network_config import NetworkConfig, read_access_token
 from hourglass.operations.project.call_names import CallNames
 from hourglass.reasons import Reason
-from hourglass.workflow.encoding.calls import Call
 from hourglass.workflow.identifiers import Address, ExecutionId
 
 FIRST_BLOCKS = 1_000
@@ -114,9 +113,4 @@ class ActionMessages:
     async def _describe(self, chain: EvmChain, log: ChainLog) -> str:
         if (action := await read_action(chain, log)) is None:
             return f"transaction 0x{log.tx_hash.hex()}"
-        return describe_briefly(action.calls, self.names)
-
-
-def describe_briefly(calls: Sequence[Call], names: CallNames) -> str:
-    """Return the first call, and the number of the others."""
-    return names.describe_call(calls[0]) + f" and {len(calls) - 1} more" * (len(calls) > 1)
+        return self.names.describe_calls(action.calls)

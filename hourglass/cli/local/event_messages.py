@@ -13,7 +13,7 @@ from hourglass.chain.events.past_events import AllEvents
 from hourglass.chain.events.watcher import HeadAdvanced, Reorged, watch
 from hourglass.cli.common.delivery_states import fetch_delivery_reports
 from hourglass.cli.common.output import format_result
-from hourglass.cli.local.action_messages import ActionMessages, describe_briefly
+from hourglass.cli.local.action_messages import ActionMessages
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, Delivered
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
@@ -99,7 +99,7 @@ class EventMessages:
     def _format_result(self, raw: bytes) -> str:
         with suppress(ValueError):
             if calls := decode_calls(raw):
-                return describe_briefly(calls, self.names)
+                return self.names.describe_calls(calls)
         return format_result(raw.hex())
 
     def _contract_name(self, contract: Address) -> str:

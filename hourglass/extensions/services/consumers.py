@@ -24,7 +24,7 @@ from hourglass.records.typed_results import decode_result
 from hourglass.workflow.definition import Consumer, RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex
 from hourglass.workflow.starting_event import decode_event_payload
-from hourglass.workflow.streams.actions import holds_calls, is_owed
+from hourglass.workflow.streams.actions import decode_calls, holds_calls, is_owed
 
 SUPERSEDED_ERRORS = ("OldResult", "OldAnswer", "CallVoid")
 """The errors of a consumer that no longer needs a result."""
@@ -88,9 +88,10 @@ class ConsumerReader:
             description = f"delivered to {receiver.address}" + (
                 "" if self._is_source else f" on chain {receiver.chain_id}"
             )
+            calls = decode_calls(completed.result) if completed and holds_calls(completed.result) else ()
+            at = await self.window.time_of(logs[-1].block)
             receiver = replace(
-                receiver,
-                last_effect=ServiceEffect(await self.window.time_of(logs[-1].block), description, result),
+                receiver, last_effect=ServiceEffect(at, description, result, receiver.address, tuple(calls))
             )
         delivered = {
             log.topics[1]: log.block for log in logs if int.from_bytes(log.topics[2]) == receiver.phase

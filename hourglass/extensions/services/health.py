@@ -5,6 +5,7 @@ from enum import Enum
 from typing import Any
 
 from hourglass.reasons import Reason
+from hourglass.workflow.encoding.calls import Call
 from hourglass.workflow.identifiers import Address
 
 
@@ -53,6 +54,9 @@ class ServiceEffect:
     """A phrase such as "delivered to 0x…"."""
     result: str = ""
     """The decoded result or price, if it is known."""
+    receiver: Address | None = None
+    calls: tuple[Call, ...] = ()
+    """The calls that a forwarder made, if they are known."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -218,9 +218,8 @@ class ReceiverReader(ConsumerReader):
     async def _add_forwarder(self, receiver: Receiver) -> Receiver:
         effect, where = None, "" if self._is_source else f" on chain {receiver.chain_id}"
         if logs := await self.update_logs(receiver):
-            effect = ServiceEffect(
-                await self.window.time_of(logs[-1].block), f"acted through {receiver.address}{where}"
-            )
+            at = await self.window.time_of(logs[-1].block)
+            effect = ServiceEffect(at, f"acted through {receiver.address}{where}", receiver=receiver.address)
         is_paid = await self._is_covered(receiver.address)
         return replace(receiver, last_effect=effect, feed=FeedFacts(0, False), is_paid=is_paid)
 
@@ -254,9 +253,8 @@ class ReceiverReader(ConsumerReader):
         if time:
             decimals = await window.view(FEED, feed, "decimals") or 0
             shown = "" if price is None else format_scaled(price, decimals)
-            effect = ServiceEffect(
-                time, f"updated {feed}" + ("" if self._is_source else f" on chain {receiver.chain_id}"), shown
-            )
+            where = "" if self._is_source else f" on chain {receiver.chain_id}"
+            effect = ServiceEffect(time, f"updated {feed}{where}", shown, feed)
         deposits = await GasDeposits.of_sponsor(window.chain, self.latest.creator)
         reserve = (
             "" if rule is None else await deposits.explain_low_reserve(self.latest.creator, feed, rule.keys)

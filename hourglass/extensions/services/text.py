@@ -1,22 +1,34 @@
 """The words in which the command and the console describe a service. The text is not escaped."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 from hourglass.extensions.schedules.contracts.status import format_ether, format_time
 from hourglass.extensions.services.health import ServiceFunds, ServiceHealth, ServiceProblem, ServiceState
+from hourglass.records.names import Names
 from hourglass.records.result_text import truncate
 from hourglass.workflow.schedules.runway import is_running_out
 from hourglass.workflow.schedules.terms import DAY_S
 
 IMMINENT_S = 600
 MAX_PROBLEMS = 5
-MAX_RESULT_CHARS = 60
+MAX_RESULT_CHARS = 160
 PROBLEM_LABELS = {
     ServiceState.UNHEALTHY: "blocked by",
     ServiceState.AT_RISK: "at risk",
     ServiceState.UNKNOWN: "unknown",
 }
 UNITS = ((DAY_S, "days"), (3_600, "hours"), (60, "min"))
+
+
+def with_names(health: ServiceHealth, names: Names) -> ServiceHealth:
+    """Return the verdict with its last effect and its contracts' errors in the author's words."""
+    if (effect := health.last_effect) is not None and (receiver := effect.receiver) is not None:
+        description = effect.description.replace(str(receiver), names.label(receiver))
+        result = names.describe_calls(effect.calls) if effect.calls else effect.result
+        effect = replace(effect, description=description, result=result)
+    problems = tuple(replace(each, detail=names.explain(each.detail)) for each in health.problems)
+    return replace(health, last_effect=effect, problems=problems)
 
 
 def describe_state(state: ServiceState) -> str:

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from contextlib import AsyncExitStack
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from hourglass.chain.client import EvmChain
@@ -12,6 +12,7 @@ from hourglass.errors import ConfigError, HourglassError
 from hourglass.extensions.services.facts import DeclaredService, ServiceFacts
 from hourglass.extensions.services.health import ServiceHealth
 from hourglass.extensions.services.reader import ServiceReader
+from hourglass.extensions.services.text import with_names
 from hourglass.extensions.services.verdict import judge_service
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.project.call_names import CallNames
@@ -94,11 +95,9 @@ class ServiceMonitor:
                 )
         except HourglassError as error:
             return [unknown_health(service.name, self.creator, error) for service in self.services]
-        return [self._with_names(await self._reader.read_health(creator, each)) for each in self.services]
-
-    def _with_names(self, health: ServiceHealth) -> ServiceHealth:
-        problems = (replace(each, detail=self.names.explain(each.detail)) for each in health.problems)
-        return replace(health, problems=tuple(problems))
+        return [
+            with_names(await self._reader.read_health(creator, each), self.names) for each in self.services
+        ]
 
     async def _find_creator(self, chain: EvmChain) -> Address:
         blocks = await chain.start_block(), (await chain.head()).number

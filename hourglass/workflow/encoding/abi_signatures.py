@@ -361,4 +361,6 @@ def format_value(value: object) -> str:
         return f"({', '.join(f'{name}={text}' if name else text for name, text in items)})"
     if isinstance(value, list):
         return f"[{', '.join(map(format_value, value))}]"
+    if type(value) is str:
+        return repr(value)  # Without quotes, a string could pose as further arguments.
     return f"0x{value.hex()}" if isinstance(value, bytes) else str(value)

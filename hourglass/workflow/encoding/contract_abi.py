@@ -35,7 +35,7 @@ class ContractAbi:
         abi, errors = cls({}, {}, (), {}, contract_name), []
         groups: dict[tuple[Kind, str], list[Declaration]] = {}
         for each in declarations:
-            groups.setdefault((_kind_of(each), each.signature), []).append(each)
+            groups.setdefault((kind_of(each), each.signature), []).append(each)
         for (kind, signature), group in groups.items():
             each = group[-1]
             if len(group) > 1 and (difference := _find_conflict(group)):
@@ -114,7 +114,7 @@ def _named_positions(
         yield from _named_positions(innermost.components, (*owner, position))
 
 
-def _kind_of(declaration: Declaration) -> Kind:
+def kind_of(declaration: Declaration) -> Kind:
     """Return a declaration's kind. Foundry's notation has no keyword, so Solidity's naming convention decides."""
     if declaration.kind is not None:
         return declaration.kind

@@ -178,11 +178,6 @@ def decode_action(data: bytes) -> Action:
     return Action(calls, Address(forwarder), block, block_hash, gas_limit)
 
 
-def describe_calls(calls: Sequence[Call]) -> str:
-    """Return each call's selector and target, for display."""
-    return ", ".join(f"call 0x{call.data[:SELECTOR_BYTES].hex()} to {call.to}" for call in calls) or "no call"
-
-
 def _size_of(calls: Sequence[Call]) -> int:
     return sum(CALL_HEADER.size + len(call.data) for call in calls)
 

@@ -282,7 +282,7 @@ async def test_a_tick_is_displayed_as_its_calls() -> None:
     action = await observe(watch(TARGET.performUpkeep(b""), workflow := new_workflow()))
     signed = StreamValue(1, 1, encode_action(action), bytes(32), StreamFormat.WITH_DEFINITION)
     assert (
-        f"call 0x4585e33b to {TARGET}"
+        f"{TARGET}.0x4585e33b(empty)"
         in decode_result(signed.encode(), workflow.compile().phases[0], of_tick=True).text
     )
 

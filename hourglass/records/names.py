@@ -1,0 +1,172 @@
+"""Shows calls, events and errors in their author's words. Nodes lack an author's ABIs, and report bytes.
+
+Names and decoded strings are untrusted. Every text from this module is printable and has a bounded length.
+"""
+
+import re
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from itertools import islice
+from typing import Self
+
+from hourglass.records.abi_values import format_abi_values
+from hourglass.records.result_text import truncate
+from hourglass.workflow.encoding.abi_declarations import Declaration, Parameter
+from hourglass.workflow.encoding.abi_json import read_declarations
+from hourglass.workflow.encoding.abi_signatures import (
+    SELECTOR_BYTES,
+    EventSignature,
+    FunctionSignature,
+    format_value,
+)
+from hourglass.workflow.encoding.calls import Call
+from hourglass.workflow.identifiers import Address
+from hourglass.workflow.starting_event import StartingEvent
+
+SELECTOR = re.compile(r"\b(?<=call )(0x[0-9a-f]{8}) to (0x[0-9a-fA-F]{40})\b")
+REVERT_DATA = re.compile(
+    r"(?:(?<=reverts with )|(?<=: )|^)0x(?:[0-9a-f]{8}(?:[0-9a-f]{64})*|[0-9a-f]{248}|[0-9a-f]{512})\b"
+)
+"""Matches a selector with whole words, and what remains of a longer error of a forwarder's target or of a consumer."""
+LONG_BYTES = re.compile(r"0x[0-9a-f]{66,}")
+NAME = re.compile(r"(?!.*0[xX][0-9a-fA-F]{4})[A-Za-z_$][A-Za-z0-9_$-]{0,63}")
+"""Matches a name that is shown. It is ASCII, and cannot pose as an address."""
+MAX_VALUES_CHARS = 400
+MAX_ENTRIES = 2_048
+"""The most declarations, and the most addresses of a chain, that are read from an aggregator's response."""
+MAX_LISTED_FUNCTIONS = 3
+
+
+@dataclass(frozen=True, slots=True)
+class Names:
+    """An author's functions and errors by selector, events by topic, and contracts by address."""
+
+    functions: Mapping[bytes, FunctionSignature] = field(default_factory=dict)
+    errors: Mapping[bytes, FunctionSignature] = field(default_factory=dict)
+    contracts: Mapping[Address, str] = field(default_factory=dict)
+    events: Mapping[bytes, EventSignature] = field(default_factory=dict)
+
+    @classmethod
+    def of(cls, declarations: Iterable[Declaration], contracts: Mapping[Address, str]) -> Self:
+        """Index declarations. A name that is not fit to be shown is dropped, so that its bytes appear instead."""
+        shown = [each for each in declarations if NAME.fullmatch(each.name) and _is_fit(each.inputs)]
+        functions, errors = (
+            {member.selector: member for member in map(FunctionSignature, filter(has_kind, shown))}
+            for has_kind in (lambda each: each.kind == "function", lambda each: each.kind == "error")
+        )
+        events = [EventSignature(each) for each in shown if each.kind == "event"]
+        labels = {address: name for address, name in contracts.items() if NAME.fullmatch(name)}
+        return cls(functions, errors, labels, {event.topic: event for event in events})
+
+    @classmethod
+    def from_json(cls, record: object) -> Self:
+        """Read `{"abi": [entry], "contracts": {chain ID: {address: name}}}`, and drop whatever is invalid."""
+        declarations, contracts = list[Declaration](), dict[Address, str]()
+        match record:
+            case {"abi": list(entries), "contracts": dict(chains)}:
+                for entry in entries[:MAX_ENTRIES]:
+                    with suppress(ValueError):
+                        declarations += read_declarations(entry) if isinstance(entry, dict) else ()
+                pairs = (pair for each in chains.values() if isinstance(each, dict) for pair in each.items())
+                for address, name in islice(pairs, MAX_ENTRIES):
+                    with suppress(ValueError):
+                        contracts |= {Address.parse(address): name} if isinstance(name, str) else {}
+        return cls.of(declarations, contracts)
+
+    def extended_by(self, other: "Names") -> Self:
+        """Return these names, and those of `other` for whatever has none here."""
+        return type(self)(
+            {**other.functions, **self.functions},
+            {**other.errors, **self.errors},
+            {**other.contracts, **self.contracts},
+            {**other.events, **self.events},
+        )
+
+    def label(self, address: Address) -> str:
+        """Return an address with its name. Anyone can choose a name, so it does not replace the address."""
+        return f"{self.contracts[address]} ({address})" if address in self.contracts else str(address)
+
+    def explain(self, text: str) -> str:
+        """Return a node's message with each known selector and custom error decoded."""
+        return REVERT_DATA.sub(self._name_error, SELECTOR.sub(self._name_function, text))
+
+    def describe_event(self, event: StartingEvent) -> str | None:
+        """Return an event as `Withdrawal(amount=5)`, or None if no known event fits its log."""
+        if event.topics and (known := self.events.get(event.topics[0])) is not None:
+            if event.is_by_hash:
+                return f"{known.declaration.name}(…)"
+            with suppress(ValueError):
+                return known.declaration.name + _shorten(format_value(event.args(known)))
+        return None
+
+    def describe_call(self, call: Call) -> str:
+        """Return a call with its arguments, whose types are inferred if the function is unknown."""
+        values = f"(0x{call.data[SELECTOR_BYTES:].hex()})" if call.data[SELECTOR_BYTES:] else "()"
+        with suppress(ValueError):
+            if (function := self.functions.get(call.data[:SELECTOR_BYTES])) is not None:
+                values = format_value(function.decode_arguments(call.data))
+            else:
+                values = "(" + format_abi_values(call.data).partition("(")[2]
+        return self._name_callee(call) + _shorten(values)
+
+    def describe_calls(self, calls: Sequence[Call], shown: int = 1) -> str:
+        """Return the first calls, and the number of the others. No other function hides behind that number."""
+        text = ", ".join(map(self.describe_call, calls[:shown])) or "no call"
+        others = Counter(map(self._name_callee, calls[shown:]))
+        if not others:
+            return text
+        text += f" and {others.total()} more"
+        if others.keys() == {self._name_callee(calls[shown - 1])}:
+            return text
+        listed = [f"{count} of {callee}" for callee, count in others.most_common(MAX_LISTED_FUNCTIONS)]
+        return f"{text} ({', '.join(listed)}{', …' * (len(others) > MAX_LISTED_FUNCTIONS)})"
+
+    def _name_callee(self, call: Call) -> str:
+        function = self.functions.get(selector := call.data[:SELECTOR_BYTES])
+        name = f"0x{selector.hex()}" if function is None else function.declaration.name
+        return f"{self.contracts.get(call.to, call.to)}.{name}"
+
+    def _name_function(self, match: re.Match[str]) -> str:
+        function = self.functions.get(bytes.fromhex(match[1][2:]))
+        callee = match[1] if function is None else truncate(function.signature, MAX_VALUES_CHARS)
+        target = Address(bytes.fromhex(match[2][2:]))
+        return f"{callee} to {self.label(target) if target in self.contracts else match[2]}"
+
+    def _name_error(self, match: re.Match[str]) -> str:
+        data = bytes.fromhex(match[0][2:])
+        if (error := self.errors.get(data[:SELECTOR_BYTES])) is None:
+            return self._describe_unknown_error(data)
+        try:
+            return error.declaration.name + _shorten(format_value(error.decode_arguments(data)))
+        except ValueError:
+            return f"{error.declaration.name}(…)"  # Contracts keep only the start of long revert data.
+
+    def _describe_unknown_error(self, data: bytes) -> str:
+        return "0x" + data.hex()
+
+
+NO_NAMES = Names()
+
+
+def needs_names(text: str) -> bool:
+    """Return True if the text has a selector or revert data."""
+    return bool(SELECTOR.search(text) or REVERT_DATA.search(text))
+
+
+def printable(text: str) -> str:
+    """Replace line breaks, and control, direction and invisible characters, with spaces."""
+    return "".join(letter if letter.isprintable() else " " for letter in text)
+
+
+def _is_fit(parameters: Iterable[Parameter]) -> bool:
+    return all(
+        NAME.fullmatch(each.name or "_") and _is_fit(filter(None, (each.item, *each.components)))
+        for each in parameters
+    )
+
+
+def _shorten(values: str) -> str:
+    values = LONG_BYTES.sub(lambda match: f"0x…{match[0][-8:]} ({len(match[0]) // 2 - 1:,} bytes)", values)
+    return printable(values if len(values) <= MAX_VALUES_CHARS else f"{values[:MAX_VALUES_CHARS]}…)")
