@@ -52,6 +52,13 @@ async def explain(
         states = await read_delivery_states(chain, log, network, execution_id) or {}
         departures = await _read_departures(chain, explanation.verdict)
     row = explanation_to_json(_add_delivery_state(explanation, states, index), network.names)
+    failed = (state for at in states if index in (None, at) for state in states[at] if state.has_failed)
+    if (state := next(failed, None)) and (not row["advice"] or row["advice"].startswith("Nothing to do")):
+        # A phase that waits for the failed delivery, or is skipped, must not hide it.
+        row |= {
+            "cause": state.failure_reason.code,
+            "advice": without_self_reference(state.failure_reason.advice),
+        }
     if departures is not None:
         row["sentence"] += f" {departures.describe(network.names)}"
         row["departed"] = [str(operator) for operator in departures.operators]
