@@ -37,7 +37,7 @@ class Call:
     """The declaration that decodes the return data, or None for raw calldata."""
     errors: tuple[FunctionSignature, ...] = field(compare=False, repr=False)
     """The custom errors that `describe_revert` decodes."""
-    _contract_name: str = field(compare=False, repr=False)
+    _contract_name: str = field(init=False, compare=False, repr=False)
 
     def __init__(
         self,
