@@ -27,9 +27,9 @@ from hourglass.chain.port import Chain, ChainLog
 from hourglass.chain.reading.handler_values import to_seen_event
 from hourglass.errors import ChainError, DefinitionError
 from hourglass.reasons import Reason
-from hourglass.workflow.conditions.trigger_conditions import Condition, DynamicCondition, alarm_phases_in
+from hourglass.workflow.conditions.trigger_conditions import Condition, alarm_phases_in, is_dynamic
 from hourglass.workflow.conditions.trigger_description import describe_condition
-from hourglass.workflow.conditions.trigger_encoding import decode, encode_log
+from hourglass.workflow.conditions.trigger_encoding import decode, encode_log, with_computed
 from hourglass.workflow.conditions.trigger_rules import (
     ConditionFacts,
     TriggerDataError,
@@ -94,9 +94,10 @@ async def evaluate_condition(
     from_start = replace(code, read_point=start)
     try:
         condition = decode(phase.trigger_condition, phase.dependencies)
-        if isinstance(condition, DynamicCondition):
+        if is_dynamic(condition):
             load_condition = partial(handlers.compute_condition, from_start)
-            condition = await searched.load_condition(code.request.slot, start.at.block, load_condition)
+            computed = await searched.load_condition(code.request.slot, start.at.block, load_condition)
+            condition = with_computed(condition, computed)
     except DefinitionError as error:
         return Rejection(error.reason, error.detail)
     if (rejection := _check_alarms(condition, code.request)) is not None:
@@ -199,8 +200,8 @@ async def reconstruct_condition_met(
     view, phase = code.snapshot.view, code.snapshot.phase
     from_start = replace(code, read_point=attempt_start_read_point(chain, view, 0))
     condition = decode(phase.trigger_condition, phase.dependencies)
-    if isinstance(condition, DynamicCondition):
-        condition = await handlers.compute_condition(from_start)
+    if is_dynamic(condition):
+        condition = with_computed(condition, await handlers.compute_condition(from_start))
     events = EventSearch(from_start, chain, handlers, identity.deliveries, SearchCache(AlwaysDelivered()))
     found = await events.find(condition, view.block)
     if calls := await ViewCalls.read(chain, condition, view.block, code.request.dependency_results):
@@ -283,5 +284,5 @@ def _build_condition_facts(request: PhaseRequest, snapshot: ChainSnapshot) -> Co
         results=tuple(
             (result if fits else None) or b"" for result, fits in zip(results, readable, strict=True)
         ),
-        present=tuple(readable),
+        present=tuple(result is not None for result in results),
     )

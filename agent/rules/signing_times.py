@@ -17,6 +17,7 @@ from hourglass.workflow.conditions.trigger_conditions import (
     BlockThreshold,
     Condition,
     DataHash,
+    HasResult,
     MultiSig,
     Not,
     OracleValue,
@@ -39,7 +40,7 @@ from hourglass.workflow.streams.tick_clock import LEAD_S, TOLERANCE_S
 from messages.types import PhaseRequest
 
 DatedPart = TimeThreshold | BlockThreshold | ResultDelivered
-START_DATED = (Always, PriceThreshold, OracleValue, DataHash, MultiSig, ResultCompare)
+START_DATED = (Always, PriceThreshold, OracleValue, DataHash, MultiSig, ResultCompare, HasResult)
 """Conditions that count as true from the attempt's start, whenever an operator finds them true."""
 
 
@@ -93,8 +94,10 @@ def _results_may_decide(condition: Condition, outcome: bool) -> bool:
             return _results_may_decide(part, not outcome)
         case Always():
             return outcome
+        case ResultDelivered():
+            return not outcome
         case _:
-            return isinstance(condition, ResultCompare)
+            return isinstance(condition, ResultCompare | HasResult)
 
 
 def earliest_condition_time(condition: Condition) -> ChainTime:

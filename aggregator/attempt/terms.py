@@ -8,7 +8,7 @@ from aggregator.leader_rotation import TimingConfig
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.slots import ObservationSlot
-from hourglass.workflow.conditions.trigger_conditions import DynamicCondition
+from hourglass.workflow.conditions.trigger_conditions import is_dynamic
 from hourglass.workflow.conditions.trigger_encoding import decode
 from hourglass.workflow.conditions.trigger_rules import awaited_deliveries, evaluate_from_results
 from hourglass.workflow.definition import PhaseDefinition
@@ -109,7 +109,7 @@ class AttemptContext:
         if not self.phase.trigger_condition:
             return False
         condition = decode(self.phase.trigger_condition, self.phase.dependencies)
-        return isinstance(condition, DynamicCondition) or bool(awaited_deliveries(condition))
+        return is_dynamic(condition) or bool(awaited_deliveries(condition))
 
     @property
     def duration_s(self) -> int:

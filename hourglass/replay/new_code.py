@@ -17,7 +17,7 @@ from hourglass.replay.operator_results import ReplayTools, recompute_result, ver
 from hourglass.replay.recording import RecordedMessage, Recording
 from hourglass.workflow.authoring.authored_phase import Phase
 from hourglass.workflow.authoring.workflow import Workflow
-from hourglass.workflow.conditions.trigger_conditions import DynamicCondition
+from hourglass.workflow.conditions.trigger_conditions import is_dynamic
 from hourglass.workflow.conditions.trigger_encoding import decode
 from hourglass.workflow.conditions.trigger_rules import chain_events
 from hourglass.workflow.definition import PhaseDefinition
@@ -144,7 +144,7 @@ def _awaits_event(phase: PhaseDefinition) -> bool:
     if not PLANS[phase.phase_type].gated:
         return False
     condition = decode(phase.trigger_condition, phase.dependencies)
-    return isinstance(condition, DynamicCondition) or bool(chain_events(condition))
+    return is_dynamic(condition) or bool(chain_events(condition))
 
 
 def _format_typed_result(value: bytes, phase: Phase[object], tick: Tick) -> str:

@@ -7,14 +7,17 @@ condition.
 import inspect
 from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass, field
+from decimal import Decimal
 from functools import partial, wraps
 from typing import Any, TypeVar
 
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import DefinitionError
+from hourglass.workflow.authoring.triggers import compare_phase
 from hourglass.workflow.conditions.trigger_conditions import (
     MAX_CHECK_INTERVAL_S,
     MIN_CHECK_INTERVAL_S,
+    Comparison,
     Condition,
     FilteredEvent,
     leaves_of,
@@ -77,6 +80,15 @@ class PhaseSettings:
     remote_consumers: tuple[Consumer, ...] = ()
     calls_expire_s: int | None = None
     """The lifetime of the phase's calls, 0 if they never expire, or None if the phase does not state it."""
+    run_if_skipped: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Branch:
+    """The terms of a phase that is skipped with its dependencies."""
+
+    own: Condition | None = None
+    """The stored form of the condition that the author gave to `when` or `otherwise`, if any."""
 
 
 @dataclass(frozen=True, slots=True, eq=False, kw_only=True)
@@ -84,6 +96,7 @@ class Phase(PhaseReference[T]):
     """A phase of a workflow, as returned by the `Workflow` decorators.
 
     Pass a phase to `after`, `Context.result` or `Execution.result`. The type parameter is the type of its result.
+    Comparing a numeric phase with `<`, `<=`, `>` or `>=` gives a condition for `Workflow.when`.
 
     Attributes:
         phase_type: The phase type, such as IMMEDIATE.
@@ -122,6 +135,19 @@ class Phase(PhaseReference[T]):
     """The hosts and secrets that the phase's workflow declares."""
     _filter_doubts: tuple[str, ...] = ()
     """The reasons why event filters of the condition can never match. The encoded condition lacks the events' types."""
+    _branch: Branch | None = None
+
+    def __lt__(self, value: int | Decimal) -> Condition:
+        return compare_phase(self, Comparison.LESS, value)
+
+    def __le__(self, value: int | Decimal) -> Condition:
+        return compare_phase(self, Comparison.AT_MOST, value)
+
+    def __gt__(self, value: int | Decimal) -> Condition:
+        return compare_phase(self, Comparison.GREATER, value)
+
+    def __ge__(self, value: int | Decimal) -> Condition:
+        return compare_phase(self, Comparison.AT_LEAST, value)
 
 
 def parse_check_interval(given: Duration | None, mode: TriggerMode, timeout_s: int, where: str) -> int | None:

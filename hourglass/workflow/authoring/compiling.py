@@ -6,6 +6,7 @@ from typing import Any
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring.authored_phase import FixedCondition, Phase
+from hourglass.workflow.authoring.gates import check_gates
 from hourglass.workflow.authoring.triggers import to_condition
 from hourglass.workflow.conditions.trigger_conditions import Condition, alarm_phases_in
 from hourglass.workflow.conditions.trigger_encoding import (
@@ -47,6 +48,7 @@ def compile_workflow(name: str, timeout_s: int, phases: Sequence[Phase[Any]]) ->
     compiled = tuple(_compile_phase(phase, phases) for phase in phases)
     definition = WorkflowDefinition(name, compiled, timeout_s)
     validate(definition)
+    check_gates(phases)
     _check_values_per_second(definition)
     for phase, compiled_phase in zip(phases, compiled, strict=True):
         if compiled_phase.trigger_condition:

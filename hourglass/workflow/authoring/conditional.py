@@ -1,7 +1,7 @@
 """The `conditional` decorator, and the checks of its options."""
 
 import inspect
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Any, Unpack
 
 from hourglass.errors import DefinitionError
@@ -21,12 +21,15 @@ from hourglass.workflow.authoring.decorator_types import (
     DecoratorKeywords,
     ResultDecorator,
 )
+from hourglass.workflow.authoring.gates import with_dependencies
 from hourglass.workflow.authoring.phase_graph import PhaseGraph
 from hourglass.workflow.authoring.triggers import to_condition
 from hourglass.workflow.conditions.trigger_conditions import (
     ChainEvent,
     Condition,
     DynamicCondition,
+    ResultCompare,
+    ResultDelivered,
     leaves_of,
 )
 from hourglass.workflow.conditions.trigger_encoding import encode, has_event_filters, needs_code
@@ -37,6 +40,19 @@ from hourglass.workflow.phase_arguments import (
     require_metadata_bytes,
 )
 from hourglass.workflow.phases import PhaseType
+
+MODES = {"operators": TriggerMode.OPERATORS, "source": TriggerMode.SOURCE}
+
+
+@dataclass(frozen=True, slots=True)
+class WaitOptions:
+    """The options of `conditional` that say how its phase waits, with the values that a branch has."""
+
+    triggered_by: str = "operators"
+    watch: Watch | None = None
+    look_every: Duration | None = None
+    skip_if_unmet: bool = True
+    metadata: bytes = b""
 
 
 class ConditionalPhases(PhaseGraph):
@@ -60,13 +76,15 @@ class ConditionalPhases(PhaseGraph):
     ) -> ResultDecorator:
         """Add a CONDITIONAL phase, which runs a deterministic handler once a trigger condition holds.
 
+        Use it for a wait that fails the phase, for approvals and for watched values. For a branch, use `when`.
+
         Args:
             operator_set: The number of the operator set that executes the phase. Defaults to the workflow's.
             threshold: The share of stake that must sign, such as "67%", or "none" for any positive stake. Defaults to
                 the workflow's.
             timeout: The time limit of each attempt, including the wait for the condition. Required, except with
                 `found`, which defaults to five minutes.
-            when: The trigger condition, or a `bool` phase in `after` that must return True. With
+            when: The trigger condition, or a `bool` phase that must return True. Its phases join `after`. With
                 `triggered_by="operators"`, it may also be a deterministic function (sync or async) that returns a
                 condition for each execution: `lambda ctx: at_time(ctx.result(unlock_time))`.
             triggered_by: With "operators", each operator checks the condition and signs only if it holds. With
@@ -92,7 +110,6 @@ class ConditionalPhases(PhaseGraph):
                 operator_set=1,
                 threshold="67%",
                 timeout="1m",
-                after=[price],
                 when=result_above(price, 5_000),
                 skip_if_unmet=True,
             )
@@ -100,48 +117,63 @@ class ConditionalPhases(PhaseGraph):
                 return f"price is {ctx.result(price)}"
             ```
         """
-        modes = {"operators": TriggerMode.OPERATORS, "source": TriggerMode.SOURCE}
+
+        def decorate(handler: Handler[Any]) -> Phase[Any]:
+            options = WaitOptions(triggered_by, watch, look_every, skip_if_unmet, metadata)
+            return self._add_phase(
+                self._build_conditional(handler, when, operator_set, threshold, timeout, options, common)
+            )
+
+        return decorate
+
+    def _build_conditional(
+        self,
+        handler: Handler[Any],
+        when: "Condition | Phase[bool] | When",
+        operator_set: int | None,
+        threshold: str | int | None,
+        timeout: Duration | None,
+        options: WaitOptions,
+        common: DecoratorKeywords,
+    ) -> Phase[Any]:
         awaited = set(phases_passed_to_found(when))
         sources = [phase for phase in self.phases if phase.index in awaited]
         if sources and timeout is None:
             timeout = ACTION_TIMEOUT
-
-        def decorate(handler: Handler[Any]) -> Phase[Any]:
-            base_phase = self._build_phase(
-                PhaseType.CONDITIONAL, handler, operator_set, threshold, timeout, common
-            )
-            after = base_phase.settings.after
-            after += tuple(source for source in sources if source not in after and source.name not in after)
-            where, mode = f"phase {base_phase.name!r}", modes.get(triggered_by)
-            if mode is None:
-                raise DefinitionError(f'{where}: `triggered_by` is "operators" or "source".')
-            if watch is not None:
-                if not inspect.iscoroutinefunction(watch):
-                    raise DefinitionError(f"{where}: write its watch as `async def`.")
-                check_handler_signature(watch, where)
-            condition, in_code = _split_condition(when)
-            if in_code is not None:
-                _check_when_option(in_code, mode, where)
-            gated = replace(
-                base_phase,
-                settings=replace(base_phase.settings, after=after),
-                metadata=require_metadata_bytes(metadata, where),
-                watch=watch,
-                trigger_condition=encode(condition),
-                when=in_code,
-                _filter_doubts=_find_filter_doubts(condition, in_code),
-                trigger_mode=mode,
-                skip_if_unmet=skip_if_unmet or bool(sources),
-                look_every_s=parse_check_interval(look_every, mode, base_phase.settings.timeout_s, where),
-            )
-            return self._add_phase(gated)
-
-        return decorate
-
-
-def _find_filter_doubts(stored: Condition, when: When | None) -> tuple[str, ...]:
-    leaves = leaves_of(when.condition if isinstance(when, FixedCondition) else stored)
-    return tuple(leaf.doubt for leaf in leaves if isinstance(leaf, ChainEvent) and leaf.doubt)
+        base_phase = self._build_phase(
+            PhaseType.CONDITIONAL, handler, operator_set, threshold, timeout, common
+        )
+        where, mode = f"phase {base_phase.name!r}", MODES.get(options.triggered_by)
+        if mode is None:
+            raise DefinitionError(f'{where}: `triggered_by` is "operators" or "source".')
+        if options.watch is not None:
+            if not inspect.iscoroutinefunction(options.watch):
+                raise DefinitionError(f"{where}: write its watch as `async def`.")
+            check_handler_signature(options.watch, where)
+        condition, in_code = _split_condition(when)
+        if in_code is not None:
+            _check_when_option(in_code, mode, where)
+        leaves = tuple(leaves_of(in_code.condition if isinstance(in_code, FixedCondition) else condition))
+        named = [
+            self.phases[leaf.phase_index]
+            for leaf in leaves
+            if isinstance(leaf, ResultCompare | ResultDelivered)
+            and leaf.workflow == self.name
+            and leaf.phase_index < len(self.phases)
+        ]
+        return replace(
+            with_dependencies(base_phase, [*sources, *named]),
+            metadata=require_metadata_bytes(options.metadata, where),
+            watch=options.watch,
+            trigger_condition=encode(condition),
+            when=in_code,
+            _filter_doubts=tuple(
+                leaf.doubt for leaf in leaves if isinstance(leaf, ChainEvent) and leaf.doubt
+            ),
+            trigger_mode=mode,
+            skip_if_unmet=options.skip_if_unmet or bool(sources),
+            look_every_s=parse_check_interval(options.look_every, mode, base_phase.settings.timeout_s, where),
+        )
 
 
 def _split_condition(when: Condition | Phase[bool] | When) -> tuple[Condition, When | None]:

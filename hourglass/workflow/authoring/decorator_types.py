@@ -25,6 +25,7 @@ class PhaseKeywords(TypedDict, total=False):
     required_stake: int | str
     attempts: int
     on_failure: str | Phase[Any]
+    run_if_skipped: bool
     stored: str
     calls_expire: Duration | None
     deliver_to: Consumer | Contract | Address | str | Sequence[Consumer | Contract | Address | str] | None

@@ -16,6 +16,7 @@ from hourglass.workflow.authoring.call_expiry import check_calls_expire, parse_c
 from hourglass.workflow.authoring.decorator_types import (
     DecoratorKeywords,
 )
+from hourglass.workflow.authoring.gates import add_gates
 from hourglass.workflow.authoring.start_rules import AutomaticStarts
 from hourglass.workflow.encoding.value_codecs import ValueType, value_type_of
 from hourglass.workflow.handler.context import TaskHandler
@@ -90,6 +91,7 @@ class PhaseGraph(AutomaticStarts):
         numbered = replace(
             phase, index=PhaseIndex(len(self.phases)), workflow=self.name, permissions=self.permissions
         )
+        numbered = add_gates(numbered, self.phases)
         self.phases.append(numbered)
         return numbered
 
@@ -140,6 +142,7 @@ class PhaseGraph(AutomaticStarts):
             consumer=local_consumer,
             remote_consumers=remote_consumers,
             calls_expire_s=parse_calls_expire(common.get("calls_expire"), where),
+            run_if_skipped=_require_bool(common.get("run_if_skipped", False), where),
         )
         return Phase(
             name=name,
@@ -167,6 +170,12 @@ def _handler_codec(
             )
         return calls
     return value_type_of(returned, f"the handler of {where}")
+
+
+def _require_bool(run_if_skipped: object, where: str) -> bool:
+    if not isinstance(run_if_skipped, bool):
+        raise DefinitionError(f"{where}: `run_if_skipped` is True or False, not {run_if_skipped!r}.")
+    return run_if_skipped
 
 
 def check_reducer(rule: object) -> None:

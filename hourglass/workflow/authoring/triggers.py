@@ -65,6 +65,17 @@ class NonZeroResult(ResultCompare):
 
 
 @dataclass(frozen=True, slots=True)
+class ComparedPhase(ResultCompare):
+    """The condition `phase < value`, which refuses the uses in which Python would discard it."""
+
+    def __bool__(self) -> bool:
+        raise TriggerError(
+            "a phase's comparison is a condition, and has no truth value: combine conditions with all_of, any_of and "
+            "not_, as in `all_of(price > 90, price < 97)`. In a handler, compare `ctx.result(price)`."
+        )
+
+
+@dataclass(frozen=True, slots=True)
 class NonEmptyResult:
     """The `when` function behind `found` for a list, a string or bytes, which the state machine cannot compare."""
 
@@ -234,7 +245,7 @@ def result_above(phase: PhaseReference[Any] | int, value: int | Decimal) -> Cond
     """Require a dependency's result to be greater than a value.
 
     Args:
-        phase: A phase in `after`, or its index.
+        phase: An earlier phase, or the index of a phase in `after`.
         value: The int256 to compare with, or a Decimal for a phase with `decimals`.
 
     Returns:
@@ -250,7 +261,7 @@ def result_at_least(phase: PhaseReference[Any] | int, value: int | Decimal) -> C
     """Require a dependency's result to be greater than or equal to a value.
 
     Args:
-        phase: A phase in `after`, or its index.
+        phase: An earlier phase, or the index of a phase in `after`.
         value: The int256 to compare with, or a Decimal for a phase with `decimals`.
 
     Returns:
@@ -266,7 +277,7 @@ def result_below(phase: PhaseReference[Any] | int, value: int | Decimal) -> Cond
     """Require a dependency's result to be less than a value.
 
     Args:
-        phase: A phase in `after`, or its index.
+        phase: An earlier phase, or the index of a phase in `after`.
         value: The int256 to compare with, or a Decimal for a phase with `decimals`.
 
     Returns:
@@ -282,7 +293,7 @@ def result_at_most(phase: PhaseReference[Any] | int, value: int | Decimal) -> Co
     """Require a dependency's result to be less than or equal to a value.
 
     Args:
-        phase: A phase in `after`, or its index.
+        phase: An earlier phase, or the index of a phase in `after`.
         value: The int256 to compare with, or a Decimal for a phase with `decimals`.
 
     Returns:
@@ -298,7 +309,7 @@ def result_equals(phase: PhaseReference[Any] | int, value: int | Decimal) -> Con
     """Require a dependency's result to equal a value.
 
     Args:
-        phase: A phase in `after`, or its index.
+        phase: An earlier phase, or the index of a phase in `after`.
         value: The int256 to compare with, a Decimal for a phase with `decimals`, or a bool for one that returns it.
 
     Returns:
@@ -314,7 +325,7 @@ def result_differs(phase: PhaseReference[Any] | int, value: int | Decimal) -> Co
     """Require a dependency to have a result that differs from a value.
 
     Args:
-        phase: A phase in `after`, or its index.
+        phase: An earlier phase, or the index of a phase in `after`.
         value: The int256 to compare with, or a Decimal for a phase with `decimals`.
 
     Returns:
@@ -477,8 +488,10 @@ def _encode_view_call(
 def delivered(phase: PhaseReference[Any] | int, chain: int | None = None) -> Condition:
     """Require a dependency's result to have been delivered to its consumer contract.
 
+    If that phase ends without a result, the state machine decides at once that the condition is false.
+
     Args:
-        phase: A phase in `after` that has `deliver_to`, or its index.
+        phase: An earlier phase that has a consumer, or its index if it is in `after`.
         chain: The ID of the consumer's destination chain. Defaults to the workflow's own chain.
 
     Returns:
@@ -487,7 +500,8 @@ def delivered(phase: PhaseReference[Any] | int, chain: int | None = None) -> Con
     Raises:
         TriggerError: `phase` is a name, or the chain ID is out of range.
     """
-    return ResultDelivered(_phase_index(phase, "delivered"), None if chain is None else ChainId(chain))
+    chain_id = None if chain is None else ChainId(chain)
+    return ResultDelivered(_phase_index(phase, "delivered"), chain_id, workflow=_workflow_of(phase))
 
 
 def all_of(*conditions: Condition | PhaseReference[bool]) -> Condition:
@@ -535,14 +549,21 @@ def not_(condition: Condition | PhaseReference[bool]) -> Condition:
     return Not(to_condition(condition))
 
 
-def to_condition(given: Condition | PhaseReference[bool]) -> Condition:
+def to_condition(given: Condition | PhaseReference[bool] | bool) -> Condition:
     """Convert a value to a trigger condition.
 
     A phase with a `bool` result becomes the condition "this phase returned True". A condition is returned unchanged.
     Any other value raises TriggerError.
     """
+    if isinstance(given, ComparedPhase):
+        return ResultCompare(given.phase_index, given.comparison, given.value, workflow=given.workflow)
     if isinstance(given, Condition):
         return given
+    if isinstance(given, bool):
+        raise TriggerError(
+            f"the condition is {given}, because Python has evaluated `==`, `!=` or `not`: write result_equals(phase, "
+            "value), result_differs(phase, value) or not_(phase)."
+        )
     returned = getattr(given, "result_type", None)
     if not isinstance(returned, ValueType):
         require_condition(given)  # raises an error that explains how to create a condition
@@ -551,7 +572,18 @@ def to_condition(given: Condition | PhaseReference[bool]) -> Condition:
         if returned != INT:
             remedy = f"to act if its result is not empty, write `when=found({given.name})`"
         raise TriggerError(f"phase {given.name!r} returns {given.result_type.name}, not bool: {remedy}.")
-    return ResultCompare(given.index, Comparison.EQUAL, 1)
+    return ResultCompare(given.index, Comparison.EQUAL, 1, workflow=given.workflow)
+
+
+def compare_phase(phase: PhaseReference[Any], comparison: Comparison, value: int | Decimal) -> Condition:
+    """Return the condition for one of the operators `<`, `<=`, `>` and `>=`. Raises TriggerError."""
+    if phase.result_type != INT:
+        raise TriggerError(
+            f"phase {phase.name!r} returns {phase.result_type.name}, but only an int or a Decimal can be compared: "
+            "compare it in a later phase that returns a bool."
+        )
+    compared = _result_condition(phase, comparison, value)
+    return ComparedPhase(compared.phase_index, comparison, compared.value, workflow=phase.workflow)
 
 
 # ── Argument conversion ─────────────────────────────────────────────────────────────────────────────────
@@ -559,15 +591,18 @@ def to_condition(given: Condition | PhaseReference[bool]) -> Condition:
 
 def _result_condition(
     phase: PhaseReference[Any] | int | str, comparison: Comparison, value: int | Decimal
-) -> Condition:
+) -> ResultCompare:
     if isinstance(phase, PhaseReference) and phase.decimals is not None:
         # Zero is the same in every unit.
         value = 0 if type(value) is int and not value else _scale_exactly(value, phase.name, phase.decimals)
     elif isinstance(value, Decimal):
         raise TriggerError(f"{value!r} needs the object of a phase with `decimals`: pass that, or an int.")
-    return ResultCompare(
-        _phase_index(phase, "compared"), comparison, int(value) if isinstance(value, bool) else value
-    )
+    value = int(value) if isinstance(value, bool) else value
+    return ResultCompare(_phase_index(phase, "compared"), comparison, value, workflow=_workflow_of(phase))
+
+
+def _workflow_of(phase: PhaseReference[Any] | int | str) -> str:
+    return phase.workflow if isinstance(phase, PhaseReference) else ""
 
 
 def _scale_exactly(value: int | Decimal, name: str, decimals: int) -> int:

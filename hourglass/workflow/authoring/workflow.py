@@ -14,8 +14,8 @@ from hourglass.workflow.authoring.authored_phase import (
     Handler,
     Phase,
 )
+from hourglass.workflow.authoring.branches import BranchPhases
 from hourglass.workflow.authoring.compiling import compile_workflow
-from hourglass.workflow.authoring.conditional import ConditionalPhases
 from hourglass.workflow.authoring.continuous import ContinuousPhases
 from hourglass.workflow.authoring.decorator_types import DecoratorKeywords, PhaseKeywords, ResultDecorator
 from hourglass.workflow.authoring.phase_graph import check_reducer
@@ -45,7 +45,7 @@ T = TypeVar("T")
 
 
 @dataclass(slots=True)
-class Workflow(ContinuousPhases, ConditionalPhases):
+class Workflow(ContinuousPhases, BranchPhases):
     """A workflow: a named graph of phases, each executed by an operator set and certified by a stake quorum.
 
     Add phases with the decorators. Phases are numbered in the order in which they are defined. A handler is an async
@@ -60,8 +60,10 @@ class Workflow(ContinuousPhases, ConditionalPhases):
     - `threshold`: the share of stake that must sign, as "66.67%" or in basis points (6667). CONTINUOUS and
       CONDITIONAL phases also accept "none", which means any positive stake. Defaults to the workflow's.
     - `timeout` (required): the block time from the phase's start to its deadline, as seconds, a string such as "1h30m",
-      or a timedelta. Only a stream with `until=True` and a phase with `when=found(…)` have a default.
+      or a timedelta. Only a stream with `until=True`, a phase with `when=found(…)` and a branch have a default.
     - `after`: the phases that must end before this phase starts, as `Phase` objects or names.
+    - `run_if_skipped`: run the phase even if a phase before it was skipped. By default, a phase that follows a branch
+      of `when` is skipped with it, and one that cannot be skipped, such as a COORDINATION phase, may not deliver.
     - `avs`: the address of the AVS that owns the operator set. Defaults to the state machine's AVS.
     - `required_stake`: the minimum total stake weight that the operator set must have when the phase starts, as
       "100 ether" or an integer. Defaults to the workflow's.

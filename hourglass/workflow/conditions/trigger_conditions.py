@@ -43,6 +43,8 @@ DECIDED_BY_CODE = bytes.fromhex("788f72dbea322a598a5e8492feb0204e8ff500db4e01ac0
 The definition stores an event condition with this topic as a placeholder. No real log has the topic. Its value is
 keccak256("Hourglass: the workflow's code gives the condition").
 """
+HAS_RESULT_TOPIC = bytes.fromhex("7f74faa3db6f5e5b40a5b5805c973c736002cd72440b0b2593f835f5fb259674")
+"""keccak256("Hourglass: the phase has a result"), the topic that stands for `HasResult` in a definition."""
 PHASE_TOPIC_OFFSET = 1 << 255
 """An offset added to a phase index in a topic filter, because a topic of 0 would be a wildcard."""
 
@@ -191,6 +193,8 @@ class ResultCompare:
     phase_index: PhaseIndex
     comparison: Comparison
     value: int
+    workflow: str = field(default="", kw_only=True, compare=False, repr=False)
+    """The name of the phase's workflow, if the author passed a phase object. It is not stored."""
 
     def __post_init__(self) -> None:
         _require_int_in_range(self.phase_index, "a phase's index", 0, UINT32_MAX)
@@ -285,6 +289,8 @@ class ResultDelivered:
     phase_index: PhaseIndex
     chain_id: ChainId | None = None
     """The ID of the consumer's destination chain, or None for the workflow's own chain."""
+    workflow: str = field(default="", kw_only=True, compare=False, repr=False)
+    """The name of the phase's workflow, if the author passed a phase object. It is not stored."""
 
     def __post_init__(self) -> None:
         _require_int_in_range(self.phase_index, "a phase's index", 0, UINT32_MAX)
@@ -294,9 +300,8 @@ class ResultDelivered:
     @property
     def event(self) -> ChainEvent:
         """The event filter that represents this condition on-chain."""
-        phase = (PHASE_TOPIC_OFFSET + self.phase_index).to_bytes(WORD_BYTES, "big")
         where = () if self.chain_id is None else (self.chain_id.to_bytes(WORD_BYTES, "big"),)
-        return ChainEvent(DELIVERIES, (DELIVERED_TOPIC, ANY_TOPIC, phase, *where))
+        return ChainEvent(DELIVERIES, (DELIVERED_TOPIC, ANY_TOPIC, _phase_topic(self.phase_index), *where))
 
     @classmethod
     def from_event(cls, event: ChainEvent) -> "ResultDelivered | None":
@@ -310,6 +315,29 @@ class ResultDelivered:
             return None
         delivery = cls(PhaseIndex(phase), None if chain_id is None else ChainId(chain_id))
         return delivery if delivery.event == event else None
+
+
+@dataclass(frozen=True, slots=True)
+class HasResult:
+    """A dependency, or its fallback, has a result of any type. This condition skips what follows a skipped branch.
+
+    It is stored as a CHAIN_EVENT that never occurs, which every state machine accepts. One before 0.9.0 cannot decide
+    it, so operators refuse to sign and the phase is skipped at its deadline.
+    """
+
+    phase_index: PhaseIndex
+
+    @property
+    def event(self) -> ChainEvent:
+        """The event filter that represents this condition on-chain."""
+        return ChainEvent(DELIVERIES, (HAS_RESULT_TOPIC, ANY_TOPIC, _phase_topic(self.phase_index)))
+
+    @classmethod
+    def from_event(cls, event: ChainEvent) -> "HasResult | None":
+        """Return the condition that an event filter represents, or None for any other filter."""
+        index = int.from_bytes(event.topics[-1], "big") - PHASE_TOPIC_OFFSET
+        condition = cls(PhaseIndex(index))
+        return condition if 0 <= index <= UINT32_MAX and condition.event == event else None
 
 
 @dataclass(frozen=True, slots=True)
@@ -382,12 +410,17 @@ Condition = (
     | ResultCompare
     | ChainEvent
     | ResultDelivered
+    | HasResult
     | CallReturnsTrue
     | DynamicCondition
     | AllOf
     | AnyOf
     | Not
 )
+
+
+def _phase_topic(index: PhaseIndex) -> bytes:
+    return (PHASE_TOPIC_OFFSET + index).to_bytes(WORD_BYTES, "big")
 
 
 def _require_int_in_range(value: object, label: str, low: int, high: int, rule: str = "") -> None:
@@ -458,3 +491,8 @@ def leaves_of(condition: Condition) -> Iterator[Condition]:
             yield from leaves_of(child)
         case _:
             yield condition
+
+
+def is_dynamic(condition: Condition) -> bool:
+    """Return True if the workflow's code computes the condition, or a part of it."""
+    return DynamicCondition() in leaves_of(condition)

@@ -16,6 +16,7 @@ from hourglass.workflow.conditions.trigger_conditions import (
     DataHash,
     DynamicCondition,
     FilteredEvent,
+    HasResult,
     MultiSig,
     Not,
     OracleValue,
@@ -70,6 +71,8 @@ def _condition_phrase(condition: Condition) -> str:
         case ResultDelivered(phase_index, chain_id):
             where = "" if chain_id is None else f" on chain {chain_id}"
             return f"the result of phase {phase_index} has been delivered{where}"
+        case HasResult(phase_index):
+            return f"phase {phase_index} has a result"
         case CallReturnsTrue(contract, calldata):
             return f"the call to function 0x{calldata[:4].hex()} of {contract} returns true"
         case DynamicCondition():

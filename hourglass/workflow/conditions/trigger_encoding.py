@@ -25,6 +25,7 @@ from hourglass.workflow.conditions.trigger_conditions import (
     DataHash,
     DynamicCondition,
     FilteredEvent,
+    HasResult,
     MultiSig,
     Not,
     OracleValue,
@@ -124,13 +125,11 @@ def _build_result_comparison(phase_index: int, comparison: int, value: int) -> R
         ) from error
 
 
-def _build_event_condition(
-    emitter: Address, topics: tuple[bytes, ...]
-) -> ChainEvent | ResultDelivered | DynamicCondition:
+def _build_event_condition(emitter: Address, topics: tuple[bytes, ...]) -> Condition:
     event = ChainEvent(emitter, topics)
     if event == DynamicCondition().event:
         return DynamicCondition()
-    return ResultDelivered.from_event(event) or event
+    return ResultDelivered.from_event(event) or HasResult.from_event(event) or event
 
 
 LEAVES: dict[TriggerConditionType, _LeafCodec] = {
@@ -168,7 +167,7 @@ def _encode(condition: Condition, budget: _ComplexityLimiter, depth: int) -> byt
         case Not(child):
             kind, params = TriggerConditionType.NOT, _encode(child, budget, depth + 1)
         case other:
-            leaf = other.event if isinstance(other, ResultDelivered | DynamicCondition) else other
+            leaf = other.event if isinstance(other, ResultDelivered | HasResult | DynamicCondition) else other
             if isinstance(leaf, FilteredEvent):
                 raise TriggerError(
                     "a condition with `where` can't be stored in a definition: use `where` only in a phase's "
@@ -292,6 +291,11 @@ def filtered_event_at(condition: Condition, place: int) -> FilteredEvent:
     leaf = tuple(leaves_of(condition))[place]
     assert isinstance(leaf, FilteredEvent), "only filtered events are sent to the code"
     return leaf
+
+
+def with_computed(stored: Condition, computed: Condition) -> Condition:
+    """Return a stored condition with its placeholder replaced by the condition that the workflow's code computed."""
+    return _map_leaves(stored, lambda leaf: computed if isinstance(leaf, DynamicCondition) else leaf)
 
 
 def _map_leaves(condition: Condition, change: Callable[[Condition], Condition]) -> Condition:

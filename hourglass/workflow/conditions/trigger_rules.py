@@ -32,6 +32,7 @@ from hourglass.workflow.conditions.trigger_conditions import (
     Condition,
     DataHash,
     DynamicCondition,
+    HasResult,
     MultiSig,
     Not,
     OracleValue,
@@ -85,6 +86,8 @@ def condition_holds(condition: Condition, facts: ConditionFacts, data: bytes, re
             return facts.block_number >= number
         case ResultCompare():
             return _compare_dependency(condition, facts)
+        case HasResult(phase_index):
+            return (phase_index, True) in zip(facts.dependencies, facts.present, strict=True)
         case DataHash(digest):
             return keccak(data) == digest
         case PriceThreshold(threshold, is_greater):
@@ -115,7 +118,7 @@ def evaluate_from_results(
     """Evaluate a condition using only the results of the phase's dependencies. Return None if more data is needed.
 
     As in the contract's `decide` function, one false child makes an ALL condition false. One true child makes an ANY
-    condition true.
+    condition true. A dependency without a result can never be delivered.
     """
     return _evaluate_from_results(condition, dict(results))
 
@@ -126,6 +129,10 @@ def _evaluate_from_results(condition: Condition, results: Mapping[PhaseIndex, by
             return True
         case ResultCompare(phase_index):
             return _result_satisfies(condition, results.get(phase_index))
+        case HasResult(phase_index) if phase_index in results:
+            return results[phase_index] is not None
+        case ResultDelivered(phase_index) if phase_index in results:
+            return False if results[phase_index] is None else None
         case Not(child):
             opposite = _evaluate_from_results(child, results)
             return None if opposite is None else not opposite

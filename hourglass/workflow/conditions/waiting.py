@@ -1,7 +1,13 @@
 """Recognizes the conditions for which a phase may have to wait, because earlier results do not decide them."""
 
 from hourglass.errors import DefinitionError
-from hourglass.workflow.conditions.trigger_conditions import Always, Condition, ResultCompare, leaves_of
+from hourglass.workflow.conditions.trigger_conditions import (
+    Always,
+    Condition,
+    HasResult,
+    ResultCompare,
+    leaves_of,
+)
 from hourglass.workflow.conditions.trigger_encoding import decode
 from hourglass.workflow.definition import MAX_PHASES, PhaseDefinition, TriggerMode
 from hourglass.workflow.identifiers import PhaseIndex
@@ -9,7 +15,7 @@ from hourglass.workflow.identifiers import PhaseIndex
 
 def is_awaited(leaf: Condition) -> bool:
     """Return False for a condition that earlier phases' results decide."""
-    return not isinstance(leaf, Always | ResultCompare)
+    return not isinstance(leaf, Always | ResultCompare | HasResult)
 
 
 def awaited_conditions(condition: bytes) -> list[Condition]:

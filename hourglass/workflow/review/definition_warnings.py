@@ -15,6 +15,7 @@ from typing import Any
 from hourglass.errors import HandlerError
 from hourglass.workflow.authoring.authored_phase import FixedCondition, Phase
 from hourglass.workflow.authoring.call_expiry import warn_of_expiry
+from hourglass.workflow.authoring.gates import ignored_gates
 from hourglass.workflow.authoring.stake_tolerance import ManipulationMethod, stake_tolerance
 from hourglass.workflow.authoring.triggers import NonEmptyResult
 from hourglass.workflow.authoring.workflow import Workflow
@@ -23,6 +24,7 @@ from hourglass.workflow.conditions.trigger_conditions import (
     AnyOf,
     Condition,
     FilteredEvent,
+    HasResult,
     MultiSig,
     OracleValue,
     PriceThreshold,
@@ -110,6 +112,7 @@ def find_definition_warnings(workflow: Workflow, definition: WorkflowDefinition)
             ("reducer_any_stake", _warn_manipulable_reducer(phase)),
             ("little_time", _warn_short_timeout(phase_definition)),
             ("result_may_be_missing", _warn_unchecked_results(phase, phase_definition, workflow, definition)),
+            ("ignores_skip", _warn_ignored_gates(phase, phase_definition, workflow, definition)),
             ("never_one_word", _warn_non_numeric_comparison(phase, phase_definition, workflow)),
             ("unwatched_approvals", _warn_unwatched_approvals(phase, phase_definition)),
             ("skipped_if_late", _warn_skipped_if_slow(phase, phase_definition, workflow)),
@@ -320,18 +323,44 @@ def _warn_unchecked_results(
         )
 
 
+def _warn_ignored_gates(
+    phase: Phase[Any], phase_definition: PhaseDefinition, workflow: Workflow, definition: WorkflowDefinition
+) -> Iterator[str]:
+    """Warn about a phase that delivers although an earlier phase has no result, unless its handler checks for that."""
+    settings, names = phase.settings, _names_used_by(phase.handler)
+    if (
+        settings.run_if_skipped
+        or names & RESULT_GUARD_NAMES
+        or not (settings.consumer or settings.remote_consumers)
+    ):
+        return
+    gates = {gate.index for gate in ignored_gates(phase, workflow.phases)}
+    if RESULT_METHOD not in names:
+        unguarded = set(phase_definition.dependencies) - _guaranteed_results(phase, phase_definition)
+        gates |= {index for index in unguarded if workflow.phases[index].settings.on_failure == "continue"}
+    if gates:
+        listed = ", ".join(repr(definition.phases[index].name) for index in sorted(gates))
+        yield (
+            f"It delivers its result even if {listed} is skipped or ends without a result. Write a gate with "
+            "`@workflow.when(…)`, which skips the phases after it, or check `ctx.has_result`. If this is intended, add "
+            "`run_if_skipped=True`."
+        )
+
+
 def _guaranteed_results(phase: Phase[Any], phase_definition: PhaseDefinition) -> frozenset[PhaseIndex]:
     """Return the dependencies that are guaranteed to have a result when the phase's condition holds."""
-    if isinstance(phase.when, NonEmptyResult):
-        return frozenset({phase.when.phase_index})
-    if not phase_definition.trigger_condition or phase.when is not None or phase.watch is not None:
-        return frozenset()
-    return _results_implied_by(decode(phase_definition.trigger_condition, phase_definition.dependencies))
+    found = frozenset({phase.when.phase_index} if isinstance(phase.when, NonEmptyResult) else ())
+    runs_code_first = phase.when is not None or phase.watch is not None
+    if not phase_definition.trigger_condition or (runs_code_first and phase._branch is None):
+        return found
+    return found | _results_implied_by(
+        decode(phase_definition.trigger_condition, phase_definition.dependencies)
+    )
 
 
 def _results_implied_by(condition: Condition) -> frozenset[PhaseIndex]:
     match condition:
-        case ResultCompare() | ResultDelivered():
+        case ResultCompare() | ResultDelivered() | HasResult():
             return frozenset({condition.phase_index})
         case AllOf(conditions):
             return frozenset[PhaseIndex]().union(*map(_results_implied_by, conditions))

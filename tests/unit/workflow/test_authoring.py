@@ -322,7 +322,12 @@ def test_a_condition_without_a_value_needs_none() -> None:
 @pytest.mark.parametrize(
     ("first", "second", "complaint"),
     [
-        ({"deliver_to": OTHER_AVS}, {"after": []}, "does not depend on that phase: add it to `after`"),
+        (
+            {"deliver_to": OTHER_AVS},
+            {"after": [], "when": delivered(0)},
+            "does not depend on that phase: add it",
+        ),
+        ({"deliver_to": OTHER_AVS}, {"after": []}, ""),
         ({}, {}, "'update' has no consumer: give it a `deliver_to`"),
         ({"deliver_to": Consumer(OTHER_AVS, chain_id=8_453)}, {}, "no consumer on the workflow's own chain"),
         ({"deliver_to": OTHER_AVS}, {"triggered_by": "source"}, 'remove `triggered_by="source"`'),

@@ -1,0 +1,203 @@
+"""The decorators `when` and `otherwise`, which write a branch as an `if` does."""
+
+import importlib
+import inspect
+from dataclasses import replace
+from typing import Any, Unpack
+
+from hourglass.errors import DefinitionError
+from hourglass.workflow.authoring.alarm_options import ACTION_TIMEOUT
+from hourglass.workflow.authoring.authored_phase import Branch, Handler, Phase, When
+from hourglass.workflow.authoring.conditional import ConditionalPhases, WaitOptions
+from hourglass.workflow.authoring.decorator_types import DecoratorKeywords, ResultDecorator
+from hourglass.workflow.authoring.gates import (
+    Phases,
+    encode_terms,
+    resolve_phases,
+    stored_condition,
+    with_dependencies,
+)
+from hourglass.workflow.authoring.triggers import NonEmptyResult, to_condition
+from hourglass.workflow.conditions.exclusion import conjuncts
+from hourglass.workflow.conditions.trigger_conditions import (
+    Always,
+    Condition,
+    HasResult,
+    Not,
+    ResultCompare,
+    ResultDelivered,
+    leaves_of,
+)
+from hourglass.workflow.conditions.waiting import is_awaited
+from hourglass.workflow.identifiers import Address
+from hourglass.workflow.phase_arguments import Duration, return_annotation
+from hourglass.workflow.streams.actions import calls_codec_of
+
+DEFAULT_FORWARDER = "Forwarder"
+
+
+class BranchPhases(ConditionalPhases):
+    """The decorators of `Workflow` that add branches."""
+
+    __slots__ = ()
+
+    def when(
+        self,
+        condition: "Condition | Phase[bool] | When",
+        *,
+        operator_set: int | None = None,
+        threshold: str | int | None = None,
+        timeout: Duration | None = None,
+        **common: Unpack[DecoratorKeywords],
+    ) -> ResultDecorator:
+        """Add a branch: a CONDITIONAL phase that runs if the condition holds, and is otherwise skipped.
+
+        The branch runs after the phases that its condition names, and those that its handler passes to `ctx.result` by
+        name. It is skipped if one of them is, and the phases that follow it are skipped with it. If the handler returns
+        calls, `deliver_to` defaults to the project's `Forwarder`.
+
+        Args:
+            condition: A comparison such as `price < 97`, a `bool` phase, any other condition, or a deterministic
+                function of the context that returns one.
+            operator_set: The number of the operator set that executes the phase. Defaults to the workflow's.
+            threshold: The share of stake that must sign, such as "67%". Defaults to the workflow's.
+            timeout: The time limit of each attempt, including any wait for the condition. Defaults to five minutes if
+                earlier results decide the condition.
+            **common: The other phase options listed under `Workflow`.
+
+        Returns:
+            A decorator that adds the handler to the workflow and returns its `Phase`.
+
+        Raises:
+            DefinitionError: An option, the condition or the handler's signature is invalid.
+
+        Example:
+            ```python
+            @workflow.when(price > 5_000)
+            async def alert(ctx: Context) -> str:
+                return f"price is {ctx.result(price)}"
+            ```
+        """
+        return lambda handler: self._add_branch(
+            handler, condition, None, operator_set, threshold, timeout, common
+        )
+
+    def otherwise(
+        self,
+        branch: Phase[Any],
+        *,
+        when: "Condition | Phase[bool] | When | None" = None,
+        operator_set: int | None = None,
+        threshold: str | int | None = None,
+        timeout: Duration | None = None,
+        **common: Unpack[DecoratorKeywords],
+    ) -> ResultDecorator:
+        """Add the alternative of a branch, as `else` or `elif` would. It has the defaults of `when`.
+
+        The alternative runs if the branch's condition is false. If the branch is skipped with an earlier phase, or that
+        phase gives it nothing to compare, neither runs. If the branch waits for its condition, the alternative runs
+        once the branch has missed its deadline, for whatever reason.
+
+        Args:
+            branch: A phase that `when`, or `otherwise` with `when`, has returned.
+            when: A further condition, as with `elif`. Pass this phase to the next `otherwise`.
+            operator_set: The number of the operator set that executes the phase. Defaults to the workflow's.
+            threshold: The share of stake that must sign, such as "67%". Defaults to the workflow's.
+            timeout: The time limit of each attempt. Defaults to five minutes, unless `when` waits.
+            **common: The other phase options listed under `Workflow`.
+
+        Returns:
+            A decorator that adds the handler to the workflow and returns its `Phase`.
+
+        Raises:
+            DefinitionError: `branch` has no condition of its own, or an option or the handler's signature is invalid.
+
+        Example:
+            ```python
+            @workflow.when(price > 5_000)
+            async def sell(ctx: Context) -> str:
+                return "sell"
+
+
+            @workflow.otherwise(sell)
+            async def hold(ctx: Context) -> str:
+                return "hold"
+            ```
+        """
+        if branch not in self.phases or branch._branch is None or branch._branch.own is None:
+            raise DefinitionError(
+                f"workflow {self.name!r}: `otherwise` takes a phase that `when` has added to this workflow, as in "
+                f"`@workflow.otherwise(pay)`, not {getattr(branch, 'name', branch)!r}."
+            )
+        return lambda handler: self._add_branch(
+            handler, when, branch, operator_set, threshold, timeout, common
+        )
+
+    def _add_branch(
+        self,
+        handler: Handler[Any],
+        when: "Condition | Phase[bool] | When | None",
+        previous: Phase[Any] | None,
+        operator_set: int | None,
+        threshold: str | int | None,
+        timeout: Duration | None,
+        common: DecoratorKeywords,
+    ) -> Phase[Any]:
+        where = f"phase {common.get('name') or getattr(handler, '__name__', '')!r}"
+        is_else = when is None and previous is not None
+        given = Always() if is_else else when if callable(when) else to_condition(when)  # type: ignore[arg-type]
+        leaves = () if callable(given) else tuple(leaves_of(given))
+        for leaf in leaves:
+            if isinstance(leaf, ResultCompare | ResultDelivered) and leaf.workflow not in ("", self.name):
+                raise DefinitionError(
+                    f"{where}: its condition names a phase of workflow {leaf.workflow!r}: test that result in a phase "
+                    "of this workflow."
+                )
+        if timeout is None and (
+            isinstance(given, NonEmptyResult) or (leaves and not any(map(is_awaited, leaves)))
+        ):
+            timeout = ACTION_TIMEOUT
+        if "deliver_to" not in common and _returns_calls(handler, where):
+            common = {**common, "deliver_to": _default_forwarder(handler)}
+        phase = self._build_conditional(
+            handler, given, operator_set, threshold, timeout, WaitOptions(), common
+        )
+        names = {other.name for other in self.phases}
+        if later := [name for name in phase.settings.after if isinstance(name, str) and name not in names]:
+            raise DefinitionError(f"{where}: `after` names {later[0]!r}, which is not an earlier phase.")
+        own = None if is_else else stored_condition(phase)
+        if previous is not None:
+            phase = _as_alternative(phase, own, previous, self.phases)
+        return self._add_phase(replace(phase, _branch=Branch(own)))
+
+
+def _as_alternative(
+    phase: Phase[Any], own: Condition | None, previous: Phase[Any], earlier: Phases
+) -> Phase[Any]:
+    """Return the phase with the previous alternative's dependencies and gates, and with the opposite of its test."""
+    test, whole = previous._branch.own if previous._branch else None, stored_condition(previous)
+    assert test is not None, "`otherwise` has checked that the branch has a condition"
+    inherited = [term for term in conjuncts(whole) if term not in conjuncts(test)]
+    # A negated wait would hold while the previous alternative is still waiting.
+    waits = any(map(is_awaited, leaves_of(test)))
+    opposite = Not(HasResult(previous.index) if waits else test)
+    dependencies = [*resolve_phases(previous.settings.after, earlier), *([previous] if waits else [])]
+    condition = encode_terms(phase, [*inherited, opposite, *conjuncts(own)])
+    return replace(with_dependencies(phase, dependencies), trigger_condition=condition)
+
+
+def _returns_calls(handler: Handler[Any], where: str) -> bool:
+    return (
+        inspect.iscoroutinefunction(handler) and calls_codec_of(return_annotation(handler, where)) is not None
+    )
+
+
+def _default_forwarder(handler: Handler[Any]) -> Address:
+    """Return what `contract_address("Forwarder")` would in the handler's file. Raises DefinitionError."""
+    # Projects' files are a layer above this package.
+    addresses = importlib.import_module("hourglass.project.contract_addresses")
+    folder = addresses.find_caller_project(
+        getattr(inspect.unwrap(handler), "__globals__", {}).get("__file__")
+    )
+    address: Address = addresses.look_up_address(folder, DEFAULT_FORWARDER, None)
+    return address

@@ -1,0 +1,198 @@
+"""Skips a phase with its gates, which are the earlier phases that may be skipped.
+
+The state machine starts the dependents of a skipped phase. A phase that follows a branch therefore gets the condition
+that its gates have results. A workflow without `when` keeps its definition, and gets a warning instead.
+"""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from functools import cache
+from typing import Any
+
+from hourglass.errors import DefinitionError
+from hourglass.workflow.authoring.authored_phase import Branch, FixedCondition, Phase
+from hourglass.workflow.authoring.result_uses import results_used_by
+from hourglass.workflow.authoring.triggers import NonEmptyResult
+from hourglass.workflow.conditions.exclusion import conjuncts, exclude_each_other, implied_by_result
+from hourglass.workflow.conditions.trigger_conditions import (
+    AllOf,
+    Always,
+    AnyOf,
+    Condition,
+    HasResult,
+    Not,
+    ResultCompare,
+    ResultDelivered,
+    TriggerError,
+)
+from hourglass.workflow.conditions.trigger_encoding import decode, encode
+from hourglass.workflow.definition import MAX_PHASES, TriggerMode
+from hourglass.workflow.identifiers import PhaseIndex
+from hourglass.workflow.phases import PLANS, PhaseType
+
+Phases = Sequence[Phase[Any]]
+
+
+def add_gates(phase: Phase[Any], earlier: Phases) -> Phase[Any]:
+    """Return a branch, or a phase that follows one, with the condition that its gates have results."""
+    phases = [*earlier, phase]
+    if len(phases) > MAX_PHASES or not any(other._branch for other in phases):
+        return phase
+    follows_branch = any(gate._branch for gate in ignored_gates(phase, phases))
+    if phase._branch is None and not (follows_branch and _can_be_skipped(phase)):
+        return phase
+    read, checked = results_used_by(phase, earlier)
+    phase = with_dependencies(phase, sorted(read | checked, key=lambda other: other.index))
+    optional = checked - set(resolve_phases(phases[-1].settings.after, earlier))
+    gates = ignored_gates(phase, [*earlier, phase], optional)
+    conditions = [_condition_for_exclusion(other) for other in earlier]
+    terms: list[Condition] = []
+    for gate in gates:
+        # After `when` and `otherwise`, one of the alternatives is enough.
+        either = [
+            HasResult(other.index)
+            for other in gates
+            if other is gate or exclude_each_other(gate.index, other.index, conditions)
+        ]
+        terms.append(AnyOf(tuple(either)) if len(either) > 1 else either[0])
+    return replace(
+        with_dependencies(phase, gates),
+        phase_type=PhaseType.CONDITIONAL,
+        trigger_condition=encode_terms(phase, [*terms, *conjuncts(stored_condition(phase))]),
+        skip_if_unmet=True,
+        _branch=phase._branch or Branch(),
+    )
+
+
+def encode_terms(phase: Phase[Any], terms: Sequence[Condition]) -> bytes:
+    """Encode the condition that all the terms hold. Raises DefinitionError if it exceeds a limit."""
+    distinct = tuple(dict.fromkeys(terms)) or (Always(),)
+    try:
+        return encode(AllOf(distinct) if len(distinct) > 1 else distinct[0])
+    except TriggerError as error:
+        raise DefinitionError(
+            f"phase {phase.name!r}: its condition is too complex, with the tests of the branches before it: "
+            "decide in a phase with `run_if_skipped=True` that returns a bool, and make that the condition.",
+            error.rule,
+        ) from error
+
+
+def with_dependencies(phase: Phase[Any], others: Phases) -> Phase[Any]:
+    """Return the phase with these phases at the end of `after`, unless it lists them already."""
+    after = phase.settings.after
+    after += tuple(other for other in dict.fromkeys(others) if other not in after and other.name not in after)
+    return replace(phase, settings=replace(phase.settings, after=after))
+
+
+def ignored_gates(
+    phase: Phase[Any], phases: Phases, optional: set[Phase[Any]] | None = None
+) -> list[Phase[Any]]:
+    """Return the direct and indirect dependencies whose skip would not stop the phase, although nobody said so.
+
+    A dependency with `on_failure="continue"` counts if the condition negates a test of its result, which then holds.
+    """
+    conditions = [_condition_for_exclusion(other) for other in phases]
+    entered: set[Phase[Any]] = set()
+
+    @cache
+    def ignored_by(current: Phase[Any]) -> frozenset[Phase[Any]]:
+        if current.settings.run_if_skipped or current in entered:  # `compile` rejects a cycle
+            return frozenset()
+        entered.add(current)
+        tested, negated = _tested_phases(current)
+        gates: set[Phase[Any]] = set()
+        for other in resolve_phases(current.settings.after, phases):
+            if current is phase and other in (optional or ()):
+                continue
+            gates |= ignored_by(other)
+            if _may_be_skipped(other, phases) or (other.index in negated and _may_fail(other, phases)):
+                gates.add(other)
+        implied = implied_by_result(current.index, conditions)
+        return frozenset(
+            gate
+            for gate in gates
+            if gate.index not in tested - negated and HasResult(gate.index) not in implied
+        )
+
+    return sorted(ignored_by(phase), key=lambda gate: gate.index)
+
+
+def check_gates(phases: Phases) -> None:
+    """Raise DefinitionError if a phase would deliver its result after a skipped branch."""
+    for phase in phases if any(phase._branch for phase in phases) else ():
+        gate = next((gate for gate in ignored_gates(phase, phases) if gate._branch), None)
+        if gate is not None and (phase.settings.consumer or phase.settings.remote_consumers):
+            raise DefinitionError(
+                f"phase {phase.name!r}: it would deliver its result even if {gate.name!r} is skipped. Deliver from an "
+                f"`immediate` or `when` phase that is defined after {gate.name!r}, or add `run_if_skipped=True`."
+            )
+
+
+def stored_condition(phase: Phase[Any]) -> Condition | None:
+    """Return the phase's condition as the definition stores it, or None if it has none."""
+    every_index = map(PhaseIndex, range(MAX_PHASES))
+    try:
+        return decode(phase.trigger_condition, every_index) if phase.trigger_condition else None
+    except TriggerError:
+        return None  # `compile` reports it
+
+
+def _can_be_skipped(phase: Phase[Any]) -> bool:
+    """Return True if the phase can take a further condition. Only operators can check `HasResult`."""
+    if PLANS[phase.phase_type].gated:
+        return phase.skip_if_unmet and phase.trigger_mode is TriggerMode.OPERATORS
+    return phase.reducer is None and not PLANS[phase.phase_type].observes
+
+
+def resolve_phases(listed: Sequence[Phase[Any] | str], phases: Phases) -> list[Phase[Any]]:
+    """Return the phases that an option lists as objects or by name."""
+    return [phase for phase in phases if phase in listed or phase.name in listed]
+
+
+def _with_fallbacks(phase: Phase[Any], phases: Phases) -> list[Phase[Any]]:
+    chain = [phase]
+    while (last := chain[-1].settings.on_failure) not in ("fail", "continue"):
+        if not (fallback := [other for other in resolve_phases([last], phases) if other not in chain]):
+            break
+        chain += fallback
+    return chain
+
+
+def _may_be_skipped(phase: Phase[Any], phases: Phases) -> bool:
+    return any(other.skip_if_unmet for other in _with_fallbacks(phase, phases))
+
+
+def _may_fail(phase: Phase[Any], phases: Phases) -> bool:
+    return _with_fallbacks(phase, phases)[-1].settings.on_failure == "continue"
+
+
+def _condition_for_exclusion(phase: Phase[Any]) -> Condition | None:
+    """Return the phase's condition, or None if a fallback can give it a result without that condition."""
+    has_fallback = phase.settings.on_failure not in ("fail", "continue")
+    # A false condition skips a phase with `skip_if_unmet`, and starts the fallback of any other.
+    return None if has_fallback and not phase.skip_if_unmet else stored_condition(phase)
+
+
+def _tested_phases(phase: Phase[Any]) -> tuple[set[PhaseIndex], set[PhaseIndex]]:
+    """Return the phases for whose missing result the condition provides, and those whose test it negates."""
+
+    def tests(condition: Condition | None, is_negated: bool) -> Iterator[tuple[PhaseIndex, bool]]:
+        match condition:
+            case AllOf(parts) | AnyOf(parts):
+                for part in parts:
+                    yield from tests(part, is_negated)
+            case Not(part):
+                yield from tests(part, not is_negated)
+            case ResultCompare(index) | ResultDelivered(index):
+                yield index, is_negated
+            case HasResult(index):
+                yield index, False
+
+    found = set(tests(stored_condition(phase), False))
+    if isinstance(phase.when, FixedCondition):
+        found |= set(tests(phase.when.condition, False))
+    elif isinstance(phase.when, NonEmptyResult):
+        found.add((phase.when.phase_index, False))
+    return {index for index, is_negated in found if not is_negated}, {
+        index for index, is_negated in found if is_negated
+    }

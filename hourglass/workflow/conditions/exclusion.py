@@ -1,0 +1,62 @@
+"""Proves from their conditions that two phases of an execution never both have a result."""
+
+from collections.abc import Iterator, Sequence
+
+from hourglass.workflow.conditions.trigger_conditions import (
+    AllOf,
+    Condition,
+    HasResult,
+    Not,
+    ResultCompare,
+    ResultDelivered,
+    leaves_of,
+)
+from hourglass.workflow.conditions.waiting import is_awaited
+from hourglass.workflow.identifiers import PhaseIndex
+
+
+def conjuncts(condition: Condition | None) -> Iterator[Condition]:
+    """Yield the parts that must all hold for the condition to hold."""
+    if isinstance(condition, AllOf):
+        for part in condition.conditions:
+            yield from conjuncts(part)
+    elif condition is not None:
+        yield condition
+
+
+def exclude_each_other(first: PhaseIndex, second: PhaseIndex, conditions: Sequence[Condition | None]) -> bool:
+    """Return True if at most one of the phases is certified. False also means that no proof was found.
+
+    `conditions` has each phase's decoded condition, or None. Give None for a phase whose false condition starts a
+    fallback.
+    """
+    implied = implied_by_result(first, conditions) | implied_by_result(second, conditions)
+    if any(isinstance(term, Not) and set(conjuncts(term.condition)) <= implied for term in implied):
+        return True
+    comparisons = [term for term in implied if isinstance(term, ResultCompare)]
+    return any(_are_disjoint(one, other) for one in comparisons for other in comparisons)
+
+
+def implied_by_result(index: PhaseIndex, conditions: Sequence[Condition | None]) -> set[Condition]:
+    """Return the conditions on results that hold if the phase has a result. Other conditions change with time."""
+    implied: set[Condition] = set()
+    pending: list[Condition] = [HasResult(index)]
+    while pending:
+        term = pending.pop()
+        if isinstance(term, ResultCompare | ResultDelivered):
+            pending.append(HasResult(term.phase_index))
+        if term in implied or any(map(is_awaited, leaves_of(term))):
+            continue
+        implied.add(term)
+        if isinstance(term, HasResult) and term.phase_index < len(conditions):
+            pending.extend(conjuncts(conditions[term.phase_index]))
+    return implied
+
+
+def _are_disjoint(one: ResultCompare, other: ResultCompare) -> bool:
+    # If any integer satisfies both comparisons, one beside a compared value does.
+    candidates = (value + step for value in (one.value, other.value) for step in (-1, 0, 1))
+    return one.phase_index == other.phase_index and not any(
+        one.comparison.evaluate(result, one.value) and other.comparison.evaluate(result, other.value)
+        for result in candidates
+    )

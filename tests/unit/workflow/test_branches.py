@@ -1,0 +1,312 @@
+"""Branches compile to conditions that the state machine decides as Python would decide an `if`."""
+
+import random
+from decimal import Decimal
+from itertools import combinations, product
+
+import pytest
+
+from hourglass import (
+    Call,
+    Context,
+    Workflow,
+    all_of,
+    any_of,
+    at_time,
+    call_returns_true,
+    contract_address,
+    delivered,
+    median,
+    not_,
+    result_above,
+    result_equals,
+)
+from hourglass.errors import DefinitionError
+from hourglass.workflow.conditions.exclusion import exclude_each_other
+from hourglass.workflow.conditions.trigger_encoding import decode
+from hourglass.workflow.conditions.trigger_rules import evaluate_from_results
+from hourglass.workflow.encoding.value_codecs import INT
+from hourglass.workflow.review.definition_warnings import find_definition_warnings
+
+SINK = "0x" + "70" * 20
+
+
+async def number(ctx: Context) -> int:
+    return 1
+
+
+async def text(ctx: Context) -> str:
+    return "done"
+
+
+async def call(ctx: Context) -> Call:
+    return Call(SINK, b"call")
+
+
+def new_flow(name="flow"):
+    flow = Workflow(name, operator_set=1, threshold="66.67%")
+    return flow, flow.immediate(timeout="1m", name="price")(number)
+
+
+def plain(flow, name, *after, **options):
+    return flow.immediate(timeout="1m", name=name, after=after, **options)(text)
+
+
+def conditions_of(flow):
+    phases = flow.compile().phases
+    return [
+        decode(each.trigger_condition, each.dependencies) if each.trigger_condition else None
+        for each in phases
+    ]
+
+
+def run(flow, waits=(), **values):
+    """Return the phases after the first that get a result. Only those in `waits` may be left to operators."""
+    results = {}
+    for phase, definition, condition in zip(
+        flow.phases, flow.compile().phases, conditions_of(flow), strict=True
+    ):
+        inputs = [(index, results[index]) for index in definition.dependencies]
+        holds = condition is None or evaluate_from_results(condition, inputs)
+        assert holds is not None or phase.name in waits, f"{phase.name} would wait"
+        value = values.get(phase.name, "a result that is not one word")
+        encoded = INT.encode(value) if isinstance(value, int) else value and value.encode()
+        results[phase.index] = None if holds is False else encoded
+    return [phase.name for phase in flow.phases[1:] if results[phase.index] is not None]
+
+
+def rules(flow):
+    return [finding.rule for finding in find_definition_warnings(flow, flow.compile())]
+
+
+@pytest.mark.parametrize(("price", "taken"), [(90, "low"), (97, "fair"), (103, "fair"), (104, "high")])
+def test_one_alternative_runs_and_then_the_phase_after_all_of_them(price, taken):
+    flow, source = new_flow()
+    low = flow.when(source < 97, name="low")(text)
+    fair = flow.otherwise(low, when=source <= 103, name="fair")(text)
+    high = flow.otherwise(fair, name="high")(text)
+    plain(flow, "report", low, fair, high)
+    assert run(flow, price=price) == [taken, "report"]
+    assert rules(flow) == []
+
+
+def test_everything_after_a_skipped_gate_is_skipped_at_once():
+    flow, price = new_flow()
+    gate = flow.when(price < 97, name="gate")(text)
+    payout = plain(flow, "payout", gate, deliver_to=SINK)
+    flow.when(delivered(payout), timeout="5m", name="confirm")(text)
+    flow.when(not_(delivered(payout)), timeout="5m", name="complain")(text)
+    flow.when(at_time(1), after=["gate"], timeout="7d", name="later")(text)
+    flow.when(call_returns_true(SINK, "isDue()"), after=[gate], timeout="7d", name="due")(text)
+    flow.when(lambda ctx: at_time(1), after=[gate], timeout="7d", name="computed")(text)
+    flow.conditional(when=at_time(1), after=[gate], skip_if_unmet=True, timeout="7d", name="old_form")(text)
+    flow.aggregation(after=[payout], timeout="1m", name="summary")(text)
+    assert run(flow, price=100) == []
+    waits = ("confirm", "complain", "later", "due", "computed", "old_form")
+    assert len(run(flow, waits, price=90)) == 9
+
+
+def test_a_gate_reaches_a_payout_through_a_phase_that_cannot_be_skipped():
+    flow, price = new_flow()
+    gate = flow.when(price < 97, name="gate")(text)
+    amount = flow.coordination(timeout="2m", reduce=median, after=[gate], name="amount")(number)
+    plain(flow, "payout", amount, deliver_to=SINK)
+    assert run(flow, price=100) == ["amount"]
+    assert run(flow, price=90) == ["gate", "amount", "payout"]
+
+
+def test_an_author_can_say_that_a_phase_runs_after_a_skip():
+    flow, price = new_flow()
+    gate = flow.when(price < 97, name="gate")(text)
+    log = plain(flow, "log", gate, run_if_skipped=True, deliver_to=SINK)
+    plain(flow, "last", log)
+    assert run(flow, price=100) == ["log", "last"]
+    assert rules(flow) == []
+
+
+def test_a_phase_after_two_independent_branches_needs_both():
+    flow, price = new_flow()
+    plain(flow, "both", flow.when(price < 97, name="a")(text), flow.when(price > 50, name="b")(text))
+    assert [run(flow, price=price) for price in (10, 60)] == [["a"], ["a", "b", "both"]]
+
+
+@pytest.mark.parametrize("kind", ["coordination", "waiting", "defined_first"])
+def test_a_delivery_that_cannot_be_skipped_with_its_gate_is_refused(kind):
+    flow, price = new_flow()
+    if kind == "defined_first":
+        plain(flow, "payout", "gate", deliver_to=SINK)
+    gate = flow.when(price < 97, name="gate")(text)
+    options = {"timeout": "2m", "after": [gate], "deliver_to": SINK, "name": "payout"}
+    if kind == "coordination":
+        flow.coordination(reduce=median, **options)(number)
+    elif kind == "waiting":
+        flow.conditional(when=at_time(1), **options)(number)
+    with pytest.raises(
+        DefinitionError, match=r"'payout': it would deliver .* 'gate' is skipped.*run_if_skipped"
+    ):
+        flow.compile()
+
+
+def test_neither_alternative_runs_without_a_value_to_compare():
+    flow, _ = new_flow()
+    rain = flow.immediate(timeout="1m", on_failure="continue", name="rain")(number)
+    flow.otherwise(flow.when(rain > 50, name="pay")(text), name="reject")(text)
+    assert [run(flow, rain=mm) for mm in (None, 10, 80)] == [[], ["rain", "reject"], ["rain", "pay"]]
+
+
+def test_the_alternative_of_a_wait_runs_only_after_that_wait_has_ended_without_a_result():
+    flow, price = new_flow()
+    gate = flow.when(price < 97, name="gate")(text)
+    approved = flow.when(at_time(1), after=[gate], timeout="1h", name="approved")(text)
+    refund = flow.otherwise(approved, name="refund")(text)
+    assert approved.index in flow.compile().phases[refund.index].dependencies
+    assert run(flow, ["approved"], price=90) == ["gate", "approved"]
+    assert run(flow, ["approved"], price=90, approved=None) == ["gate", "refund"]
+    assert run(flow, price=100) == []
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_nested_branches_run_as_the_same_ifs_do(seed):
+    chance = random.Random(seed)
+    flow, first = new_flow()
+    second = flow.immediate(timeout="1m", name="second")(number)
+    tests = [
+        (lambda: first < 1, lambda a, b: a < 1),
+        (lambda: second >= 1, lambda a, b: b >= 1),
+        (lambda: result_equals(first, 1), lambda a, b: a == 1),
+        (lambda: all_of(first > 0, second <= 1), lambda a, b: a > 0 and b <= 1),
+        (lambda: any_of(first > 1, second > 1), lambda a, b: a > 1 or b > 1),
+    ]
+
+    def add_if(after, depth):
+        """Return the arms of an if/elif/else, each as its test, its phases' names and the `if` inside it."""
+        arms, previous = [], None
+        for condition, holds in [
+            *chance.sample(tests, chance.randint(1, 2)),
+            (lambda: None, lambda a, b: True),
+        ]:
+            name = f"arm{len(flow.phases)}"
+            if previous is None:
+                previous = flow.when(condition(), after=after, name=name)(text)
+            else:
+                previous = flow.otherwise(previous, when=condition(), name=name)(text)
+            step = plain(flow, f"{name}_step", previous)
+            inner = add_if([step], depth - 1) if depth and chance.random() < 0.5 else []
+            arms.append((holds, [name, step.name], inner))
+        return arms
+
+    def taken(arms, a, b):
+        return next((names + taken(inner, a, b) for holds, names, inner in arms if holds(a, b)), [])
+
+    arms, together = add_if([], 1), set()
+    for a, b in product(range(3), repeat=2):
+        ran = run(flow, price=a, second=b)[1:]
+        assert ran == taken(arms, a, b)
+        together |= set(combinations([phase.index for phase in flow.phases if phase.name in ran], 2))
+    conditions = conditions_of(flow)
+    assert not any(exclude_each_other(*pair, conditions) for pair in together)
+    outer = [phase.index for phase in flow.phases if phase.name in (names[1] for _, names, _ in arms)]
+    assert all(exclude_each_other(*pair, conditions) for pair in combinations(outer, 2))
+
+
+def test_a_branch_runs_after_the_phases_that_its_code_names():
+    flow, price = new_flow()
+    volume = flow.immediate(timeout="1m", name="volume")(number)
+    note = flow.when(volume > 5, name="note")(text)
+    pay = flow.when(volume > 9, name="pay")(text)
+
+    @flow.when(price < 97)
+    async def act(ctx: Context) -> str:
+        said = ctx.result(note) if ctx.has_result(note) else ctx.payload.pay
+        return f"{[ctx.result(volume) for _ in said]}"
+
+    @flow.when(price < 97)
+    async def repeat(ctx: Context) -> str:
+        return ctx.result(pay)
+
+    phases = flow.compile().phases
+    assert phases[act.index].dependencies == (price.index, volume.index, note.index)
+    assert phases[repeat.index].dependencies == (price.index, pay.index)
+    assert run(flow, price=90, volume=1) == ["volume", "act"]
+
+
+def test_a_conditional_phase_runs_after_the_phases_of_its_condition():
+    definitions = []
+    for states_after in (False, True):
+        flow, price = new_flow()
+        flow.conditional(when=price > 5, after=[price] * states_after, timeout="1m")(text)
+        definitions.append(flow.compile())
+    assert definitions[0] == definitions[1]
+
+
+def test_calls_of_a_branch_go_to_the_forwarder_unless_it_says_otherwise():
+    flow, price = new_flow()
+    pay = flow.when(price < 97, name="pay")(call)
+    flow.otherwise(pay, name="reject")(call)
+    flow.when(price < 97, name="kept", deliver_to=None)(call)
+    flow.when(price < 97, name="elsewhere", deliver_to=SINK)(call)
+    consumers = [phase.consumer and str(phase.consumer.account) for phase in flow.compile().phases[1:]]
+    assert consumers == [str(contract_address("Forwarder"))] * 2 + [None, SINK]
+
+
+def test_a_phase_with_decimals_is_compared_in_its_own_unit():
+    flow, _ = new_flow()
+
+    @flow.immediate(timeout="1m", decimals=2)
+    async def usd(ctx: Context) -> Decimal:
+        return Decimal(1)
+
+    flow.when(usd < Decimal("0.97"), name="pause")(text)
+    assert [run(flow, usd=cents) for cents in (96, 97)] == [["usd", "pause"], ["usd"]]
+
+
+@pytest.mark.parametrize(
+    ("slip", "remedy"),
+    [
+        (lambda flow, price: 90 < price < 97, "all_of"),
+        (lambda flow, price: price < 90 or price > 110, "any_of"),
+        (lambda flow, price: flow.when(price == 97)(text), "result_equals"),
+        (lambda flow, price: flow.when(not price)(text), "not_"),
+        (lambda flow, price: flow.when(price)(text), "not bool"),
+        (lambda flow, price: flow.when(None)(text), "not a condition"),
+        (lambda flow, price: price < 0.97, "whole number"),
+        (lambda flow, price: plain(flow, "name") < 5, "only an int"),
+        (lambda flow, price: flow.when(new_flow("other")[1] < 97)(text), "workflow 'other'"),
+        (lambda flow, price: flow.when(at_time(1))(text), "give it a `timeout`"),
+        (lambda flow, price: flow.when(price < 97, after=["later"])(text), "not an earlier phase"),
+        (lambda flow, price: flow.when(price < 97, run_if_skipped="no")(text), "True or False"),
+        (lambda flow, price: flow.otherwise(price), "a phase that `when` has added"),
+        (lambda flow, price: flow.otherwise("price"), "a phase that `when` has added"),
+        (
+            lambda flow, price: plain(
+                flow, "all", *(flow.when(price > n, name=f"b{n}")(text) for n in range(9))
+            ),
+            "run_if_skipped",
+        ),
+    ],
+)
+def test_a_slip_is_refused_with_its_remedy(slip, remedy):
+    with pytest.raises(DefinitionError, match=remedy):
+        slip(*new_flow())
+
+
+def gated_payout(**options):
+    flow, price = new_flow()
+    gate = flow.conditional(
+        after=[price], when=result_above(price, 5), skip_if_unmet=True, timeout="1m", name="gate"
+    )(number)
+    plain(flow, "payout", plain(flow, "between", gate), deliver_to=SINK, **options)
+    return flow
+
+
+def test_a_workflow_without_when_keeps_its_meaning_and_gets_a_warning():
+    assert run(gated_payout(), price=1) == ["between", "payout"]
+    assert rules(gated_payout()) == ["ignores_skip"]
+    assert rules(gated_payout(run_if_skipped=True)) == []
+    assert gated_payout(run_if_skipped=True).compile() == gated_payout().compile()
+
+
+def test_a_delivery_that_ignores_a_failed_check_gets_the_warning():
+    flow, _ = new_flow()
+    plain(flow, "payout", plain(flow, "check", on_failure="continue"), deliver_to=SINK)
+    assert rules(flow) == ["ignores_skip"]
