@@ -31,7 +31,7 @@ class Rollout:
         registrations: Each workflow's version that runs the release, by workflow name. Empty in a dry run, or if the
             client did not wait and a quorum or a trust policy is not ready yet.
         schedules: The addresses of the declared schedules, if `deposit` or `funding.schedules` was given.
-        remaining: Sentences that say what is left to do, such as an execution that continues on its old version.
+        remaining: Sentences that say what is left to do, such as a schedule that a policy's owner must list.
             Empty if the rollout is complete.
         feeds: The address of each feed that `hourglass.yaml` declares and that exists, by name and chain ID.
         plan: The chain ID and the description of each step that `publish` planned. Empty if nothing differed.

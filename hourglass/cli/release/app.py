@@ -172,7 +172,8 @@ async def publish(
     schedule of an edited trigger, stops removed triggers and workflows, and returns their deposits.
 
     Run the command again to resume after an interruption, or to restore the bundle on a wiped bus. Exits with 4 if a
-    wait times out, and with 1 if the replacement of an execution cannot start.
+    wait times out, and with 1 if the replacement of an execution cannot start. Exits with 5 if the release is
+    registered but cannot act yet, as when a policy's owner must list its schedule, and prints who must do what.
     """
     from hourglass.cli.release.switch_output import show_switch, switch_exit_code
     from hourglass.operations.project.settings import require_project
@@ -224,7 +225,7 @@ async def rollback(
 
     Needs no source, and runs none of the release's code. Policies and executions switch as with `release publish`, and
     schedules stay as they are. Repeating the command resumes the same rollback; to go further back, name a digest.
-    Exits with 4 if a wait times out, and with 1 if the replacement of an execution cannot start.
+    The exit codes are those of `release publish`.
     """
     from hourglass.cli.release.switch_output import show_switch, switch_exit_code
     from hourglass.operations.releases.rollback import roll_back

@@ -15,10 +15,12 @@ from hourglass.operations.releases.switching import Switch, SwitchOptions
 
 
 def switch_exit_code(switch: Switch, options: SwitchOptions) -> Exit:
-    """Return FAILED if an execution's replacement did not start, or TIMEOUT if a wait ended too early."""
+    """Return FAILED if a replacement did not start, TIMEOUT if a wait ended too early, or PENDING for a blocker."""
     if switch.has_failed:
         return Exit.FAILED
-    return Exit.TIMEOUT if switch.has_timed_out(options) else Exit.FINE
+    if switch.has_timed_out(options):
+        return Exit.TIMEOUT
+    return Exit.PENDING if switch.blockers else Exit.FINE
 
 
 def show_switch(switch: Switch, output: Format) -> None:
@@ -86,6 +88,7 @@ def _json_fields(switch: Switch) -> dict[str, Any]:
             for feed in switch.declared.feeds
         ],
         "forecast": None if switch.declared.funding is None else switch.declared.funding.as_json(),
+        "blockers": [{"detail": each.detail, "commands": list(each.commands)} for each in switch.blockers],
         "started": [f"0x{execution.hex()}" for execution in switch.declared.started],
     }
 

@@ -138,12 +138,6 @@ class PolicyPlanner:
                 "there. If it is a Safe or a timelock, deploy it on that chain first."
             )
 
-        if terms.starters:
-            self.plan.notes.append(
-                f"! The feeds of the new policy {self.name} on chain {self._chain_id} accept no value until its owner "
-                f"{terms.owner} lists each schedule, and the renewal account, with `hourglass policy allow-starter`."
-            )
-
         async def deploy() -> None:
             deployed, _ = await deploy_trust_policy(self.site, self.version, terms, must_trust=True)
             self.address = deployed.address
@@ -155,6 +149,11 @@ class PolicyPlanner:
             f"{', '.join(f'{name} {value}' for name, value in immutable.items())}, "
             f"list_starters {str(bool(terms.starters)).lower()}."
         )
+        if terms.starters:
+            text += (
+                " Its feeds accept no value until its owner lists each schedule, and the renewal account, with "
+                "`hourglass policy allow-starter`."
+            )
         self.plan.steps.append(Step(self._chain_id, text, deploy))
 
     async def _check_policy(self, policy: TrustPolicy, feeds: Sequence[DeclaredFeed]) -> None:

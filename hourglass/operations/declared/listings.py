@@ -2,14 +2,11 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from functools import partial
 
-from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
 from hourglass.extensions.schedules.contracts.holds import is_held
-from hourglass.operations.declared.plan import Plan, Step
+from hourglass.operations.declared.plan import Plan
 from hourglass.operations.declared.successors import find_successor
 from hourglass.operations.declared.triggers import OldSchedule, Rule, TriggerChanges
-from hourglass.operations.policies.causes import objection_to_starter
 from hourglass.operations.policies.starters import allow_in_policies, find_workflow_policies
 from hourglass.operations.safe_mode import is_for_safe
 from hourglass.operations.schedules.account import ScheduleAccount
@@ -25,8 +22,6 @@ class StarterListings:
     changes: TriggerChanges
     creates_all: bool
     """True if other steps create every missing schedule."""
-    steps: dict[Address, Step] = field(default_factory=dict)
-    """The step for each existing successor that one of the creator's own policies does not list yet."""
     _listed: set[Address] = field(default_factory=set)
     """The old schedules that such a policy lists."""
 
@@ -64,12 +59,12 @@ class StarterListings:
                 owner = await policy.read_one("owner")
                 if owner == account.address:
                     self._listed.add(address)
-                    await self._plan_listings(old, policy)
                     continue
                 if is_held(old.overview.limits) or all(
                     [each and await policy.read_one("isStarter", each) for each in successors]
                 ):
                     continue
+                self.plan.starters[name].replaced.add(address)
                 self.plan.notes.append(
                     f"! Schedule {address} of {name} keeps running, because policy {policy} does not list its "
                     f"successor. Have {owner} list the new schedule and remove the old one in one batch, with "
@@ -78,20 +73,6 @@ class StarterListings:
                 )
                 return True
         return False
-
-    async def _plan_listings(self, old: OldSchedule, policy: TrustPolicy) -> None:
-        """Plan what an earlier run left out, because it was interrupted or could not reach the policy."""
-        for rule in self.changes.rules:
-            is_heir = (
-                rule.workflow == old.overview.workflow if old.successor is None else rule is old.successor
-            )
-            if not is_heir or (address := rule.schedule) is None:
-                continue
-            if await policy.read_one("isStarter", address):
-                continue
-            if not await objection_to_starter(self.account.chain, address):
-                text = f"List the schedule {address} of {rule.workflow} as a starter in your trust policies."
-                self.steps[address] = Step(self.account.chain.chain_id, text, partial(self._list, rule))
 
     async def _list(self, rule: Rule) -> list[int]:
         """List a rule's schedule in the creator's policies. Return the chains whose policies cannot be read."""

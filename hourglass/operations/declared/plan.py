@@ -1,5 +1,6 @@
 """The steps that would make the chains match a project's declarations."""
 
+from collections import defaultdict
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 
@@ -57,6 +58,26 @@ class FeedAddress:
     policy: Address
 
 
+@dataclass(frozen=True, slots=True)
+class Blocker:
+    """A reason why a registered release cannot act yet."""
+
+    detail: str
+    commands: tuple[str, ...] = ()
+    """The commands that remove it, if they are known."""
+
+
+@dataclass(slots=True)
+class Starters:
+    """The accounts that start one workflow as its project declares."""
+
+    existing: set[Address] = field(default_factory=set)
+    planned: list[str] = field(default_factory=list)
+    """A phrase for each account that the plan creates."""
+    replaced: set[Address] = field(default_factory=set)
+    """The schedules that keep running only until a policy lists their successors."""
+
+
 @dataclass(slots=True)
 class Plan:
     """The missing steps in order, and what exists. Applying a step records its outcome here."""
@@ -83,6 +104,10 @@ class Plan:
     """The settings that each edited trigger keeps from its old schedule."""
     holds: dict[RuleKey, Step] = field(default_factory=dict)
     """The steps that directly precede the creation of a successor, until that creation is planned."""
+    starters: defaultdict[str, Starters] = field(default_factory=lambda: defaultdict(Starters))
+    """Each workflow's starters. Applying the steps adds the new ones to `existing`."""
+    unscheduled: set[str] = field(default_factory=set)
+    """The workflows with a trigger for which nothing funds a schedule."""
     daily_limits: DailyLimits = field(default_factory=dict)
     """A default follows the gas price, so a later plan of the same run keeps the limits that were reviewed."""
 

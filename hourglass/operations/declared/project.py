@@ -138,6 +138,8 @@ class Declarations:
                 for step in plan.steps:
                     if step.apply is not None and not (step.cancels and is_for_safe()):
                         await step.apply()
+        for created in (each for each in plan.schedules if each.overview.is_active):
+            plan.starters[created.overview.workflow].existing.add(created.address)
         return plan
 
     def _report(self, plan: Plan) -> None:

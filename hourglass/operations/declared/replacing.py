@@ -70,13 +70,18 @@ class ReplacementPlanner:
                 plan.inheritances[rule.key] = replace(inheritance, unfinished=unfinished)
             if rule.existing is not None:
                 self._note_other_runs(rule, rule.existing)
+                if rule.existing.is_active:
+                    plan.starters[rule.workflow].existing.add(rule.existing.schedule)
             elif not self.creates_all and rule not in successors:
+                plan.unscheduled.add(rule.workflow)
                 plan.notes.append(
                     f"→ {rule.workflow} declares schedules. To create them, publish with --deposit ETHER, or "
                     "declare `funding.deposit`."
                 )
-            elif rule.timing is not None and not self._stays_paused(rule):
-                plan.new_timings.setdefault(rule.workflow, []).append(rule.timing)
+            elif not self._stays_paused(rule):
+                plan.starters[rule.workflow].planned.append(f"the new schedule ({rule.label})")
+                if rule.timing is not None:
+                    plan.new_timings.setdefault(rule.workflow, []).append(rule.timing)
         plan.notes += [
             _describe_kept(old) for old in changes.kept if old.overview.is_active or old.is_surplus
         ]
@@ -124,7 +129,6 @@ class ReplacementPlanner:
                 await plan_successor(
                     plan, self.account, old, old.successor, self.versions[old.successor.workflow]
                 )
-        plan.steps += self._listings.steps.values()
         for old in self._ending:
             if old.successor is not None:
                 await self._plan_transition(old, old.successor)

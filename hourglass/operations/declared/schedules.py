@@ -70,10 +70,15 @@ async def plan_renewals(funds: PlannedPayer, versions: Sequence[RegisteredWorkfl
         plan.notes.append("! `funding.renewals` is not applied, because no workflow has only streams.")
         return
     renewals = require_renewals(payer.chain, payer.network)
+    starters = [plan.starters[version.definition.name] for version in streams]
     if (account := await renewals.account_of(payer.address)) and not is_closed(account.limits):
         default_wei = await funds.add_renewal_account(account)
         _plan_limits(plan, payer, "the renewal account", account.address, account.limits, budget, default_wei)
+        for each in starters:
+            each.existing.add(account.address)
         return
+    for each in starters:
+        each.planned.append("the renewal account")
     # A disabled table affects all streams on the same day.
     limits = _initial_limits(payer, budget, funds.default_limit(budget.deposit))
     new_address: Address | None = None
@@ -92,6 +97,7 @@ async def plan_renewals(funds: PlannedPayer, versions: Sequence[RegisteredWorkfl
         new_address = created.address
         for version in streams:
             await allow_in_policies(payer, version, created.address)
+            plan.starters[version.definition.name].existing.add(created.address)
 
     funds.add_new("the renewal account", lambda: new_address, is_schedule=False)
     verb = "Create" if account is None else "Reopen"

@@ -23,7 +23,7 @@ async def allow_in_policies(payer: Payer, workflow: RegisteredWorkflow, starter:
     A starter that would bypass the policies is only reported. Return the chains whose policies cannot be read.
     """
     unread: list[int] = []
-    consumers = await _registered_consumers(payer.chain, payer.network, workflow)
+    consumers = await read_registered_consumers(payer.chain, payer.network, workflow)
     async with open_policies(
         payer, workflow.definition.name, consumers, is_strict=False, unread=unread
     ) as policies:
@@ -66,7 +66,7 @@ async def find_workflow_policies(
     The ID of each chain that cannot be read is appended to `unread`.
     """
     workflow = await chain.latest_workflow(creator, name)
-    consumers = [] if workflow is None else await _registered_consumers(chain, network, workflow)
+    consumers = [] if workflow is None else await read_registered_consumers(chain, network, workflow)
     async with find_policies(
         chain, network, name, consumers, progress, is_strict=False, project=project, unread=unread
     ) as policies:
@@ -84,7 +84,7 @@ async def explain_unlisted_starter(
     """Return a sentence for each of the workflow's policies that rejects the starter, or "" if none does."""
     consumers = consumers_in(definition)
     if (workflow := await chain.latest_workflow(creator, definition.name)) is not None:
-        consumers += await _registered_consumers(chain, network, workflow)
+        consumers += await read_registered_consumers(chain, network, workflow)
     async with find_policies(
         chain, network, definition.name, consumers, progress, is_strict=False
     ) as policies:
@@ -121,9 +121,10 @@ async def _describe_remedy(policy: TrustPolicy, starter: Address, source: EvmCha
     return f"{await policy.read_one('owner')} runs `hourglass policy allow-starter {policy.address} {starter}{option}`"
 
 
-async def _registered_consumers(
+async def read_registered_consumers(
     chain: EvmChain, network: NetworkConfig, workflow: RegisteredWorkflow
 ) -> list[Consumer]:
+    """Return a version's consumers on the network's chains. Raises ChainError."""
     deliveries = await open_deliveries(chain, network.chain)
     reports = await open_reports(chain, network.chain)
     found = []

@@ -22,23 +22,26 @@ from hourglass.chain.contracts.releases import (
     EvmReleases,
 )
 from hourglass.chain.fees.tokens import ETHER
+from hourglass.chain.local_networks import is_local_network
 from hourglass.errors import BusError, ChainError, ConfigError
 from hourglass.extensions.delivery.contracts.consumers import deliveries_client_or_none
 from hourglass.extensions.delivery.contracts.remote_consumers import reports_client_or_none
 from hourglass.operations.aggregator_features import check_aggregators
-from hourglass.operations.declared.plan import Plan, Step
+from hourglass.operations.declared.plan import Blocker, Plan, Step
 from hourglass.operations.declared.project import Confirm, Declarations, batch_cancelling_steps
 from hourglass.operations.declared.requested import RequestedDeposits
 from hourglass.operations.declared.split import has_own_deposit
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.changes import review_contracts
 from hourglass.operations.project.settings import load_project
+from hourglass.operations.releases.blockers import find_unauthorized, find_unfunded
 from hourglass.operations.releases.building import build_project
 from hourglass.operations.releases.checking import check_bundle
 from hourglass.operations.releases.handover import batch_cancellations
 from hourglass.operations.releases.history import read_history, require_releases, short_digest
 from hourglass.operations.releases.removed import find_removed_workflows
 from hourglass.operations.releases.schedule_checks import check_schedules
+from hourglass.operations.releases.starter_admission import admit_starters, open_listings
 from hourglass.operations.releases.switch_plan import plan_switch, routine_step
 from hourglass.operations.releases.switching import Switch, SwitchOptions, open_bus, switch_to
 from hourglass.operations.review.deployed_forwarders import review_deployed_forwarders
@@ -163,15 +166,23 @@ async def publish_project(
     if label is None and known is None:
         _note_other_projects(payer, announced)
 
+    needs_listing = False
+
     async def add_switch(connected: Sequence[WorkflowDefinition], plan: Plan) -> None:
+        nonlocal needs_listing
         for definition in connected:
             await check_schedules(payer, definition, plan, force=options.force)
         await plan_switch(payer, connected, options, plan)
         plan.steps[:0] = _plan_announcement(payer, switch, tuple(mirrors), known)
+        async with open_listings(payer, connected, plan.starters) as listings:
+            plan.steps += [each.to_step() for each in listings]
+        needs_listing = bool(listings)
 
     async def apply_declarations() -> None:
         if declarations.removed:  # Another project may have taken a workflow over during the wait.
             declarations.removed = await find_removed()
+        if needs_listing:  # A listed successor lets this run end the schedule that it replaces.
+            await admit_starters(payer, definitions, switch.declared.starters)
         reviewed, switch.declared = switch.declared.steps, await declarations.apply()
         # The second plan lacks the steps of the switch.
         before = list(takewhile(lambda step: step.apply is None, reviewed))
@@ -200,9 +211,24 @@ async def publish_project(
     if switch.schedules:
         await _refresh_schedules(payer, switch)
     if switch.registrations:
+        switch.blockers = await _find_blockers(payer, folder, switch, definitions)
         await batch_cancelling_steps(payer, switch.declared)
     await batch_cancellations(payer, switch.handovers)
     return switch
+
+
+async def _find_blockers(
+    payer: Payer, folder: Path, switch: Switch, definitions: Sequence[WorkflowDefinition]
+) -> list[Blocker]:
+    """Take the remaining steps of the starters' admission, and return what still keeps the workflows from acting."""
+    blockers = await admit_starters(payer, definitions, switch.declared.starters)
+    blockers += [each async for each in find_unfunded(payer, [each.overview for each in switch.schedules])]
+    blockers += [each async for each in find_unauthorized(payer, folder, definitions)]
+    # `hourglass dev` creates a local network's schedules.
+    if (names := sorted(switch.declared.unscheduled)) and not await is_local_network(payer.chain):
+        remedy = "Declare `funding.deposit`, or pass --deposit ETHER."
+        blockers += [Blocker(f"Nothing funds a schedule for a trigger of {name}. {remedy}") for name in names]
+    return blockers
 
 
 async def _refresh_schedules(payer: Payer, switch: Switch) -> None:

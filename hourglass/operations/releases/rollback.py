@@ -13,15 +13,20 @@ from hourglass.operations.consumer_lookup import (
     consumer_slots,
     find_unlisted_destinations,
 )
+from hourglass.operations.declared.plan import Starters
 from hourglass.operations.declared.rollback import keep_feeds_in_rollback
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.settings import find_project
+from hourglass.operations.releases.blockers import find_unfunded
 from hourglass.operations.releases.handover import batch_cancellations
 from hourglass.operations.releases.history import read_history, require_releases, short_digest
 from hourglass.operations.releases.publishing import load_workflows
 from hourglass.operations.releases.schedule_checks import check_schedules
+from hourglass.operations.releases.starter_admission import admit_starters
 from hourglass.operations.releases.switching import Switch, SwitchOptions, open_bus, switch_to
 from hourglass.operations.releases.waiting import announce_restarts
+from hourglass.operations.schedules.account import open_schedule_account
+from hourglass.operations.schedules.creating import list_own_schedules
 from hourglass.settings.usage_errors import unknown_name_error
 from hourglass.workflow.definition import RegisteredWorkflow, TriggerMode, WorkflowDefinition
 from hourglass.workflow.release import release_of
@@ -84,6 +89,15 @@ async def roll_back(payer: Payer, digest: str | None, project: str | None, optio
     switch = Switch(target.project, target.digest)
     async with open_bus(payer, options) as bus:
         await switch_to(payer, bus, switch, definitions, options)
+    if switch.registrations and payer.network.chain.schedules is not None:
+        owned = await list_own_schedules(await open_schedule_account(payer), payer.address)
+        active = [each for each in owned if each.is_active and each.workflow in versions]
+        starters = {
+            name: Starters({each.schedule for each in active if each.workflow == name}) for name in versions
+        }
+        # Without the source, nothing shows that the project declares these schedules.
+        switch.blockers = await admit_starters(payer, definitions, starters, may_send=False)
+        switch.blockers += [each async for each in find_unfunded(payer, active)]
     await batch_cancellations(payer, switch.handovers)
     return switch
 

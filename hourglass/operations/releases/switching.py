@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.port import StreamReader
 from hourglass.errors import BusError, ChainError
-from hourglass.operations.declared.plan import Plan
+from hourglass.operations.declared.plan import Blocker, Plan
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.admission import Proposal, open_admission, resume_advice
 from hourglass.operations.registration import (
@@ -74,6 +74,8 @@ class Switch:
     declared: Plan = field(default_factory=Plan)
     """The plan of a publication. It has been applied exactly if there are registrations."""
     is_dry_run: bool = False
+    blockers: list[Blocker] = field(default_factory=list)
+    """The reasons why the registered workflows cannot act yet."""
 
     @property
     def has_failed(self) -> bool:
@@ -113,6 +115,10 @@ class Switch:
                 "No quorum is ready, so nothing was registered. → Follow it with `hourglass release status`, and run "
                 "this command again to finish."
             )
+        if self.blockers:
+            steps.append("! The release is registered, but the service cannot act as declared:")
+            steps += ["\n    ".join((f"→ {each.detail}", *each.commands)) for each in self.blockers]
+            steps.append("Then run this command again.")
         return steps
 
     def _remaining_restarts(self) -> list[str]:

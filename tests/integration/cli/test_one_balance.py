@@ -70,9 +70,9 @@ async def ether_of(author: Author, account: str) -> int:
         return await payer.chain.balance(Address.parse(account))
 
 
-async def said(author: Author, *words: str) -> str:
+async def said(author: Author, *words: str, code: int = 0) -> str:
     ran = await author.user.run(*words)
-    assert ran.exit_code == 0, ran.output
+    assert ran.exit_code == code, ran.output
     return " ".join(ran.output.split())
 
 
@@ -171,7 +171,7 @@ async def test_a_keeper_gets_the_advised_budget_and_only_ended_schedules_lose_it
 
     # A stopped balance stays stopped.
     await user.run_json("fees", "deposit", "0", "--per-day", "0")
-    assert "has no daily budget" in await said(author, *author.write(2))
+    assert "has no daily budget" in await said(author, *author.write(2), code=5)
     assert author.sent == []
 
 

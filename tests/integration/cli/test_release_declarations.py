@@ -27,6 +27,7 @@ from hourglass.chain.contracts.create2 import compute_create2_address
 from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS, build_call
 from hourglass.chain.transactions.receipt_polling import TransactionMonitor
+from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.sending import open_silent_payer
 from hourglass.client import Client
@@ -573,34 +574,34 @@ async def test_an_interrupted_edit_lists_the_successor_before_the_old_schedule_e
     ]
 
 
-async def test_a_schedule_outlives_its_trigger_until_the_policys_owner_lists_the_successor(
+async def test_a_schedule_outlives_its_trigger_until_a_safe_lists_the_successor_on_every_chain(
     author: Author,
 ) -> None:
-    owner = author.user.safe
     author.project["policies"]["Policy"]["list_starters"] = True
-    author.project["feeds"]["Price"]["chains"] = [31_337]
-    author.project["owners"] = {31_337: str(owner.address)}
-    first = await author.publish()
-    policy = Address.parse(first["feeds"][0]["policy"])
+    author.project["owners"] = {chain_id: str(safe.address) for chain_id, safe in author.safes.items()}
 
-    async def list_starter(answer: Any) -> None:
-        call = load_contract("TrustPolicy").encode_call(
-            "allowStarter", answer["schedules"][0]["schedule"], True
-        )
-        await owner.execute([(policy, 0, call)])
-
-    async def publish() -> tuple[Any, list[str]]:
-        answer = await author.user.run_json(*author.write(), "--yes", "--skip-policies")
+    async def publish(code: int) -> tuple[Any, list[str]]:
+        answer = await author.user.run_json(*author.write(), "--yes", "--skip-policies", code=code)
         return answer, [
             row["every"] for row in await author.user.run_json("schedule", "list") if row["state"] != "ended"
         ]
 
-    await list_starter(first)
+    async def follow(answer: Any, count: int) -> None:
+        """Run the printed commands that list a starter."""
+        commands = [each.split()[1:] for blocker in answer["blockers"] for each in blocker["commands"]]
+        assert len(commands) == count
+        for words in (each for each in commands if "--remove" not in each):
+            (batch,) = (await author.user.run_json(*words))["batches"]
+            await author.safes[batch["chain id"]].execute_file(batch["file"])
+
+    first, _ = await publish(Exit.PENDING)
+    await follow(first, 4)  # the schedule and the renewal account, on two chains
     author.source = SOURCE.replace('every("1d"', 'every("12h"')
-    second, running = await publish()
+    second, running = await publish(Exit.PENDING)
     assert running == ["86400s", "43200s"]
-    await list_starter(second)
-    assert (await publish())[1] == ["43200s"]
+    assert [step["chain id"] for step in second["plan"] if "allow-starter" in step["step"]] == list(CHAINS)
+    await follow(second, 4)  # the successor is added and the old schedule is removed, on two chains
+    assert (await publish(Exit.FINE))[1] == ["43200s"]
 
 
 async def test_a_rollback_restores_the_replaced_feed_if_its_successor_cannot_follow_the_release(

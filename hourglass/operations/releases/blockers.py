@@ -1,0 +1,74 @@
+"""Finds what keeps a registered release from acting: a lack of funds, or a target's access control."""
+
+from collections.abc import AsyncIterator, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from hourglass.chain.calls import CallContract
+from hourglass.chain.encoding.codec import load_contract
+from hourglass.errors import RevertedError
+from hourglass.extensions.schedules.contracts.port import ScheduleOverview
+from hourglass.extensions.schedules.payers.factory import payer_of
+from hourglass.operations.declared.plan import Blocker
+from hourglass.operations.payer import Payer
+from hourglass.operations.project.allowed_calls import CALLS_KEY
+from hourglass.operations.project.call_names import CallNames
+from hourglass.operations.project.contracts import convert_allowed_calls
+from hourglass.operations.project.settings import is_forwarder, load_project
+from hourglass.operations.releases.handover import StreamMover
+from hourglass.project.contract_addresses import read_addresses
+from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.identifiers import WORD_BYTES, ZERO_ADDRESS, Address
+
+ZERO_ARGUMENTS = bytes(8 * WORD_BYTES)
+"""Completes an allowed call. Zeros decode as a value of any type, and a contract ignores surplus calldata."""
+
+
+async def find_unfunded(payer: Payer, schedules: Sequence[ScheduleOverview]) -> AsyncIterator[Blocker]:
+    """Yield a blocker for each schedule that cannot pay for a start, unless a stream acts now. Raises ChainError."""
+    for each in schedules:
+        if each.is_active and (lack := payer_of(each).explain_lack_of_funds()):
+            latest = await payer.chain.latest_workflow(payer.address, each.workflow)
+            if latest is None or not await StreamMover(payer, latest).list_running():
+                yield Blocker(f"The schedule {each.schedule} of {each.workflow} {lack[0]}. {lack[2]}")
+
+
+async def find_unauthorized(
+    payer: Payer, folder: Path, definitions: Sequence[WorkflowDefinition]
+) -> AsyncIterator[Blocker]:
+    """Yield a blocker for each call that its target rejects because of the forwarder's address. Raises ChainError."""
+    addresses = read_addresses(folder, payer.chain.chain_id)
+    consumers = {each.account for definition in definitions for each in definition.consumers.values()}
+    for name, spec in load_project(folder).contracts.items():
+        if not (isinstance(spec, dict) and is_forwarder(spec) and addresses.get(name) in consumers):
+            continue
+        with suppress(ValueError):  # the calls need more than the project's addresses
+            for target, prefix in convert_allowed_calls(folder, spec[CALLS_KEY], addresses):
+                if await _rejects_sender(
+                    payer, addresses[name], CallContract(target, prefix + ZERO_ARGUMENTS)
+                ):
+                    call = CallNames.of_loaded(folder, payer.chain.chain_id).describe_allowed(target, prefix)
+                    yield Blocker(
+                        f"The owner of {call} must authorize {name}, {addresses[name]}, to call it."
+                    )
+
+
+async def _rejects_sender(payer: Payer, sender: Address, call: CallContract) -> bool:
+    """Return True if a call's error names the sender, or if another sender succeeds.
+
+    Any other revert may only mean that there is nothing to do now. An unset role belongs to the zero address.
+    """
+
+    async def read_revert(caller: Address) -> bytes | None:
+        try:
+            await payer.chain.estimate_gas(call, caller)
+        except RevertedError as error:
+            return error.data
+        return None
+
+    if (error := await read_revert(sender)) is None:
+        return False
+    if sender in error or sender.hex().encode() in error:
+        return True
+    owner = await payer.chain.view_or_none(load_contract("Guard"), call.to, "owner")
+    return None in [await read_revert(each) for each in {ZERO_ADDRESS, payer.address, owner or ZERO_ADDRESS}]

@@ -1,0 +1,131 @@
+"""Gets a release's schedules listed in the trust policies that name their starters.
+
+A consumer rejects the executions of an unlisted schedule after they were certified and charged.
+"""
+
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import dataclass
+
+from hourglass.chain.contracts.account_code import is_contract_account
+from hourglass.chain.contracts.timelock import Timelock
+from hourglass.common.timestamps import format_timestamp
+from hourglass.operations.declared.plan import Blocker, Starters, Step
+from hourglass.operations.payer import Payer
+from hourglass.operations.policies.causes import objection_to_starter
+from hourglass.operations.policies.finding import FoundPolicy, consumers_in, open_policies
+from hourglass.operations.policies.starters import read_registered_consumers
+from hourglass.operations.timelocked import choose_owner, send_as_owner
+from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.identifiers import Address
+
+
+@dataclass(frozen=True, slots=True)
+class Listing:
+    """The changes that one policy's list of starters needs."""
+
+    found: FoundPolicy
+    workflow: str
+    owner: Address
+    is_permitted: bool
+    """True if the account owns the policy, or proposes in the timelock that does."""
+    planned: Sequence[str]
+    """A phrase for each starter that does not exist yet."""
+    missing: Sequence[Address]
+    replaced: Sequence[Address]
+    """The schedules to remove in the same transaction, so that no event acts twice."""
+
+    def to_step(self) -> Step:
+        """Return the step of a plan. Listing an existing starter needs consent, because it may have been removed."""
+        policy, starters = self.found.policy, " and ".join((*map(str, self.missing), *self.planned))
+        text = f"the policy {policy.address} accept executions of {self.workflow} from {starters}"
+        if not self.is_permitted:
+            text = f"Have its owner {self.owner} let {text}, with `hourglass policy allow-starter`."
+        elif self.owner == self.found.payer.address:
+            text = f"Let {text}."
+        else:
+            text = f"Let {text}, through the timelock {self.owner}. That takes a second run after its delay."
+        return Step(policy.chain.chain_id, text, None, is_routine=not (self.is_permitted and self.missing))
+
+    async def advance(self, source_id: int, may_send: bool) -> Blocker | None:
+        """Send what the account may send, and return what remains. Raises ConfigError or ChainError."""
+        policy, payer = self.found.policy, self.found.payer
+        changes = dict.fromkeys(self.missing, True) | dict.fromkeys(self.replaced, False)
+        problem = (
+            f"The policy {policy} rejects executions of {self.workflow} from "
+            f"{' and '.join(map(str, self.missing))}, which are charged nevertheless."
+        )
+        if self.is_permitted and may_send:
+            calls = [policy.build_call("allowStarter", str(each), value) for each, value in changes.items()]
+            if (step := await send_as_owner(payer, self.owner, calls)).is_done:
+                return None
+            ready_at = format_timestamp(step.ready_at)
+            return Blocker(
+                f"{problem} The timelock {self.owner} lists them if you publish again at {ready_at}."
+            )
+        party, option = f"Its owner {self.owner} must run", "--key OWNER_KEY"
+        if await Timelock.find(policy.chain, self.owner):
+            party = f"A proposer of the timelock {self.owner} must run, now and again after its delay"
+        elif await is_contract_account(policy.chain, self.owner):
+            option = f"--safe {self.owner}"
+        if policy.chain.chain_id != source_id:
+            option = f"--chain {policy.chain.chain_id} {option}"
+        commands = (
+            f"hourglass policy allow-starter {policy.address} {each}{' --remove' * (not value)} {option}"
+            for each, value in changes.items()
+        )
+        return Blocker(f"{problem} {party}:", tuple(commands))
+
+
+@asynccontextmanager
+async def open_listings(
+    payer: Payer,
+    definitions: Sequence[WorkflowDefinition],
+    starters: Mapping[str, Starters],
+    *,
+    is_registered: bool = False,
+) -> AsyncIterator[list[Listing]]:
+    """Yield a listing for each policy, on any chain, that lacks a starter. Raises ChainError."""
+    listings = []
+    async with AsyncExitStack() as stack:
+        for definition in (each for each in definitions if each.name in starters):
+            name, own = definition.name, starters[definition.name]
+            consumers = consumers_in(definition)
+            if is_registered and (latest := await payer.chain.latest_workflow(payer.address, name)):
+                # A definition does not name the feeds that were deployed after its registration.
+                consumers = await read_registered_consumers(payer.chain, payer.network, latest)
+            opening = open_policies(payer, name, consumers, is_strict=False)
+            for found in await stack.enter_async_context(opening):
+                if not await (policy := found.policy).read_one("listsStarters"):
+                    continue
+                # A timelock finds its operation again only if the calls have the same order.
+                missing = [
+                    each
+                    for each in sorted(own.existing)
+                    if not await policy.read_one("isStarter", each)
+                    and not await objection_to_starter(payer.chain, each)
+                ]
+                if missing or own.planned:
+                    owner = await policy.read_one("owner")
+                    is_permitted = await choose_owner(found.payer, [owner]) is not None
+                    replaced = [
+                        each for each in sorted(own.replaced) if await policy.read_one("isStarter", each)
+                    ]
+                    listings.append(Listing(found, name, owner, is_permitted, own.planned, missing, replaced))
+        yield listings
+
+
+async def admit_starters(
+    payer: Payer,
+    definitions: Sequence[WorkflowDefinition],
+    starters: Mapping[str, Starters],
+    *,
+    may_send: bool = True,
+) -> list[Blocker]:
+    """List the existing starters where the account may, and return what remains. Raises ConfigError or ChainError."""
+    async with open_listings(payer, definitions, starters, is_registered=True) as listings:
+        with payer.progress.resumable():
+            outcomes = [
+                await each.advance(payer.chain.chain_id, may_send) for each in listings if each.missing
+            ]
+    return list(filter(None, outcomes))
