@@ -181,6 +181,10 @@ class ReloadWatcher:
             for phase in phases
             if any(finding["rule"] == MISSING_SET_RULE for finding in phase["findings"])
         ]
+        if any(rule in CONTRACT_RULES for rule in rules.values()):
+            print_with_time(
+                "On this network, a restart of `hourglass dev` deploys the project's contracts again."
+            )
         if phases_without_set:
             print_with_time(
                 f"[red]✗[/red] This network lacks the operator set of {escape(', '.join(phases_without_set))}: restart "
@@ -217,9 +221,12 @@ class ReloadWatcher:
             print_with_time(f"{name} is now registered as version {version}.")
         elif created["gas used"]:
             print_with_time(f"The results of {name} now go to the contracts that the new code names.")
-        needs_restart = is_new and (_needs_restart(self.served[spec]) or await self._cancel_outdated(spec))
+        workflow = self.served[spec]
+        needs_restart = is_new and (
+            _needs_restart(workflow) or (await self._cancel_outdated(spec) and bool(workflow.schedules))
+        )
         is_synced = await self._sync_schedules(spec)
-        if needs_restart and self.schedules[spec] and self.served[spec].schedules:
+        if needs_restart and self.schedules[spec]:
             await self._restart_streams(spec)
         return is_synced
 
