@@ -223,7 +223,10 @@ class SlotReader:
         snapshot = await self._build_snapshot(slot, view)
         # Confirmations count in real blocks. Most clients simulate in the next block, some in the latest.
         started = max(other.started_block for other in real_others)
-        view = replace(view, block=BlockNumber(max(view.block - 1, started)), started_block=started)
+        head = view.block - 1
+        if view.block == started + self.confirmations > started:
+            head = min(view.block, (await self.chain.head()).number)  # only here does the difference decide
+        view = replace(view, block=BlockNumber(max(head, started)), started_block=started)
         began = await self._execution_start(slot.execution_id)
         if snapshot.alarm_phases:
             snapshot = replace(snapshot, simulated_after=await self._recent_block_time(view.as_of))
