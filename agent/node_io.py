@@ -52,6 +52,7 @@ from hourglass.monitoring.tracing import NOOP_TRACER, Tracer
 from hourglass.reasons import Reason
 from hourglass.runtime.batch_verifier import BatchVerifier
 from hourglass.secrets.redaction import ConfinedText
+from hourglass.workflow.execution.speculation import read_dependency_of
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Tick
 from hourglass.workflow.streams.series import depth_of
 from messages.subjects import subject_of
@@ -317,7 +318,7 @@ class NodeIO:
         try:
             with self._queue.expect_signing_call():
                 point = None
-                if not snapshot.is_speculative:
+                if not snapshot.is_speculative or read_dependency_of(snapshot.phase.metadata) is not None:
                     chain = await self._chain_for(snapshot.release)
                     if depth_of(snapshot.phase):
                         point, snapshot = await self._tick_reads.pin(request.slot.tick, snapshot, chain)

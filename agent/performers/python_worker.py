@@ -60,6 +60,7 @@ from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.conditions.trigger_conditions import Condition
 from hourglass.workflow.conditions.trigger_encoding import encode_filtered_condition, filtered_event_at
 from hourglass.workflow.encoding.value_codecs import BYTES, INT, type_name
+from hourglass.workflow.execution.speculation import read_dependency_of
 from hourglass.workflow.handler.chain_reads import (
     ChainReader,
     ChainReadError,
@@ -352,7 +353,10 @@ def _build_context(workflow: Workflow, request: Message, chain: ChainSource | No
     if at is not None and chain is not None:
         forwarders = forwarders_of(workflow.phases[request["phase"]])
         reader = ChainReader(at[0], at[1], chain, [], others, _forwarders=forwarders)
-    kind = SpeculativeContext if request.get("ahead") else Context
+    kind: Callable[..., Context] = Context
+    if request.get("ahead"):
+        reads_early = read_dependency_of(workflow.phases[request["phase"]].metadata) is not None
+        kind = partial(SpeculativeContext, can_read_chain=reads_early)
     return kind(
         workflow_name=workflow.name,
         execution_id=request["execution"],

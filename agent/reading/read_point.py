@@ -2,7 +2,7 @@
 
 Operators run a handler at different times, so they must read at the same block to compute the same result. By default
 this is the block in which the attempt started. A CONDITIONAL phase uses the block that contains the time, event or
-trigger that it waited for.
+trigger that it waited for, or with `reads_at` the block in which a dependency started.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -26,6 +26,7 @@ from hourglass.workflow.conditions.trigger_conditions import (
     TimeThreshold,
 )
 from hourglass.workflow.definition import TriggerMode
+from hourglass.workflow.execution.speculation import read_dependency_of
 from hourglass.workflow.identifiers import WORD_BYTES, BlockNumber, ChainTime
 from hourglass.workflow.phases import PLANS
 
@@ -89,6 +90,12 @@ async def read_point_of(
         return None
     if PLANS[view.phase_type].observes:
         return latest_read_point(chain, view)
+    if (index := read_dependency_of(snapshot.phase.metadata)) is not None:
+        dependency = await chain.phase(slot.execution_id, index)
+        if dependency is not None and dependency.started_block:
+            return attempt_start_read_point(chain, dependency, confirmations)
+        if snapshot.is_speculative:
+            raise ChainError(Reason.NOT_AHEAD, f"The handler reads at phase {index}, which has not started.")
     if snapshot.phase.options.trigger_mode is TriggerMode.SOURCE:
         held_since = await _trigger_block(slot, chain)
     started = attempt_start_read_point(chain, view, confirmations)

@@ -79,6 +79,29 @@ async def two_events_for_one_need(world, random):
     await world.watch(3 * MINUTE)
 
 
+async def alarm_is_false(world, random):
+    await world.until(world.service.next_demand_at)
+    world.service.repeat_event()
+    await world.watch(3 * MINUTE)
+
+
+async def withdrawals_go_on_until_the_pause(world, random):
+    await need(world, random)
+    while world.service.outstanding and now() < world.service.works[-1].due_at + MINUTE:
+        world.service.repeat_event()
+        await world.until(world.chain.next_slot + 1)
+    await world.watch(2 * MINUTE)
+
+
+async def api_fails_during_a_depeg(world, random):
+    """The API reports a price of zero."""
+    await world.until(world.service.next_demand_at)
+    with changed(world.service, is_api_down=True):
+        await need(world, random)
+        await world.watch(random.uniform(3 * MINUTE, 8 * MINUTE))
+    await settle(world)
+
+
 async def needs_come_in_a_burst(world, random):
     """The first two needs are equal, and arise in one block."""
     seed = random.random()

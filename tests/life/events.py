@@ -8,7 +8,7 @@ from life import call_events as calls
 from life.chain import now
 from life.launch import BLOCK_S, DAY, GWEI, HOUR, MINUTE, OPERATORS, WEEK
 from life.oracle import GAS_UNPAID, NOTICE_S
-from life.responders import Guard, Payer, Responder, Timer
+from life.responders import DepegGuard, Guard, Payer, Responder, Timer
 from life.services import CRASH_TIMES_S, RECOVERY, Keeper, Monitor, PriceOracle, PriceService, UntilKeeper
 from life.world import LAUNCHED_S, run_world
 
@@ -264,6 +264,11 @@ FURTHER_EVENTS = {
     (Keeper, Payer): (calls.needs_come_in_a_burst,),
     Keeper: (calls.upgrade_is_left_unfinished,),
     Guard: (calls.two_events_for_one_need,),
+    DepegGuard: (
+        calls.alarm_is_false,
+        calls.withdrawals_go_on_until_the_pause,
+        calls.api_fails_during_a_depeg,
+    ),
     Payer: (calls.one_payout_is_stuck, calls.money_ends_before_the_delivery),
     Timer: (calls.schedule_is_paused, calls.money_runs_low),
 }

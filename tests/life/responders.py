@@ -1,4 +1,8 @@
-"""The forms of the manual whose calls are a phase's result, and a slow `watch`. No template has them."""
+"""The services whose calls are a phase's result, and a slow `watch`. Only the depeg guard is a template."""
+
+import asyncio
+
+import httpx
 
 from hourglass import Call, Context, Workflow, contract
 from hourglass.operations.project.funding_settings import FundingConfig
@@ -6,9 +10,10 @@ from hourglass.testing.fakes.chain.consumers import ConsumerReverted, ForwarderT
 from hourglass.workflow.execution.events import PhaseCompleted
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.streams.actions import decode_calls
+from life import oracle
 from life.chain import now
 from life.launch import BLOCK_S, HOUR, MINUTE, Project, load_template
-from life.services import PAUSED, ConsumerService, Keeper
+from life.services import PAUSED, SOURCE_S, ConsumerService, Keeper
 
 POOL, FORWARDER = "0x" + "11" * 20, Address(b"\xf0" * 20)
 TIMEOUT_S, LIFETIME_S, TIMER_S = 5 * MINUTE, 5 * MINUTE, 2 * MINUTE
@@ -94,7 +99,7 @@ class Guard(Responder):
     """Nothing repeats an event. Once its call has expired, the owner pauses the pool by hand."""
 
     workflow, terms, call_life_s = guard, ForwarderTerms(False, TIMEOUT_S + HOUR), LIFETIME_S + MINUTE
-    _expires_at = None
+    calling_phase, _expires_at = 0, None
 
     def demand(self, random):
         if not self.has_need:
@@ -114,7 +119,8 @@ class Guard(Responder):
     def on_block(self, block):
         super().on_block(block)
         for event in (logged.event for logged in block.events if isinstance(logged.event, PhaseCompleted)):
-            if event.result and event.execution_id in self._own_executions(block):
+            is_call = event.result and event.phase_index == self.calling_phase
+            if is_call and event.execution_id in self._own_executions(block):
                 started_at = block.state.attempt_starts[event.execution_id, 0].at - self.chain.epoch
                 self._expires_at = started_at + LIFETIME_S
                 self.world.wake_at(self._expires_at + BLOCK_S)
@@ -126,8 +132,54 @@ class Guard(Responder):
         return [
             id
             for id, each in state.executions.items()
-            if state.workflows[each.workflow_id].definition.name == "guard"
+            if state.workflows[each.workflow_id].definition.name == self.project.workflow.name
         ]
+
+
+class DepegGuard(Guard):
+    """The price recovers after a pause, and then the owner reopens the pool."""
+
+    calling_phase, is_api_down = 1, False
+    RECOVERY_S, REOPENING_S = 10 * MINUTE, 12 * MINUTE
+
+    def load_project(self):
+        return load_template("depeg-guard")
+
+    def deploy(self):
+        _, subscription, _ = self.project.contracts["Forwarder"]
+        self.terms = ForwarderTerms(False, subscription[-1])
+        super().deploy()
+
+    @property
+    def next_demand_at(self):
+        return self.works[-1].done_at + self.REOPENING_S + 1 if self.works and not self.has_need else 0
+
+    def is_paused_at(self, time):
+        return any(work.done_at <= time < work.done_at + self.REOPENING_S for work in self.works)
+
+    def demand(self, random):
+        if not self.is_paused_at(now()):
+            super().demand(random)
+
+    def emit(self, amount, is_orphaned=False):
+        self.events += 1
+        self.chain.emit(self.code.pool, self.code.pool.LargeWithdrawal, amount, is_orphaned=is_orphaned)
+
+    def describe(self, result):
+        (call,), expected = decode_calls(result), self.code.pool.pause()
+        return self.action if (call.to, call.data) == (expected.to, expected.data) else "another call"
+
+    def contracts_at(self, block):
+        return {self.code.pool: {"paused": self.is_paused_at(self.chain.time_of(block))}}
+
+    async def serve_http(self, _request):
+        await asyncio.sleep(SOURCE_S)
+        is_depegged = any(now() < work.done_at + self.RECOVERY_S for work in self.works)
+        return httpx.Response(200, json={"price": 0 if self.is_api_down else 0.9 if is_depegged else 1})
+
+    def causes(self):
+        if self.is_api_down:
+            yield oracle.HANDLER_FAILS
 
 
 class Payer(Responder):
@@ -167,4 +219,10 @@ class SlowKeeper(Keeper):
         return start + (now() - start + MINUTE + 1 + HOUR) // HOUR * HOUR - MINUTE
 
 
-RESPONDERS = {"timer": Timer, "guard": Guard, "payer": Payer, "slow-keeper": SlowKeeper}
+RESPONDERS = {
+    "depeg-guard": DepegGuard,
+    "timer": Timer,
+    "guard": Guard,
+    "payer": Payer,
+    "slow-keeper": SlowKeeper,
+}

@@ -10,6 +10,7 @@ from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.memory_settings import aggregator_settings
 from life.author import ACCOUNT
 from life.chain import now
+from life.launch import BLOCK_S, CONFIRMATIONS
 from life.scenarios import actions_for_one_need, codes, demand, play, stay_awake, timed_keeper, until_keeper
 
 
@@ -33,6 +34,18 @@ def test_an_until_keeper_acts_once(pause_s):
 def test_a_timed_call_acts_once(pause_s):
     with timed_keeper("1m"):
         assert count_actions(pause_s) == 1
+
+
+def test_the_depeg_guard_pauses_two_blocks_after_its_event_is_confirmed():
+    """The in-memory chain simulates in the head block, where an agent must not count one confirmation too few."""
+
+    async def script(world):
+        await world.sleep(1)
+        work = demand(world)
+        await stay_awake(world, 80)
+        return (work.done_at - work.due_at) / BLOCK_S
+
+    assert play("depeg-guard", script, 84) == CONFIRMATIONS + 2
 
 
 def test_a_void_response_to_an_alarm_is_no_problem():

@@ -78,6 +78,10 @@ TOURS = {
         ),
         shows=("passed", "held up"),
     ),
+    "depeg-guard": Tour(
+        (calls.alarm_is_false, calls.withdrawals_go_on_until_the_pause, calls.api_fails_during_a_depeg),
+        shows=("held up",),
+    ),
     "timer": Tour(
         (
             calls.timer_runs_steadily,

@@ -8,6 +8,7 @@ from typing import Any, Unpack
 from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring.alarm_options import ACTION_TIMEOUT
 from hourglass.workflow.authoring.authored_phase import Branch, Handler, Phase, When
+from hourglass.workflow.authoring.call_expiry import with_reads_at
 from hourglass.workflow.authoring.conditional import ConditionalPhases, WaitOptions
 from hourglass.workflow.authoring.decorator_types import DecoratorKeywords, ResultDecorator
 from hourglass.workflow.authoring.gates import (
@@ -48,6 +49,7 @@ class BranchPhases(ConditionalPhases):
         operator_set: int | None = None,
         threshold: str | int | None = None,
         timeout: Duration | None = None,
+        reads_at: Phase[Any] | None = None,
         **common: Unpack[DecoratorKeywords],
     ) -> ResultDecorator:
         """Add a branch: a CONDITIONAL phase that runs if the condition holds, and is otherwise skipped.
@@ -63,6 +65,8 @@ class BranchPhases(ConditionalPhases):
             threshold: The share of stake that must sign, such as "67%". Defaults to the workflow's.
             timeout: The time limit of each attempt, including any wait for the condition. Defaults to five minutes if
                 earlier results decide the condition.
+            reads_at: A phase that the condition compares. `ctx.chain` then reads the block in which that phase started,
+                so both can complete in one block. `calls_expire` counts from that block, and is required.
             **common: The other phase options listed under `Workflow`.
 
         Returns:
@@ -79,7 +83,7 @@ class BranchPhases(ConditionalPhases):
             ```
         """
         return lambda handler: self._add_branch(
-            handler, condition, None, operator_set, threshold, timeout, common
+            handler, condition, None, operator_set, threshold, timeout, common, reads_at
         )
 
     def otherwise(
@@ -142,6 +146,7 @@ class BranchPhases(ConditionalPhases):
         threshold: str | int | None,
         timeout: Duration | None,
         common: DecoratorKeywords,
+        reads_at: Phase[Any] | None = None,
     ) -> Phase[Any]:
         where = f"phase {common.get('name') or getattr(handler, '__name__', '')!r}"
         is_else = when is None and previous is not None
@@ -165,6 +170,8 @@ class BranchPhases(ConditionalPhases):
         names = {other.name for other in self.phases}
         if later := [name for name in phase.settings.after if isinstance(name, str) and name not in names]:
             raise DefinitionError(f"{where}: `after` names {later[0]!r}, which is not an earlier phase.")
+        if reads_at is not None:
+            phase = with_reads_at(phase, reads_at)
         own = None if is_else else stored_condition(phase)
         if previous is not None:
             phase = _as_alternative(phase, own, previous, self.phases)

@@ -1,6 +1,7 @@
 """The option `calls_expire`, by which a phase states whether its calls are a decision or are owed."""
 
 from collections.abc import Iterator, Set
+from dataclasses import replace
 from typing import Any
 
 from hourglass.errors import DefinitionError
@@ -17,6 +18,7 @@ from hourglass.workflow.conditions.trigger_conditions import (
 )
 from hourglass.workflow.conditions.waiting import awaited_conditions, is_awaited, waits_for_condition
 from hourglass.workflow.definition import FINALITY_S, UNTIL_FINALIZED, PhaseDefinition, TriggerMode
+from hourglass.workflow.execution.speculation import READS_AT_MARKER, read_dependency_of
 from hourglass.workflow.handler.context import Context
 from hourglass.workflow.phase_arguments import Duration, parse_seconds
 from hourglass.workflow.schedules.terms import DAY_S
@@ -80,7 +82,23 @@ def add_call_terms(phase: Phase[Any], context: Context, calls: bytes) -> bytes:
         return calls
     # Any other phase reads the block in which it starts, which a speculative signature cannot name.
     waits = lifetime_s != OWED and (phase.trigger_mode is TriggerMode.SOURCE or _awaited(phase))
-    return CallTerms(lifetime_s, context.reader.time if waits and context.reader else 0).encode() + calls
+    is_dated = waits or read_dependency_of(phase.metadata) is not None
+    return CallTerms(lifetime_s, context.reader.time if is_dated and context.reader else 0).encode() + calls
+
+
+def with_reads_at(phase: Phase[Any], dependency: Phase[Any]) -> Phase[Any]:
+    """Return the branch with the option `reads_at`. Raises DefinitionError if its calls could not be dated by it."""
+    where = f"phase {phase.name!r}"
+    if dependency not in phase.settings.after or phase.when is not None or _awaited(phase):
+        raise DefinitionError(
+            f"{where}: `reads_at` needs a condition that compares results only, and must name one of their phases."
+        )
+    if (phase.settings.calls_expire_s or 0) <= dependency.settings.timeout_s:
+        raise DefinitionError(
+            f"{where}: with `reads_at`, its calls age from the start of {dependency.name!r}, which may take "
+            f"{dependency.settings.timeout_s} s: state a longer `calls_expire`, or omit `reads_at`."
+        )
+    return replace(phase, metadata=READS_AT_MARKER + bytes([dependency.index]))
 
 
 def _awaited(phase: Phase[Any]) -> list[Condition]:

@@ -276,9 +276,11 @@ class SpeculativeContext(Context):
 
     denied_reads: list[ChainReadError] = field(default_factory=list, repr=False, compare=False)
     """The errors raised for the handler's attempts to read `chain` or `deadline`."""
+    can_read_chain: bool = False
+    """True for a phase with `reads_at`, whose block exists already."""
 
     def __getattribute__(self, name: str) -> Any:
-        if name in ("chain", "deadline"):
+        if name == "deadline" or (name == "chain" and not self.can_read_chain):
             self._deny_read(name)
         return object.__getattribute__(self, name)
 

@@ -1,0 +1,81 @@
+"""`reads_at`: a branch reads the block in which its dependency started, and its calls date from that block."""
+
+import asyncio
+
+import pytest
+from support.waiting import on_virtual_time
+
+from hourglass import Call, Context, Workflow, all_of, at_time, contract, stake_weighted_median
+from hourglass.errors import DefinitionError
+from hourglass.testing.network import memory_network
+from hourglass.workflow.execution.speculation import read_dependency_of
+from hourglass.workflow.release import with_release
+
+FORWARDER = "0x" + "f0" * 20
+POOL = contract("0x" + "11" * 20, abi="function pause(uint256 block);")
+
+
+def build(condition=lambda price: price < 97, is_priced=None, **options):
+    guard = Workflow("guard", operator_set=1, threshold="66.67%")
+
+    @guard.immediate(timeout="2m")
+    async def other(ctx: Context) -> int:
+        return 1
+
+    @guard.coordination(timeout="2m", reduce=stake_weighted_median)
+    async def price(ctx: Context) -> int:
+        await is_priced.wait()
+        return 90
+
+    options = {"calls_expire": "5m", "reads_at": price, "timeout": "5m", "deliver_to": FORWARDER} | options
+
+    @guard.when(condition(price), **options | {"reads_at": other if options["reads_at"] == 0 else price})
+    async def pause(ctx: Context) -> Call:
+        return POOL.pause(ctx.chain.block)
+
+    return guard, price, pause
+
+
+@on_virtual_time
+async def test_the_calls_are_decided_on_and_expire_from_the_dependencys_start() -> None:
+    guard, price, pause = build(is_priced=(is_priced := asyncio.Event()))
+    calls, is_open = [], False
+
+    def forward(result):
+        if not is_open:
+            raise RuntimeError("paused")
+        calls.append(result)
+
+    async with memory_network(guard, weights=(1,), consumers={FORWARDER: forward}) as network:
+        execution = await network.execute()
+        started = await network.chain.phase(execution, price.index)
+        network.ledger.advance(100)
+        is_priced.set()
+        assert await network.result(execution, pause) == POOL.pause(started.started_block)
+        network.ledger.advance(220)
+        is_open = True
+        with pytest.raises(TimeoutError):
+            await network.delivered(execution, pause, timeout_s=60)
+    assert calls == []
+
+
+def test_a_release_keeps_the_marker_and_other_metadata_has_none() -> None:
+    definition = build()[0].compile()
+    for phases in (definition.phases, with_release(definition, bytes(32)).phases):
+        assert [read_dependency_of(phase.metadata) for phase in phases] == [None, None, 1]
+
+
+@pytest.mark.parametrize(
+    ("options", "remedy"),
+    [
+        ({"reads_at": 0}, "must name one of their phases"),
+        ({"condition": lambda price: all_of(price < 97, at_time(1))}, "compares results only"),
+        ({"condition": lambda price: lambda ctx: price < 97, "after": ["price"]}, "compares results only"),
+        ({"calls_expire": "2m"}, "a longer `calls_expire`"),
+        ({"calls_expire": "never"}, "a longer `calls_expire`"),
+        ({"calls_expire": None}, "a longer `calls_expire`"),
+    ],
+)
+def test_calls_that_the_dependencys_start_cannot_date_are_rejected(options, remedy) -> None:
+    with pytest.raises(DefinitionError, match=remedy):
+        build(**options)
