@@ -9,6 +9,8 @@ from hourglass.workflow.identifiers import ExecutionId
 
 API_TIMEOUT_S = 2.0
 """Socket timeout for status requests. The complete response may take up to five times as long."""
+NAMES_TIMEOUT_S = 1.5
+"""The time limit for names, which a command can do without."""
 
 
 def build_request(url: str, token: str) -> Request:
@@ -29,6 +31,15 @@ def fetch_phases(
 def fetch_approvals(url: str, execution_id: ExecutionId, token: str) -> list[dict[str, Any]]:
     """Fetch the approvals submitted to an aggregator for an execution. Return an empty list if it does not respond."""
     return fetch_records("approvals", url, execution_id, token) or []
+
+
+def fetch_names(url: str, execution_id: ExecutionId, token: str) -> object:
+    """Fetch the unchecked names of an execution's release, or None."""
+    request = build_request(f"{url}/executions/0x{execution_id.hex()}", token)
+    try:
+        return json.loads(fetch(request, NAMES_TIMEOUT_S, NAMES_TIMEOUT_S))["names"]
+    except (OSError, ValueError, RecursionError, LookupError, TypeError):
+        return None
 
 
 def send_approval(url: str, execution_id: ExecutionId, phase: int, approval: bytes, token: str) -> str:

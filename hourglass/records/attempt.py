@@ -67,6 +67,8 @@ class PhaseAttempt:
     reported_at: ChainTime | None = None
     """Time at which the timeout was reported on-chain, or None if it was not reported."""
     certified: CertifiedResult | None = None
+    condition_holds: bool | None = None
+    """The condition's outcome by the deadline, if the caller knows it from more than the dependencies' results."""
 
     # ── What it is ────────────────────────────────────────────────────────────────────────────────────
 
@@ -147,18 +149,17 @@ class PhaseAttempt:
 
     @property
     def is_condition_met(self) -> bool:
-        """True if the results of the phase's dependencies are enough to satisfy its condition."""
-        if not self.phase.trigger_condition:
-            return False
+        """True if the chain shows that the phase's condition is satisfied."""
+        if not self.phase.trigger_condition or self.condition_holds is not None:
+            return bool(self.condition_holds)
         condition = decode(self.phase.trigger_condition, self.phase.dependencies)
         return evaluate_from_results(condition, self.inputs.dependency_results) is True
 
     @property
     def is_condition_unmet(self) -> bool:
-        """True if the on-chain state shows that the phase's condition was not met.
+        """True if the contract treats the phase's condition as unmet, and the chain does not show the opposite.
 
-        The status SKIPPED does not prove this by itself. State machines up to release 0.3.0 also report SKIPPED for a
-        phase whose condition held but whose result was late.
+        The operators' responses may still show that a failure caused the skip.
         """
         return self.waiting or (self.status is PhaseStatus.SKIPPED and not self.is_condition_met)
 

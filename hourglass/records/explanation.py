@@ -1,6 +1,6 @@
 """Explains the current state or the outcome of an execution or one of its phases."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from hourglass.chain.reverts.contract_errors import reason_for_failed_start
@@ -9,14 +9,12 @@ from hourglass.reasons import RETRYABLE_RPC_REASONS, Reason
 from hourglass.records.attempt import PhaseAttempt
 from hourglass.records.chain import read_phase_attempts
 from hourglass.records.event_log import EventLog
+from hourglass.records.names import NO_NAMES, Names
 from hourglass.records.sources import Sources
 from hourglass.records.status_answers import best_snapshot_per_phase, describe_progress
+from hourglass.records.story import Gate
 from hourglass.records.verdict import Verdict
-from hourglass.records.verdict_text import VerdictText, inline_summary
-from hourglass.workflow.conditions.trigger_conditions import alarm_phase_of
-from hourglass.workflow.conditions.trigger_description import describe_condition
-from hourglass.workflow.conditions.trigger_encoding import decode
-from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
+from hourglass.records.verdict_text import VerdictText, format_duration, inline_summary
 from hourglass.workflow.execution.events import PhaseFailed, PhaseSkipped, WorkflowEvent, WorkflowFailed
 from hourglass.workflow.execution.state import OPEN, ExecutionState, ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
@@ -30,6 +28,8 @@ class Explanation:
     cause: Reason | None
     verdict: Verdict | None = None
     """The verdict on the explained attempt. None if the phase has no attempt or its operators are unknown."""
+    advice: str = ""
+    """The next step, if the cause's usual advice does not apply."""
 
 
 async def explain_execution(
@@ -38,11 +38,14 @@ async def explain_execution(
     execution_id: ExecutionId,
     phase: PhaseIndex | None = None,
     attempt: int | None = None,
+    delivered_at: Mapping[int, int] | None = None,
+    names: Names = NO_NAMES,
 ) -> Explanation:
     """Explain the state or outcome of a phase.
 
-    `phase` defaults to the phase that failed or blocks the execution, and `attempt` to the latest attempt. Raises
-    ChainError, or ConfigError(UNKNOWN_NAME) if there is no such execution or attempt.
+    `phase` defaults to the phase that failed or blocks the execution, and `attempt` to the latest attempt.
+    `delivered_at` has the time of each phase's delivery. Raises ChainError, or ConfigError(UNKNOWN_NAME) if there is no
+    such execution or attempt.
     """
     execution = log.execution(execution_id)
     workflow = await log.workflow_of(execution)
@@ -55,9 +58,18 @@ async def explain_execution(
         else phase
     )
     definition = workflow.definition
+    gates = [
+        Gate(execution, definition, PhaseIndex(each), names=names).with_deliveries(delivered_at or {})
+        for each in range(len(definition.phases))
+    ]
     try:
+        if (phase, attempt) == (None, None) and execution.status is not ExecutionStatus.FAILED:
+            for gate in (each for each in gates if each.has_expired and each.holds is not False):
+                explanation = await _explain_phase(execution_log, sources, gates, gate.index)
+                if gate.holds or explanation.cause is not Reason.CONDITION_UNMET:
+                    return explanation
         if attempt is None:
-            return await _explain_phase(execution_log, sources, definition, execution, index)
+            return await _explain_phase(execution_log, sources, gates, index)
         attempts = await read_phase_attempts(execution_log, execution_id, index)
     except ChainError as error:
         state = execution.phase(index)
@@ -83,33 +95,50 @@ async def explain_attempt(sources: Sources, attempt: PhaseAttempt, is_latest: bo
 
 
 async def _explain_phase(
-    log: EventLog,
-    sources: Sources,
-    definition: WorkflowDefinition,
-    execution: ExecutionState,
-    index: PhaseIndex,
+    log: EventLog, sources: Sources, gates: Sequence[Gate], index: PhaseIndex
 ) -> Explanation:
-    """Explain the phase's latest attempt. If the phase is waiting for a dependency, also explain that dependency."""
+    """Explain the phase's latest attempt, and any dependency that the phase waits for or was skipped with."""
+    gate = gates[index]
+    definition, execution = gate.definition, gate.execution
+    if gate.skipped_with is not None:
+        explanation = await _explain_phase(log, sources, gates, gate.skipped_with)
+        sentence = f"Phase {index} ({definition.phases[index].name}) was {gate.describe()}."
+        return replace(explanation, sentence=f"{sentence} {explanation.sentence}")
     if execution.phase(index).status not in (PhaseStatus.PENDING, PhaseStatus.FAILED):
         attempts = await read_phase_attempts(log, execution.execution_id, index)
         if attempts:  # A skipped phase may have no attempts.
-            explanation = await explain_attempt(sources, attempts[-1])
+            latest = replace(attempts[-1], condition_holds=gate.holds)
+            explanation = _add_condition(await explain_attempt(sources, latest), gate)
             earlier_verdicts = [
                 await sources.build_verdict(attempt, is_latest=False) for attempt in attempts[:-1]
             ]
             sentence = explanation.sentence + _describe_earlier_causes(earlier_verdicts, explanation.cause)
             return replace(explanation, sentence=sentence)
-    not_started = _explain_unstarted_phase(
-        [logged.event for logged in log.events], definition, execution, index
-    )
+    not_started = _explain_unstarted_phase([logged.event for logged in log.events], gate)
     if isinstance(not_started, Explanation):
         return not_started
     sentence, waits_for = not_started
     snapshot = best_snapshot_per_phase(await sources.fetch_snapshots(execution.execution_id)).get(index)
     if snapshot is not None and (progress_text := describe_progress(snapshot)):
         return Explanation(f"Phase {index} ({definition.phases[index].name}) is {progress_text}.", None)
-    explanation = await _explain_phase(log, sources, definition, execution, waits_for)
+    explanation = await _explain_phase(log, sources, gates, waits_for)
     return replace(explanation, sentence=f"{sentence} {explanation.sentence}")
+
+
+def _add_condition(explanation: Explanation, gate: Gate) -> Explanation:
+    """Tell what a phase waits for instead of listing operators that wait with it, or add the state of its condition."""
+    verdict = explanation.verdict
+    assert verdict is not None
+    attempt, text = verdict.attempt, gate.describe()
+    is_routine = set(verdict.misses_by_code) == {Reason.CONDITION_UNMET.code} == {verdict.code}
+    if attempt.is_open and is_routine and text.startswith("waits"):
+        left = format_duration(attempt.deadline - attempt.as_of)
+        return replace(
+            explanation, sentence=f"Phase {gate.index} ({attempt.phase.name}) {text}, with {left} left."
+        )
+    if attempt.status is PhaseStatus.SKIPPED and gate.holds is not None and text:
+        return replace(explanation, sentence=f"{explanation.sentence} The chain shows that {text}.")
+    return explanation
 
 
 def _describe_earlier_causes(earlier: Sequence[Verdict], cause: Reason | None) -> str:
@@ -145,25 +174,25 @@ def _most_relevant_phase(execution: ExecutionState, events: Sequence[WorkflowEve
 
 
 def _explain_unstarted_phase(
-    events: Sequence[WorkflowEvent],
-    definition: WorkflowDefinition,
-    execution: ExecutionState,
-    index: PhaseIndex,
+    events: Sequence[WorkflowEvent], gate: Gate
 ) -> Explanation | tuple[str, PhaseIndex]:
     """Explain a phase that has not started.
 
     If the phase is waiting for a dependency, return a sentence together with the index of that dependency.
     """
-    phase = definition.phases[index]
+    execution, index, phase = gate.execution, gate.index, gate.definition.phases[gate.index]
     name = f"Phase {index} ({phase.name})"
     for event in reversed(events):
         match event:
             case PhaseSkipped(phase_index=skipped) if skipped == index:
-                return _explain_ruled_out_phase(f"{name} was skipped", phase)
+                sentence = f"{name} was skipped: {gate.describe()}."
+                return Explanation(
+                    sentence, Reason.CONDITION_RULED_OUT, advice="Nothing to do if that was intended."
+                )
             case PhaseFailed(phase_index=failed) if failed == index:
                 cause = reason_for_failed_start(event.error)
                 if cause is Reason.CONDITION_RULED_OUT:
-                    return _explain_ruled_out_phase(f"{name} failed", phase)
+                    return Explanation(f"{name} failed: {gate.describe()}.", cause)
                 return Explanation(f"{name} could not start: {cause.summary}", cause)
             case _:
                 pass
@@ -181,14 +210,3 @@ def _explain_unstarted_phase(
         ", which has not started either" if execution.phase(waits_for).status is PhaseStatus.PENDING else ""
     )
     return f"{name} has not started: it waits for phase {waits_for}{itself}.", waits_for
-
-
-def _explain_ruled_out_phase(subject: str, phase: PhaseDefinition) -> Explanation:
-    decoded = decode(phase.trigger_condition, phase.dependencies)
-    if (stream := alarm_phase_of(decoded)) is not None:
-        return Explanation(f"{subject}: phase {stream} ended without an alarm.", Reason.CONDITION_RULED_OUT)
-    condition = describe_condition(decoded)
-    sentence = (
-        f"{subject}: the results of its dependencies rule out that {condition[:1].lower()}{condition[1:]}."
-    )
-    return Explanation(sentence, Reason.CONDITION_RULED_OUT)

@@ -6,17 +6,24 @@ from typing import Any
 from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
 from hourglass.chain.tasks.values import TaskStatus, TaskView
 from hourglass.reasons import reason_by_code
+from hourglass.records.names import NO_NAMES, Names
 from hourglass.records.status_answers import (
     Snapshot,
     best_snapshot_per_phase,
     describe_progress,
+    operator_codes,
     tally_snapshot,
 )
+from hourglass.records.story import Gate
 from hourglass.records.stream_health import STOPPED_REASONS, describe_problems, describe_state
+from hourglass.records.typed_results import decode_payload, decode_result
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.execution.events import LoggedEvent
 from hourglass.workflow.execution.state import OPEN, ExecutionState, PhaseStatus
-from hourglass.workflow.identifiers import Address, ChainTime, PhaseIndex
+from hourglass.workflow.identifiers import WORD_BYTES, Address, ChainTime, PhaseIndex
+from hourglass.workflow.phases import PhaseType
+from hourglass.workflow.starting_event import decode_event_payload
+from hourglass.workflow.streams.actions import decode_calls, holds_calls
 
 UNDECIDED = OPEN | {PhaseStatus.PENDING}
 """The on-chain statuses of phases that have no outcome yet. For these phases, an aggregator may know more than the
@@ -31,8 +38,14 @@ def phase_rows(
     now: ChainTime,
     snapshots: Iterable[Snapshot] = (),
     names: Mapping[str, str] | None = None,
+    authored: Names = NO_NAMES,
+    delivered_at: Mapping[int, int] | None = None,
 ) -> list[dict[str, Any]]:
-    """Return one row per phase, including the full result. `events` must be the events of this execution."""
+    """Return one row per phase, including the full result. `events` must be the events of this execution.
+
+    `names` are the operators' names, and `delivered_at` has the time of each phase's delivery.
+    """
+    snapshots = list(snapshots)
     snapshot_by_phase = best_snapshot_per_phase(snapshots)
     events_by_phase: dict[int, list[LoggedEvent]] = {}
     for logged in events:
@@ -42,8 +55,36 @@ def phase_rows(
     for index, phase in enumerate(definition.phases):
         row = _chain_columns(index, phase, execution, events_by_phase.get(index, ()), now)
         is_undecided = PhaseStatus[row["status"]] in UNDECIDED
+        gate = Gate(execution, definition, PhaseIndex(index), names=authored).with_deliveries(
+            delivered_at or {}
+        )
+        row |= _story_columns(gate, operator_codes(each for each in snapshots if each["phase"] == index))
         rows.append(row | _aggregator_columns(snapshot_by_phase.get(index), names or {}, is_undecided))
     return rows
+
+
+def _story_columns(gate: Gate, codes: Sequence[str]) -> dict[str, Any]:
+    """Return the columns in the author's words. `contracts` has the address behind each name in them."""
+    names, payload, phase = gate.names, gate.execution.payload, gate.definition.phases[gate.index]
+    event, completed = decode_event_payload(payload), gate.execution.phase(gate.index).completed
+    result = b"" if completed is None else completed.result
+    calls = decode_calls(result) if holds_calls(result) else []
+    addresses = [*([event.emitter] if event else []), *(call.to for call in calls)]
+    # Of all CONTINUOUS phases, only an idle stream with `until` has a result of one word.
+    is_idle = phase.phase_type is PhaseType.CONTINUOUS and len(result) == WORD_BYTES
+    return {
+        "event": decode_payload(payload, names).text if event else "",
+        "event transaction": f"0x{event.transaction_hash.hex()}" if event else "",
+        "condition": gate.describe(codes),
+        "missed": gate.is_missed(codes),
+        "result text": "no alarm"
+        if is_idle
+        else decode_result(result, phase, names=names).text
+        if completed
+        else "",
+        "calls": list(map(names.describe_call, calls)),
+        "contracts": {str(each): names.contracts[each] for each in addresses if each in names.contracts},
+    }
 
 
 def _chain_columns(
@@ -101,6 +142,7 @@ def task_row(task: TaskView, snapshots: Iterable[Snapshot], names: Mapping[str, 
         "signed by": [],
         "not counted": "",
         "transactions": [],
+        "result text": decode_result(task.result).text if task.result else "",
     } | _aggregator_columns(
         best_snapshot_per_phase(snapshots).get(0), names, task.status is TaskStatus.CREATED
     )

@@ -55,6 +55,15 @@ class CallAttempts(TypedDict):
     idle_proof: Hex
 
 
+class AwaitedPhase(TypedDict):
+    """A closed attempt of a phase that awaited its condition. The reader knows whether the phase was skipped."""
+
+    execution: str
+    phase: int
+    reasons: list[str]
+    """The reason code of each operator."""
+
+
 class Progress(TypedDict):
     """An aggregator's report on the open phases of some executions."""
 
@@ -62,6 +71,7 @@ class Progress(TypedDict):
     """The timestamp of the latest block that the aggregator has read, or None while it starts."""
     phases: list[PhaseProgress]
     forwarders: NotRequired[list[CallAttempts]]
+    awaited: NotRequired[list[AwaitedPhase]]
     obstacle: NotRequired[PhaseProblem]
     """Present if the aggregator lacks the bus, is not allowlisted, or could not pay for a result."""
 

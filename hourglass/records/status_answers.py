@@ -57,6 +57,15 @@ def best_snapshot_per_phase(snapshots: Iterable[Snapshot]) -> dict[int, Snapshot
     return {snapshot["phase"]: snapshot for snapshot in ordered}
 
 
+def operator_codes(snapshots: Iterable[Snapshot]) -> list[str]:
+    """Return the reason code of each operator in the snapshots of an attempt that ended without a result."""
+    codes: dict[str, str] = {}
+    for entry in (entry for snapshot in snapshots for entry in snapshot["operators"]):
+        if entry["reason"] != Reason.NO_ANSWER.code or entry["operator"] not in codes:
+            codes[entry["operator"]] = entry["reason"] or Reason.NOT_MINED.code
+    return list(codes.values())
+
+
 def describe_progress(snapshot: Snapshot) -> str:
     """Describe the aggregator's progress that is not on-chain yet, or return an empty string if there is none.
 

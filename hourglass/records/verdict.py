@@ -20,6 +20,8 @@ from hourglass.records.answers import (
     Source,
 )
 from hourglass.records.attempt import PhaseAttempt
+from hourglass.records.data_sources import advise_on_data_source
+from hourglass.records.story import INCONCLUSIVE_CODES
 from hourglass.records.stream_health import STOPPED_REASONS, StreamHealth, describe_problems
 from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND, format_round
 from hourglass.workflow.execution.state import PhaseStatus
@@ -107,6 +109,11 @@ class Verdict:
         """The recommended next step, or an empty string if there is no cause."""
         if self.cause is None:
             return ""
+        if self.cause is Reason.HANDLER_FAILED or self.stream is not None:
+            details = (miss.problem.detail for miss in self.misses if miss.problem.code == self.code)
+            exception = self.tracebacks[0]["exception"] if self.tracebacks else next(details, "")
+            if advice := advise_on_data_source(exception):
+                return advice
         return (not self.attempt.is_open and ADVICE_AFTER_END.get(self.cause)) or self.cause.advice
 
     @property
@@ -154,6 +161,12 @@ def explain(attempt: PhaseAttempt, answers: OperatorResponses) -> Verdict:
         code = _determine_cause(attempt, answers, leading, signed, misses, reported)
     else:
         code, reported = asked_late.code, (*reported, asked_late)
+    if attempt.is_condition_unmet:
+        # The contract also skips a phase whose operators have failed, because it cannot see their responses.
+        is_undecided = not attempt.waiting and attempt.condition_holds is None
+        code = (
+            code if is_undecided and code and code not in INCONCLUSIVE_CODES else Reason.CONDITION_UNMET.code
+        )
     column = _limiting_weight_type(attempt, signed)
     total, stake = attempt.table.total_weights[column], attempt.combined_stake(signed, column)
     return Verdict(
@@ -175,7 +188,7 @@ def explain(attempt: PhaseAttempt, answers: OperatorResponses) -> Verdict:
 def _late_request_problem(attempt: PhaseAttempt, answers: OperatorResponses) -> Problem | None:
     """Return a NOT_ASKED problem if the first request came after the deadline. It overrides all other causes."""
     asked_at = answers.asked_at
-    if asked_at is None or attempt.status is PhaseStatus.COMPLETED or attempt.is_condition_unmet:
+    if asked_at is None or attempt.status is PhaseStatus.COMPLETED or attempt.waiting:
         return None
     # The deadline is inclusive: its whole second still counts.
     if asked_at < attempt.deadline + 1:
@@ -271,8 +284,6 @@ def _determine_cause(
     """Return the reason code of the attempt's cause, or an empty string if there is none."""
     if attempt.status in (PhaseStatus.COMPLETED, PhaseStatus.INTERRUPTED):
         return ""
-    if attempt.is_condition_unmet:
-        return Reason.CONDITION_UNMET.code
     if attempt.has_quorum(signed):
         # Observations still have to be proposed over the bus.
         needs_bus = leading is None and not attempt.plan.ticks

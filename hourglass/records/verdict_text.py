@@ -110,7 +110,7 @@ class VerdictText:
         if verdict.stream is not None:
             blocked = self._aggregator_reason_clause() if verdict.is_aggregators_fault else ""
             return f"is a stream with {left}, and is {describe_state(verdict.stream)}{blocked}"
-        if attempt.is_condition_unmet:
+        if attempt.is_condition_unmet and verdict.cause is Reason.CONDITION_UNMET:
             if attempt.is_open:
                 return (
                     f"waits for a trigger source to show that its condition holds, with {left}; operators do not "
@@ -128,16 +128,17 @@ class VerdictText:
             )
         if attempt.schedule is not None and attempt.is_open and verdict.leading is None:
             return f"is open and running tick by tick, with {left}{self._reason_clause()}"
-        over = "was skipped, although its condition holds," if is_skipped else "timed out"
+        how = ", although its condition holds," if attempt.is_condition_met else " for lack of a quorum,"
+        over = f"failed and was skipped{how}" if is_skipped else "timed out"
         if verdict.cause is Reason.FORGOTTEN:
-            state = "is open" if attempt.is_open else over
+            state = "is open" if attempt.is_open else over.rstrip(",")
             return (
                 f"{state}; the cause is unknown, because no available source knows which operators "
                 f"signed{self._reason_clause()}"
             )
         if attempt.has_quorum(verdict.signed):
             did = "observed" if verdict.leading is None else "signed"
-            state = f"is open, with {left}" if attempt.is_open else over
+            state = f"is open, with {left}" if attempt.is_open else over.rstrip(",")
             return (
                 f"{state}, although {self._format_signed_share()} of the stake "
                 f"{did}{self._aggregator_reason_clause()}"

@@ -43,7 +43,7 @@ async def test_the_test_kit_ends_an_idle_execution_and_why_explains_the_skip() -
         await network.run_out(execution, workflow.phases[0])
         assert (await network.ended(execution)).status is ExecutionStatus.COMPLETED
         assert network.status(execution, 1) is PhaseStatus.SKIPPED
-        assert "phase 0 ended without an alarm" in (await Stage(network).why(execution, 1)).sentence
+        assert "`scan` ended without an alarm" in (await Stage(network).why(execution, 1)).sentence
 
 
 def network_with(*urls: str) -> NetworkConfig:

@@ -2,12 +2,16 @@
 
 import asyncio
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.deployed_contract import DeployedContract
+from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.chain.executions.report_finality import last_final_block
+from hourglass.chain.port import ChainLog
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.guards import read_guard
@@ -16,14 +20,19 @@ from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.extensions.delivery.contracts.reports_port import is_delivery_complete
 from hourglass.extensions.delivery.status_client import fetch_deliveries, fetch_feeds, fetch_remote_deliveries
 from hourglass.operations.network_config import NetworkConfig, read_access_token
-from hourglass.operations.project.call_names import CallNames
 from hourglass.reasons import Reason
 from hourglass.records.event_log import EventLog
-from hourglass.records.names import needs_names
 from hourglass.workflow.definition import UNTIL_FINALIZED
 from hourglass.workflow.execution.events import PhaseCompleted
 from hourglass.workflow.execution.state import ExecutionStatus
-from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex, WorkflowId
+from hourglass.workflow.identifiers import (
+    WORD_BYTES,
+    Address,
+    BlockNumber,
+    ExecutionId,
+    PhaseIndex,
+    WorkflowId,
+)
 from hourglass.workflow.streams.series import sends_calls
 
 DECLINED = "the consumer does not need it"
@@ -32,6 +41,8 @@ UNTRUSTED_INITIATOR_ERRORS = ("InitiatorNotTrusted", "StartedByStranger")
 """The errors with which consumer contracts reject an execution from an untrusted initiator."""
 BLOCKED = "it will not be delivered"
 UP_TO_DATE = "up to date"
+MAX_SEARCHED_RANGES = 4
+"""The most requests that search for a delivery's transaction."""
 FEED_STATE_PRIORITY = {"declined": 0, "due": 1, "failing": 2, UP_TO_DATE: 3, "halted": 4}
 """Ranks the states that aggregators can report for a stream feed.
 
@@ -56,6 +67,10 @@ class DeliveryState:
     """Number of blocks until the result has enough confirmations for delivery to the destination chain."""
     needs_finality: bool = False
     """True if `blocks_left` counts from the finalized block instead of the head."""
+    transaction: str = ""
+    """The hash of the transaction that delivered the result, if it was found."""
+    delivered_at: int = 0
+    """The time of that transaction, if it is on the source chain."""
 
     @property
     def has_failed(self) -> bool:
@@ -88,7 +103,8 @@ class DeliveryState:
             where += f": waiting for {self.blocks_left} more confirmations"
         next_step = f" ({self.next_step})" if self.next_step else ""
         error_suffix = f": {self.error}{next_step}" if self.error else ""
-        return f"not delivered yet to {self.consumer}{where}{error_suffix}"
+        yet = "" if self.next_step in (DECLINED, UNTRUSTED, BLOCKED) else " yet"
+        return f"not delivered{yet} to {self.consumer}{where}{error_suffix}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,12 +154,17 @@ async def read_delivery_states(
     }
     workflow, number = execution.workflow_id, 0
     states: dict[int, DeliveryState] = {}
-    for phase in completion_blocks:
+    for phase, block in completion_blocks.items():
         consumer = await deliveries.get_consumer(workflow, phase)
         if consumer is not None:
             number = number or await deliveries.get_execution_number(execution_id)
             is_delivered = await deliveries.is_delivered(workflow, phase, number)
             states[phase] = DeliveryState(consumer.account, is_delivered)
+            if is_delivered and (found := await _find_delivery(deliveries, execution_id, phase, block)):
+                at = await log.block_timestamp(found.block)
+                states[phase] = replace(
+                    states[phase], transaction=f"0x{found.tx_hash.hex()}", delivered_at=at
+                )
     if not all(state.is_delivered for state in states.values()):
         for report in await asyncio.to_thread(fetch_delivery_reports, network, execution_id):
             if (state := states.get(report["phase"])) is not None:
@@ -166,13 +187,23 @@ async def read_delivery_states(
         for phase, feed in await asyncio.to_thread(_fetch_feed_deliveries, network, execution_id):
             feed = replace(feed, sends_calls=sends_calls(phases[phase]))
             all_states[phase] = (*all_states.get(phase, ()), feed)
-    if not any(needs_names(state.error) for states in all_states.values() for state in states):
-        return all_states
-    names = CallNames.of_project()
-    return {
-        phase: tuple(replace(state, error=names.explain(state.error)) for state in states)
-        for phase, states in all_states.items()
-    }
+    return all_states
+
+
+async def _find_delivery(
+    deliveries: DeployedContract, execution_id: ExecutionId, phase: int, first: BlockNumber | None
+) -> ChainLog | None:
+    """Search for a delivery's log from block `first`, or else backwards from the head. A failure returns None."""
+    chain, searched = deliveries.chain, 0
+    topics = deliveries.contract.event_topic("Delivered"), execution_id, phase.to_bytes(WORD_BYTES)
+    with suppress(ChainError):
+        read, head = partial(chain.logs_matching, deliveries.address, topics), (await chain.head()).number
+        async for _, logs in read_in_ranges(
+            read, first or BlockNumber(0), head, newest_first=first is None, size=sparse_search_range_size()
+        ):
+            if logs or (searched := searched + 1) == MAX_SEARCHED_RANGES:
+                return next(iter(logs), None)
+    return None
 
 
 def _fetch_feed_deliveries(
@@ -221,7 +252,9 @@ async def _read_cross_chain_states(
                 state = DeliveryState(consumer.account, False, chain_id=remote.chain_id)
                 try:
                     if await is_delivery_complete(reports, remote, workflow, phase, number):
-                        state = replace(state, is_delivered=True)
+                        found = await _find_delivery(remote, execution_id, phase, None)
+                        transaction = "" if found is None else f"0x{found.tx_hash.hex()}"
+                        state = replace(state, is_delivered=True, transaction=transaction)
                     else:
                         left = max(0, completed - await last_final_block(chain, confirmations, head_block))
                         state = replace(

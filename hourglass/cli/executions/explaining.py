@@ -10,9 +10,11 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.cli.common.arguments import parse_address_argument, resolve_execution_id
 from hourglass.cli.common.context import Context
-from hourglass.cli.common.delivery_states import DeliveryState, read_delivery_states
+from hourglass.cli.common.delivery_states import DeliveryState
 from hourglass.cli.common.open_records import find_task_attempt, open_records
 from hourglass.cli.executions.own_advice import without_self_reference
+from hourglass.cli.executions.story import NameReader, Story
+from hourglass.cli.executions.story_lines import tell_story
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.schedules.contracts.client import open_schedules
@@ -24,6 +26,7 @@ from hourglass.records.node_logs import log_files
 from hourglass.records.verdict import Verdict
 from hourglass.records.verdict_text import VerdictText
 from hourglass.settings.usage_errors import unknown_name_error
+from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.identifiers import PhaseIndex
 
 ADDRESS_PATTERN = re.compile(r"0x[0-9a-fA-F]{40}")
@@ -48,10 +51,21 @@ async def explain(
         if phase is not None:
             workflow = await log.workflow_of(log.execution(execution_id))
             index = resolve_phase(workflow.definition, phase)
-        explanation = await explain_execution(log, sources, execution_id, index, attempt)
-        states = await read_delivery_states(chain, log, network, execution_id) or {}
+        story = await Story.read(chain, log, NameReader(network), execution_id)
+        explanation = await explain_execution(
+            log, sources, execution_id, index, attempt, story.delivered_at, story.names
+        )
+        # Only the operators' responses show whether a skip was a failure.
+        has_skips = any(
+            each.status is PhaseStatus.SKIPPED and each.started for each in story.execution.phases.values()
+        )
+        rows = await story.rows(
+            await sources.fetch_snapshots(execution_id) if has_skips else (), network.names
+        )
+        states = story.deliveries or {}
         departures = await _read_departures(chain, explanation.verdict)
     row = explanation_to_json(_add_delivery_state(explanation, states, index), network.names)
+    row["story"] = tell_story(rows)
     failed = (state for at in states if index in (None, at) for state in states[at] if state.has_failed)
     if (state := next(failed, None)) and (not row["advice"] or row["advice"].startswith("Nothing to do")):
         # A phase that waits for the failed delivery, or is skipped, must not hide it.
@@ -131,7 +145,7 @@ def explanation_to_json(explanation: Explanation, names: dict[str, str]) -> dict
     row: dict[str, Any] = {
         "sentence": explanation.sentence,
         "cause": None if cause is None else cause.code,
-        "advice": "" if cause is None else without_self_reference(cause.advice),
+        "advice": "" if cause is None else without_self_reference(explanation.advice or cause.advice),
     }
     if verdict is None:
         return row | EMPTY_EXECUTION_FIELDS

@@ -6,6 +6,14 @@ from typing import Any
 from rich.text import Text
 from rich.tree import Tree
 
+from hourglass.cli.executions.story_lines import (
+    describe_contracts,
+    describe_delivery,
+    describe_result,
+    describe_start,
+)
+from hourglass.reasons import Reason
+
 BAR_CELLS = 24
 FULL_BPS = 10_000
 FILLED_CELL, EMPTY_CELL, THRESHOLD_MARKER = "█", "░", "│"
@@ -20,11 +28,24 @@ STATUS_STYLES: Mapping[str, str] = {
     "INTERRUPTED": "dim",
 }
 """The display style of each status. Statuses that are not listed are red."""
+UNMET = f": {Reason.CONDITION_UNMET.code} ("
+ROUTINE = tuple(
+    f": {reason.code} ("
+    for reason in (
+        Reason.LATE,
+        Reason.NO_ANSWER,
+        Reason.NOT_AHEAD,
+        Reason.PHASE_NOT_OPEN,
+        Reason.STILL_WORKING,
+    )
+)
+"""The reasons of operators that are no cause for alarm, unless the phase has failed."""
 
 
 def build_phase_tree(title: str, rows: Sequence[Mapping[str, Any]]) -> Tree:
     """Build the tree, placing each phase under its dependency with the highest index."""
-    tree = Tree(Text(title, style="bold"))
+    heading = (line for line in (describe_start(rows), describe_contracts(rows)) if line)
+    tree = Tree(Text.assemble((title, "bold"), *(f"\n{line}" for line in heading)))
     nodes: dict[int, Tree] = {}
     pending = list(rows)
     while pending:
@@ -38,11 +59,17 @@ def build_phase_tree(title: str, rows: Sequence[Mapping[str, Any]]) -> Tree:
     return tree
 
 
+def _has_failed(row: Mapping[str, Any]) -> bool:
+    return bool(row.get("missed")) or row["status"] not in STATUS_STYLES
+
+
 def _format_headline(row: Mapping[str, Any]) -> Text:
-    style = STATUS_STYLES.get(row["status"], "red")
+    style = "red" if _has_failed(row) else STATUS_STYLES[row["status"]]
     text = Text.assemble(
         (f"{row['phase']} {row['name']}", "bold"), f"  {row['type']}  ", (str(row["status"]), style)
     )
+    if row.get("missed"):
+        text.append(", failed: no result by its deadline", style=style)
     if row["progress"]:
         text.append(f", {row['progress']}")
     if row["attempt"] not in ("", 0, 1):
@@ -55,8 +82,14 @@ def _format_headline(row: Mapping[str, Any]) -> Text:
 
 
 def _format_details(row: Mapping[str, Any]) -> list[Text]:
-    lines = []
-    if row["signed bps"] is not None:
+    lines = [Text(row["condition"])] if row.get("condition") else []
+    has_failed, problems = _has_failed(row), row["not counted"].splitlines()
+    if row["status"] == "SKIPPED" and not has_failed:
+        problems = []
+    elif not has_failed:
+        problems = [line for line in problems if UNMET not in line]
+    # Operators sign nothing while a condition does not hold.
+    if row["signed bps"] is not None and (row["signed bps"] or problems or not lines):
         lines.append(
             Text.assemble(stake_bar(row["signed bps"], row["needed bps"]), f" {row['stake signed']}")
         )
@@ -65,11 +98,14 @@ def _format_details(row: Mapping[str, Any]) -> list[Text]:
     lines += [Text(approval_line) for approval_line in map(_format_approvals, row.get("approvals", ()))]
     if row["ticks"]:
         lines.append(Text(f"ticks {row['ticks']}"))
-    lines += [Text(line, style="red") for line in row["not counted"].splitlines()]
-    if row["result"]:
-        lines.append(Text(f"result {row['result']}"))
-    if row.get("delivery"):
-        lines.append(Text(row["delivery"]))
+    for line in problems:
+        lines.append(
+            Text(line, style="red" if has_failed or not any(each in line for each in ROUTINE) else "dim")
+        )
+    if row["result text"]:
+        lines.append(Text(f"result {describe_result(row)}"))
+    for delivery in row.get("deliveries", ()):
+        lines.append(Text(describe_delivery(delivery), style="red" if delivery["failed"] else ""))
     lines += [
         Text(f"{transaction['what']} {transaction['transaction']}", style="dim")
         for transaction in row["transactions"]

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from enum import Enum
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
@@ -21,23 +21,24 @@ from hourglass.cli.common.arguments import (
 from hourglass.cli.common.completion import complete_executions, complete_operators
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.exit_codes import Exit
-from hourglass.cli.common.output import Format, Output, format_result, format_rows, print_rows
+from hourglass.cli.common.output import Format, Output, format_rows, print_rows
 from hourglass.cli.common.progress import await_with_progress, update_progress
 from hourglass.errors import HourglassError
 from hourglass.settings.hex_text import parse_hex_option
-from hourglass.workflow.identifiers import WORD_BYTES
 
 # Each code path imports its own dependencies, to keep shell completion and the list view fast.
 if TYPE_CHECKING:
     from rich.console import RenderableType
 
     from hourglass.chain.client import EvmChain
+    from hourglass.cli.executions.story import NameReader
     from hourglass.operations.network_config import NetworkConfig
     from hourglass.records.event_log import EventLog
     from hourglass.workflow.definition import PhaseDefinition
     from hourglass.workflow.identifiers import ExecutionId
 
 DEFAULT_LIMIT = 20
+MAX_EVENT_CHARS = 120
 WATCH_INTERVAL_S = 0.5
 MAX_BACKOFF_S = 5.0
 WATCH_ERROR_TIMEOUT_S = 60.0
@@ -190,11 +191,17 @@ async def status(
     chain = await context.enter_resource(network.connect())
     log = EventLog(chain, on_progress=update_progress, count=partial(read_execution_count, chain))
 
+    @cache
+    def names() -> "NameReader":
+        from hourglass.cli.executions.story import NameReader
+
+        return NameReader(network)
+
     def look() -> Awaitable[StatusSnapshot]:
         return (
-            _list_executions(network, output, filters, log)
+            _list_executions(network, output, filters, log, names)
             if resolved_id is None
-            else _read_phases(network, resolved_id, chain, log)
+            else _read_phases(network, resolved_id, chain, log, names())
         )
 
     first = await await_with_progress("Querying the chain", look())
@@ -240,13 +247,7 @@ def _render_snapshot(
 
     if not state:
         return Text.from_ansi(summary + format_rows(title, rows))
-    return build_phase_tree(title, [{**row, "result": _format_row_result(row)} for row in rows])
-
-
-def _format_row_result(row: dict[str, Any]) -> str:
-    # Of all CONTINUOUS phases, only an idle stream with `until` has a result of one word.
-    is_idle = row["type"] == "CONTINUOUS" and len(row["result"]) == len("0x") + 2 * WORD_BYTES
-    return "no alarm" if is_idle else format_result(row["result"])
+    return build_phase_tree(title, rows)
 
 
 async def poll_with_backoff(fetch: Callable[[], Awaitable[T]], snapshot: T) -> AsyncIterator[T]:
@@ -271,12 +272,17 @@ async def poll_with_backoff(fetch: Callable[[], Awaitable[T]], snapshot: T) -> A
 
 
 async def _list_executions(
-    network: "NetworkConfig", output: Format, filters: Filters, log: "EventLog"
+    network: "NetworkConfig",
+    output: Format,
+    filters: Filters,
+    log: "EventLog",
+    names: "Callable[[], NameReader]",
 ) -> StatusSnapshot:
     """Read the executions that match the filters."""
     from hourglass.chain.events.execution_events import find_block_at_time
     from hourglass.records.executions import ExecutionFilter, list_executions, next_page
     from hourglass.records.read_position import ReadPosition, with_cursor
+    from hourglass.records.result_text import truncate
     from hourglass.workflow.execution.state import ExecutionStatus
     from hourglass.workflow.identifiers import BlockNumber, WorkflowId
 
@@ -302,7 +308,13 @@ async def _list_executions(
         await log.read_latest(is_enough)
     found = await list_executions(log, execution_filter)
     shown, cursor = next_page(found, log, position, filters.limit)
-    rows = [summary.to_row(await log.block_timestamp(summary.events[0].block)) for summary in shown]
+    executions = [summary.execution for summary in shown if summary.execution.payload]
+    events = await names().describe_events(executions) if executions else {}
+    rows = []
+    for summary in shown:
+        event = events.get(summary.execution.execution_id, "")
+        row = summary.to_row(await log.block_timestamp(summary.events[0].block))
+        rows.append(row | {"event": event if output is Format.json else truncate(event, MAX_EVENT_CHARS)})
     if output is Format.json:
         full_rows = [row | {"result": summary.result} for summary, row in zip(shown, rows, strict=True)]
         rows = with_cursor(full_rows, cursor)
@@ -312,15 +324,19 @@ async def _list_executions(
 
 
 async def _read_phases(
-    network: "NetworkConfig", execution_id: "ExecutionId", chain: "EvmChain", log: "EventLog"
+    network: "NetworkConfig",
+    execution_id: "ExecutionId",
+    chain: "EvmChain",
+    log: "EventLog",
+    names: "NameReader",
 ) -> StatusSnapshot:
     """Read the phases of an execution, or the state of a TaskMailbox task."""
     from hourglass.chain.tasks.mailbox import open_mailbox
     from hourglass.chain.tasks.values import TaskHash
     from hourglass.cli.common.aggregator_reports import fetch_phase_reports
-    from hourglass.cli.common.delivery_states import read_delivery_states
+    from hourglass.cli.executions.story import Story
     from hourglass.operations.releases.history import short_digest
-    from hourglass.records.phase_rows import phase_rows, task_row
+    from hourglass.records.phase_rows import task_row
     from hourglass.workflow.release import release_of
 
     aggregator_phases = await asyncio.to_thread(fetch_phase_reports, network, execution_id)
@@ -332,11 +348,8 @@ async def _read_phases(
     await log.read_execution(execution_id)
     execution = log.execution(execution_id)
     workflow = await log.workflow_of(execution)
-    rows = phase_rows(execution, log.events, workflow.definition, log.now, aggregator_phases, network.names)
+    rows = await (await Story.read(chain, log, names, execution_id)).rows(aggregator_phases, network.names)
     await _add_approvals(rows, network, execution_id, workflow.definition.phases)
-    states = await read_delivery_states(chain, log, network, execution_id)
-    if states is not None:
-        rows = [row | {"delivery": "; ".join(map(str, states.get(row["phase"], ())))} for row in rows]
     title = f"Execution 0x{execution_id.hex()}: {execution.status.name}"
     if (digest := release_of(workflow.definition)) is not None:
         title += f", version {workflow.version}, release {short_digest(digest)}"

@@ -41,6 +41,9 @@ async def why(
         show_record(output, explanation)
         return
     print_wrapped(explanation["sentence"])
+    if len(story := explanation.get("story", ())) > 1:
+        for line in story:
+            print_wrapped(f"· {line}")
     print_rows(output, "", explanation["proofs"])
     for found in explanation.get("tracebacks", ()):
         print_wrapped(f"Traceback of {', '.join(found['operators'])} (most recent call last):")
@@ -49,4 +52,4 @@ async def why(
     if explanation["advice"]:
         print_wrapped(f"→ {explanation['advice']}")
     if explanation["cause"]:
-        print_wrapped(f"  {explanation['cause']}: docs/reasons.md", dim=True)
+        print_wrapped(f"  reason code: {explanation['cause']}", dim=True)

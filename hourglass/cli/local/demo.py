@@ -33,6 +33,7 @@ from hourglass.workflow.streams.series import sends_calls
 if TYPE_CHECKING:
     from hourglass.localnet.local_network import LocalNetwork, NetworkPlan
     from hourglass.operations.network_config import NetworkConfig
+    from hourglass.operations.project.call_names import CallNames
     from hourglass.workflow.authoring.workflow import Workflow
 
 PRICES_CENTS = tuple(499_500 + 120 * step for step in range(13))
@@ -115,7 +116,7 @@ async def _run(project: LocalProject, network: "LocalNetwork") -> None:
     await start_declared_schedules(config, workflow, SCHEDULE_DEPOSIT_ETHER, project)
     out.print(parse_markup("  [green]✓[/green] the service is registered, and runs by itself\n"))
     async with EvmChain.connect(config.chain) as chain:
-        display = ExecutionDisplay(EventLog(chain), config, workflow)
+        display = ExecutionDisplay(EventLog(chain), config, workflow, project.call_names(network))
         with Live(console=out, auto_refresh=False, vertical_overflow="visible") as live:
             async with asyncio.TaskGroup() as group:
                 printed = [0]
@@ -123,7 +124,7 @@ async def _run(project: LocalProject, network: "LocalNetwork") -> None:
                     print_events(
                         config,
                         [workflow.name],
-                        project.call_names(network),
+                        display.names,
                         _print_indented,
                         display.executions.append,
                         printed.append,
@@ -161,6 +162,7 @@ class ExecutionDisplay:
     log: EventLog
     network: "NetworkConfig"
     workflow: "Workflow"
+    names: "CallNames"
     executions: list[ExecutionId] = field(default_factory=list)
     progress: dict[ExecutionId, ExecutionProgress] = field(default_factory=dict)
     _ended: set[ExecutionId] = field(default_factory=set)
@@ -192,9 +194,8 @@ class ExecutionDisplay:
 
         execution = state.execution_id
         workflow = await self.log.workflow_of(state)
-        rows = phase_rows(
-            state, self.log.for_executions({execution}).events, workflow.definition, self.log.now
-        )
+        events = self.log.for_executions({execution}).events
+        rows = phase_rows(state, events, workflow.definition, self.log.now, authored=self.names)
         aggregator_rows = await asyncio.to_thread(fetch_phase_reports, self.network, execution)
         self.progress[execution] = ExecutionProgress(
             self.workflow.name, f"0x{execution.hex()}", rows, aggregator_rows, self.workflow.phases

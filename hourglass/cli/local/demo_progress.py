@@ -84,7 +84,8 @@ def _phase_cells(
 def _result_cell(row: StatusRow, phase: StatusRow, definition: Phase[Any]) -> Text:
     ticks = phase.get("ticks")
     if ticks is None:
-        return Text(_format_value(row["result"], definition), style="bold")
+        text = row["result text"] if row.get("calls") else _format_value(row["result"], definition)
+        return Text(text, style="bold")
     if definition.value_type is ACTION:
         return _action_cell(ticks["known"])
     values = {

@@ -1,7 +1,7 @@
 """What is known about a service, before any judgement. Times are Unix timestamps."""
 
-from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from hourglass.certificate.table_rule import TableFacts, TableLimits
@@ -10,6 +10,7 @@ from hourglass.extensions.schedules.contracts.status import PossibleStart
 from hourglass.extensions.services.health import ServiceEffect, ServiceFunds
 from hourglass.reasons import Reason
 from hourglass.records.progress import Progress
+from hourglass.records.story import Gate
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution.state import ExecutionState
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex
@@ -64,6 +65,14 @@ class Run:
     completions: dict[PhaseIndex, PhaseEnd]
     is_void: bool = False
     """True if the event that started it is not on the chain, as after a reorg. Operators rightly refuse it."""
+    delivered_at: Mapping[int, int] = field(default_factory=dict)
+    """The time of each phase's delivery. It is read only if a phase that awaited a delivery was skipped."""
+
+    @property
+    def expired_gates(self) -> dict[PhaseIndex, Gate]:
+        """The conditions of the phases that were skipped at their deadlines."""
+        gates = (Gate(self.state, self.version.definition, index) for index in self.state.phases)
+        return {gate.index: gate.with_deliveries(self.delivered_at) for gate in gates if gate.has_expired}
 
     def end_of(self, index: PhaseIndex) -> int:
         """Return the time at which a phase got its result or timed out, or else that of the latest event."""

@@ -31,6 +31,7 @@ from hourglass.extensions.services.runs import (
     MAX_RUNS,
     RunReader,
     Start,
+    add_awaited_deliveries,
     check_cause,
     find_failed_events,
     find_starts,
@@ -148,11 +149,18 @@ class _Survey:
                 if start.execution in chosen
             ]
         )
+        if (deliveries := sources.deliveries) is not None:
+            runs = tuple([await add_awaited_deliveries(window, deliveries.address, run) for run in runs])
         self.payloads = separate_payloads(schedules, runs, window.head.timestamp)
         is_paused = bool(await window.view(MACHINE, chain.state_machine, "paused"))
         self.facts = replace(self.facts, now=window.head.timestamp, runs=runs, is_paused=is_paused)
         # Between two executions of a `watch`, aggregators keep its record under the one that has ended.
         asked = [run.state.execution_id for run in runs if run.state.open_phases or run in runs[:2]]
+        asked += [
+            run.state.execution_id
+            for run in runs
+            if run.expired_gates and run.state.execution_id not in asked
+        ]
         reports = tuple(await sources.read_progress(asked[:MAX_PROGRESS_EXECUTIONS]))
         triggers = tuple([await read_trigger(sources, window, latest, each, runs) for each in schedules])
         is_exposed = await is_budget_exposed(sources, schedules)

@@ -17,6 +17,8 @@ from hourglass.extensions.services.sources import Window, fields_of
 from hourglass.monitoring.event_loop import LoopThrottle
 from hourglass.reasons import Reason
 from hourglass.records.event_log import REORG_DEPTH
+from hourglass.workflow.conditions.trigger_conditions import ResultDelivered
+from hourglass.workflow.conditions.waiting import awaited_conditions
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution.events import PhaseCompleted, WorkflowRegistered
 from hourglass.workflow.execution.state import ExecutionStatus, IllegalTransitionError, apply_event
@@ -114,6 +116,21 @@ async def check_cause(window: Window, run: Run) -> Run:
     if run.completions or (event := decode_event_payload(run.state.payload)) is None:
         return run
     return replace(run, is_void=await find_starting_event(window.chain, event) is None)
+
+
+async def add_awaited_deliveries(window: Window, deliveries: Address, run: Run) -> Run:
+    """Add the deliveries that show whether a skipped phase's condition held. Raises ChainError."""
+    phases = (run.version.definition.phases[index] for index in run.expired_gates)
+    if not any(
+        isinstance(leaf, ResultDelivered)
+        for each in phases
+        for leaf in awaited_conditions(each.trigger_condition)
+    ):
+        return run
+    logs = await window.logs("Deliveries", deliveries, "Delivered", run.state.execution_id)
+    return replace(
+        run, delivered_at={int.from_bytes(log.topics[2]): await window.time_of(log.block) for log in logs}
+    )
 
 
 @dataclass(slots=True)

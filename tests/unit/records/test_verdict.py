@@ -395,7 +395,7 @@ def test_a_phase_that_an_older_contract_skipped_though_results_met_its_condition
     verdict = explain(skipped, answers({A: [0]}, {1: Reason.HANDLER_TIMED_OUT, 2: Reason.HANDLER_TIMED_OUT}))
     assert verdict.cause is Reason.HANDLER_TIMED_OUT
     assert (
-        "was skipped, although its condition holds, at 40.0 % of the"
+        "failed and was skipped, although its condition holds, at 40.0 % of the"
         in VerdictText(verdict, NAMES).summary_sentence()
     )
     assert explain(attempt(status=PhaseStatus.SKIPPED), NOTHING_KNOWN).cause is Reason.CONDITION_UNMET

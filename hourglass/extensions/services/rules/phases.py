@@ -27,7 +27,7 @@ from hourglass.workflow.conditions.trigger_rules import evaluate_from_results
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.execution.watching import watches_present
-from hourglass.workflow.identifiers import ChainTime
+from hourglass.workflow.identifiers import ChainTime, PhaseIndex
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.starting_event import decode_event_payload
 from hourglass.workflow.streams.series import decode_continuous_metadata
@@ -143,7 +143,14 @@ def judge_outcomes(
         )
         if definition.name in settled or not is_recorded:
             continue
-        if status in (PhaseStatus.COMPLETED, PhaseStatus.SKIPPED):
+        if _is_missed(facts, run, index):
+            settled.add(definition.name)
+            detail = (
+                f"Phase {definition.name!r} failed in execution {run.label}: its operators signed no result, so it "
+                "was skipped at its deadline. It has not worked since."
+            )
+            yield build_problem(UNHEALTHY, Reason.QUORUM_NOT_REACHED, detail, why_advice(run.label))
+        elif status in (PhaseStatus.COMPLETED, PhaseStatus.SKIPPED):
             # A fallback's earlier failure no longer matters once its primary phase has worked.
             workflow = run.version.definition
             settled.update(workflow.phases[each].name for each in workflow.fallback_chain(index))
@@ -165,6 +172,14 @@ def judge_outcomes(
                 )
                 state = AT_RISK if phase.given_up and not has_effect else UNHEALTHY
                 yield build_problem(state, Reason.QUORUM_NOT_REACHED, detail, why_advice(run.label))
+
+
+def _is_missed(facts: ServiceFacts, run: Run, index: PhaseIndex) -> bool:
+    """Return True if a failure caused a phase's skip, by the chain or by every aggregator that remembers the phase."""
+    records = (each for report in facts.reports for each in report.get("awaited", ()))
+    codes = [each["reasons"] for each in records if (each["execution"], each["phase"]) == (run.label, index)]
+    gate = run.expired_gates.get(index)
+    return gate is not None and all(map(gate.is_missed, codes or [[]]))
 
 
 def _outcome_counts(facts: ServiceFacts, run: Run) -> bool:

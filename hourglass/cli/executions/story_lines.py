@@ -1,0 +1,66 @@
+"""Formats the rows of an execution's phases as the lines of its story, for `hourglass status` and `hourglass why`."""
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from hourglass.cli.common.output import MAX_RESULT_CHARS
+from hourglass.records.names import printable
+from hourglass.records.result_text import truncate
+
+MAX_NAMED_CONTRACTS = 8
+Row = Mapping[str, Any]
+
+
+def describe_start(rows: Sequence[Row]) -> str:
+    """Return the event that started the execution, or "" if none did."""
+    row = rows[0] if rows else {}
+    return f"Started by {row['event']} in transaction {row['event transaction']}" if row.get("event") else ""
+
+
+def describe_contracts(rows: Sequence[Row]) -> str:
+    """Return the addresses behind the names of events and calls. The author chooses those names."""
+    named = {address: name for row in rows for address, name in row.get("contracts", {}).items()}
+    listed = [f"{name} is {address}" for address, name in named.items()]
+    more = ", and `-o json` lists more" if len(listed) > MAX_NAMED_CONTRACTS else ""
+    return ", ".join(listed[:MAX_NAMED_CONTRACTS]) + more
+
+
+def describe_result(row: Row) -> str:
+    """Return a phase's result on one line. A call is never cut off, because `Names` has already shortened it."""
+    return printable(
+        row["result text"] if row.get("calls") else truncate(row["result text"], MAX_RESULT_CHARS)
+    )
+
+
+def describe_delivery(delivery: Row) -> str:
+    """Return the state of a delivery, with its transaction."""
+    return (
+        f"{delivery['text']} in transaction {delivery['transaction']}"
+        if delivery["transaction"]
+        else delivery["text"]
+    )
+
+
+def tell_story(rows: Sequence[Row]) -> list[str]:
+    """Return a line for the event, for each phase and for each delivery."""
+    lines = [describe_start(rows)]
+    for row in rows:
+        status = (
+            "failed, and was skipped at its deadline"
+            if row["missed"]
+            else row["status"].lower().replace("_", " ")
+        )
+        if row["status"] == "COMPLETED":
+            status = f"returned {describe_result(row)}"
+        parts = (
+            [row["condition"]]
+            if row["condition"].startswith(("skipped", "waits"))
+            else [row["condition"], status]
+        )
+        where = f" in transaction {row['transactions'][-1]['transaction']}" if row["transactions"] else ""
+        has_ended = row["seconds left"] == "" and row["status"] in ("COMPLETED", "SKIPPED", "FAILED")
+        lines.append(f"{printable(row['name'])}: {'; '.join(filter(None, parts))}{where * has_ended}")
+        lines += [
+            f"{printable(row['name'])}: {describe_delivery(each)}" for each in row.get("deliveries", ())
+        ]
+    return list(filter(None, (*lines, describe_contracts(rows))))
