@@ -45,6 +45,10 @@ class ConsoleConfig(StrictModel):
     """
     names: dict[ChecksummedAddress, str] = Field(default={})
     """Display names for operators, by address. The dashboard shows them too, so `/metrics` lists them."""
+    projects: dict[ChecksummedAddress, FilePath] = Field(default={})
+    """Project folders, by creator. They supply the names of contracts, events and functions for that creator's
+    workflows without a release. No code in them runs.
+    """
 
 
 class PublicStreamsConfig(ApiConfig):

@@ -42,6 +42,7 @@ from aggregator.signals import Signal
 from aggregator.sources.phases import PhaseSource
 from aggregator.sources.tasks import TaskResultSender, TaskSource
 from aggregator.status.status_report import NodeReport
+from aggregator.status.workflow_names import WorkflowNames
 from aggregator.streams.history import RETENTION_S
 from aggregator.streams.latest import SequenceNumberReader, Streams
 from aggregator.streams.tables import StreamTables
@@ -56,6 +57,7 @@ from aggregator.work.timeouts import TimeoutWork
 from hourglass.bls.signatures import default_backend
 from hourglass.bus.connect_retries import wait_for_streams
 from hourglass.bus.port import Bus
+from hourglass.bus.store import BundleStore
 from hourglass.certificate.evidence import Equivocation
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.calls import SigningAccount
@@ -111,6 +113,8 @@ class Contracts:
     """Serves copies of operator tables. If None, the API has no such route."""
     covers: Covers | None = None
     """Reads what executions can pay for gas. If None, results are sent whatever the fee vault reimburses."""
+    bundles: BundleStore | None = None
+    """Holds releases' bundles. If None, the console shows their calls and events without names."""
 
 
 async def run(
@@ -287,7 +291,9 @@ def _build_node(
     forecast.connect(phases.open_speculative_attempt)
     conflict_proven.connect(phases.add_conflict_to_status)
     missed_events.connect(feed.request_resync)
+    projects = {} if config.console is None else config.console.projects
     return AggregatorNode(
+        names=WorkflowNames(contracts.bundles, projects, edges.changes.notify),
         turns=turns,
         edges=edges,
         source=source,
@@ -313,6 +319,7 @@ class AggregatorNode:
     turns: LeaderRotation
     edges: SessionDependencies
     source: PhaseSource
+    names: WorkflowNames
     streams: Streams
     outlook: TableOutlook
     phases: PhaseWork

@@ -52,6 +52,10 @@ class StatusApiNode(MonitoredNode, Protocol):
         """Return an execution's status as JSON-compatible data, with `phases` as an asynchronous iterator."""
         ...
 
+    async def execution_names(self, execution_id: ExecutionId) -> object:
+        """Return the author's names for an execution as JSON-compatible data, or None if they are unknown."""
+        ...
+
     async def progress(self, executions: Collection[ExecutionId]) -> Progress:
         """Return the progress of these executions' open phases."""
         ...
@@ -75,8 +79,10 @@ async def serve_status(
 
     async def execution(request: web.Request) -> web.Response:
         execution_id = parse_execution_id(request.match_info["id"])
+        names = await node.execution_names(execution_id)
         status = node.execution_status(execution_id) | {
-            "approvals": approvals.list_execution_approvals(execution_id)
+            "approvals": approvals.list_execution_approvals(execution_id),
+            "names": names,
         }
         return await large_json_response(status)
 

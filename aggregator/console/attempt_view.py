@@ -11,6 +11,7 @@ from typing import Any
 from aggregator.console.formats import FULL_BPS, OperatorNames, format_percent, result_label
 from aggregator.console.response_chart import OperatorRow, ResponseChart, build_chart
 from hourglass.records.answers import SignedResult
+from hourglass.records.names import NO_NAMES, Names
 from hourglass.records.result_text import (
     MAX_CHARACTERS,
     DecodedResult,
@@ -122,13 +123,14 @@ def _format_operators(rows: Sequence[OperatorRow]) -> str:
 
 
 def attempt_view(
-    status: Snapshot, names: OperatorNames, planned: PhaseDefinition | None = None
+    status: Snapshot, names: OperatorNames, planned: PhaseDefinition | None = None, authored: Names = NO_NAMES
 ) -> AttemptView:
     """Build the view of an attempt from its entry in `GET /executions/{id}`, and its phase's definition if known."""
     decimals = (planned and decimals_of(planned)) or 0
     responses = tally_snapshot(status)
     readings = [
-        decode_result(result.result, planned, of_tick=bool(status["tick"])) for result in responses.results
+        decode_result(result.result, planned, of_tick=bool(status["tick"]), names=authored)
+        for result in responses.results
     ]
     results = [
         ResultView(
@@ -148,19 +150,19 @@ def attempt_view(
         responses.is_decided,
         tuple(results),
         build_chart(status, responses, names, planned),
-        tuple(_tick_view(tick, responses, planned) for tick in ticks),
+        tuple(_tick_view(tick, responses, planned, authored) for tick in ticks),
         status["ticks"]["scheduled"] if status["ticks"] else 0,
     )
 
 
 def _tick_view(
-    tick: Mapping[str, Any], responses: WeightedResponses, planned: PhaseDefinition | None
+    tick: Mapping[str, Any], responses: WeightedResponses, planned: PhaseDefinition | None, authored: Names
 ) -> TickView:
     if tick["missed"]:
         return TickView(tick["tick"], None, 0.0)
     return TickView(
         tick["tick"],
-        decode_result(decode_hex(tick["value"]), planned),
+        decode_result(decode_hex(tick["value"]), planned, names=authored),
         responses.min_stake_share(tuple(map(int, tick["signed_weights"]))),
     )
 

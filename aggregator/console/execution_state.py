@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 from aggregator.console.formats import ALARM, EXECUTIONS, IDLE, WATCHING, DisplayState, Icon
+from hourglass.records.names import Names
 from hourglass.records.result_text import DecodedResult
 from hourglass.records.typed_results import decode_result
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
@@ -13,6 +14,11 @@ from hourglass.workflow.streams.series import alarm_plan_of
 
 QUORUM_FAILING = DisplayState(Icon.FAILED, "Quorum failing")
 ACTING = DisplayState(Icon.RUNNING, "Alarm")
+MISSED, PHASE_MISSED = (
+    DisplayState(Icon.FAILED, "Missed its deadline"),
+    DisplayState(Icon.FAILED, "Phase missed"),
+)
+"""The display states of a phase that the contract skipped although it should have run, and of its execution."""
 RELEASE_DIGITS = 12
 """The length of the digest's prefix that the `hourglass release` commands print and accept."""
 
@@ -28,6 +34,8 @@ def execution_display_state(
             return ACTING
         if {state for state in phases if state.icon is Icon.RUNNING} == {WATCHING}:
             return WATCHING
+    if execution.status is ExecutionStatus.COMPLETED and MISSED in phases:
+        return PHASE_MISSED
     is_idle = IDLE in phases and all(state.icon is Icon.STOPPED for state in phases)
     return IDLE if is_idle and execution.status is ExecutionStatus.COMPLETED else EXECUTIONS[execution.status]
 
@@ -45,10 +53,10 @@ def decode_alarm(phase: PhaseDefinition, result: bytes) -> tuple[DisplayState, D
     )
 
 
-def decode_phase_result(result: bytes, planned: PhaseDefinition | None) -> DecodedResult:
+def decode_phase_result(result: bytes, planned: PhaseDefinition | None, names: Names) -> DecodedResult:
     """Decode a phase's on-chain result. `planned` is None if the phase's definition is unknown."""
     alarm = None if planned is None else decode_alarm(planned, result)
-    return decode_result(result, planned) if alarm is None else alarm[1]
+    return decode_result(result, planned, names=names) if alarm is None else alarm[1]
 
 
 def release_label(definition: WorkflowDefinition | None) -> str:

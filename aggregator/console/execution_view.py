@@ -11,6 +11,7 @@ from typing import Any
 from aggregator.console.attempt_view import AttemptView
 from aggregator.console.delivery_notes import DeliveryNote, phases_with_deliveries, with_deliveries
 from aggregator.console.execution_state import (
+    MISSED,
     decode_alarm,
     decode_phase_result,
     execution_display_state,
@@ -28,8 +29,10 @@ from aggregator.console.overview import Bar, Events, PhaseGraph, Times, build_ga
 from hourglass.chain.reverts.contract_errors import reason_for_failed_start
 from hourglass.reasons import Reason
 from hourglass.records.approvals import approval_states, parse_approvals
+from hourglass.records.names import NO_NAMES, Names
 from hourglass.records.result_text import DecodedResult
 from hourglass.records.status_answers import Snapshot, best_snapshot_per_phase, decode_hex, describe_progress
+from hourglass.records.story import Gate
 from hourglass.records.typed_results import decode_payload, decode_result
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.execution.events import (
@@ -40,11 +43,13 @@ from hourglass.workflow.execution.events import (
 )
 from hourglass.workflow.execution.state import OPEN, ExecutionState, PhaseStatus
 from hourglass.workflow.execution.watching import watches_present
-from hourglass.workflow.identifiers import ChainTime, ExecutionId, PhaseIndex
+from hourglass.workflow.identifiers import Address, ChainTime, ExecutionId, PhaseIndex, TxHash
 from hourglass.workflow.review.drawing.diagram import format_duration, format_threshold
+from hourglass.workflow.starting_event import StartingEvent, decode_event_payload
 
 EXECUTION_END_EVENTS = WorkflowCompleted | WorkflowFailed | WorkflowCancelled
 OPEN_STATES = [PHASES[status] for status in OPEN] + [WATCHING]
+ProblemCodes = Mapping[PhaseIndex, Sequence[str]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,6 +75,10 @@ class PhaseSection:
     """True if the phase itself failed or timed out, whatever became of its deliveries."""
     approvals: tuple[str, ...] = ()
     """Sentences that list who has and has not approved, while the phase waits for approvals."""
+    gate: str = ""
+    """The reason why the phase ran, waits or was skipped, such as "90 is below 97"."""
+    transaction: TxHash | None = None
+    """The transaction that ended the phase's latest attempt."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,6 +101,19 @@ class ExecutionPage:
     """The short digest of the release that the execution runs, if any."""
     failing: tuple[PhaseSection, ...] = ()
     """The open phases, other than streams, whose quorum is out of reach."""
+    event: StartingEvent | None = None
+    names: Names = NO_NAMES
+
+    @property
+    def contracts(self) -> list[tuple[Address, str]]:
+        """The named addresses that the page may show. A name is only its author's claim."""
+        shown = [self.payload.data] if self.payload else []
+        for phase in self.phases:
+            shown += [phase.result.data] if phase.result else []
+            shown += [result.signed.result for attempt in phase.attempts[:1] for result in attempt.results]
+            shown += [note.receipt.consumer for note in phase.notes if note.receipt]
+        data = b"".join(shown)
+        return [(address, name) for address, name in self.names.contracts.items() if address in data]
 
     @property
     def failed(self) -> tuple[PhaseSection, ...]:
@@ -117,6 +139,9 @@ def execution_page(
     names: OperatorNames,
     version: int | None,
     failing: Collection[PhaseIndex],
+    codes: ProblemCodes,
+    authored: Names,
+    transactions: Mapping[PhaseIndex, TxHash],
 ) -> ExecutionPage:
     """Build the page of an execution.
 
@@ -128,7 +153,7 @@ def execution_page(
     known = best_snapshot_per_phase(attempt.status for attempt in remembered)
     own_states = tuple(
         _most_advanced_state(state, known.get(index))
-        for index, state in enumerate(phase_states(execution, definition, as_of))
+        for index, state in enumerate(phase_states(execution, definition, as_of, codes))
     )
     states = phases_with_deliveries(own_states, notes)
     chart = build_gantt_chart(
@@ -154,7 +179,9 @@ def execution_page(
             state=shown,
             terms=_phase_labels(planned) if planned else (),
             attempts=tuple(reversed(phase_attempts)),
-            result=None if state.completed is None else decode_phase_result(state.completed.result, planned),
+            result=None
+            if state.completed is None
+            else decode_phase_result(state.completed.result, planned, authored),
             bars=chart.bars.get(index, ()),
             deadline=state.started.deadline if state.started and own_states[index] in OPEN_STATES else None,
             start_failure=reason_for_failed_start(errors[-1])
@@ -168,6 +195,10 @@ def execution_page(
             )
             if planned and state.status in OPEN
             else (),
+            gate=Gate(execution, definition, index, (), authored).describe(codes.get(index, ()))
+            if definition
+            else "",
+            transaction=None if state.status in OPEN else transactions.get(index),
         )
 
     sections = tuple(phase(PhaseIndex(index), state) for index, state in enumerate(states))
@@ -180,7 +211,9 @@ def execution_page(
         state=with_deliveries(execution_display_state(execution, own_states, bool(failing)), notes),
         phases=sections,
         execution=execution,
-        payload=decode_payload(execution.payload),
+        payload=decode_payload(execution.payload, authored),
+        event=decode_event_payload(execution.payload),
+        names=authored,
         started=started,
         ended=ended,
         length=chart.length,
@@ -194,7 +227,7 @@ def execution_page(
 
 
 def phase_states(
-    execution: ExecutionState, definition: WorkflowDefinition | None, as_of: ChainTime
+    execution: ExecutionState, definition: WorkflowDefinition | None, as_of: ChainTime, codes: ProblemCodes
 ) -> tuple[DisplayState, ...]:
     """Return the display state of every phase.
 
@@ -202,17 +235,23 @@ def phase_states(
     """
     size = len(definition.phases) if definition else max(execution.phases, default=-1) + 1
     return tuple(
-        _phase_state(execution, PhaseIndex(index), definition.phases[index] if definition else None, as_of)
-        for index in range(size)
+        _phase_state(execution, PhaseIndex(index), definition, as_of, codes) for index in range(size)
     )
 
 
 def _phase_state(
-    execution: ExecutionState, index: PhaseIndex, planned: PhaseDefinition | None, as_of: ChainTime
+    execution: ExecutionState,
+    index: PhaseIndex,
+    definition: WorkflowDefinition | None,
+    as_of: ChainTime,
+    codes: ProblemCodes,
 ) -> DisplayState:
     state, completed = phase_display_state(execution, index, as_of), execution.phase(index).completed
-    if planned is None:
+    if definition is None:
         return state
+    if Gate(execution, definition, index).is_missed(codes.get(index, ())):
+        return MISSED
+    planned = definition.phases[index]
     if state is PHASES[PhaseStatus.ACTIVE] and not planned.dependencies and watches_present(planned):
         return WATCHING
     alarm = None if completed is None else decode_alarm(planned, completed.result)

@@ -12,16 +12,20 @@ from aggregator.change_signal import ChangeSignal
 from aggregator.console.delivery_notes import DeliveryNote
 from aggregator.metrics import MonitoredAttempt
 from aggregator.sources.phases import PhaseSource
+from aggregator.status.workflow_names import NamesReading
 from aggregator.status_types import StreamStatus
 from hourglass.chain.port import Block
+from hourglass.records.names import NO_NAMES, Names
 from hourglass.records.progress import Progress
 from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.execution.events import PhaseEnd
 from hourglass.workflow.execution.history import History
 from hourglass.workflow.identifiers import (
     BlockNumber,
     ChainTime,
     ExecutionId,
     PhaseIndex,
+    TxHash,
     WorkflowId,
 )
 
@@ -50,6 +54,10 @@ class ConsoleNode(Protocol):
         """Return the deliveries that the extensions know, for each of these executions that has any."""
         ...
 
+    async def workflow_names(self, ids: Iterable[WorkflowId]) -> Mapping[WorkflowId, NamesReading]:
+        """Return the authors' names for those of the workflows whose definitions the node has read."""
+        ...
+
     def streams(self) -> Sequence[StreamStatus]:
         """Return the status of each running stream, most urgent first."""
         ...
@@ -62,6 +70,12 @@ class ConsoleNode(Protocol):
         self, executions: Collection[ExecutionId]
     ) -> Mapping[ExecutionId, Collection[PhaseIndex]]:
         """Return the open phases of these executions on which a quorum is failing, including stalled streams."""
+        ...
+
+    def problem_codes(
+        self, executions: Collection[ExecutionId]
+    ) -> Mapping[ExecutionId, Mapping[PhaseIndex, Sequence[str]]]:
+        """Return the reason code of each operator that did not sign, for the undecided attempts that have closed."""
         ...
 
     def closed_attempts(self) -> Sequence[MonitoredAttempt]:
@@ -95,6 +109,20 @@ class ConsoleData:
     async def definitions(self, ids: Iterable[WorkflowId]) -> Mapping[WorkflowId, WorkflowDefinition]:
         """Return the workflow definitions that are cached or can be read within the timeout."""
         return await self.source.definitions.look_up(ids, READ_TIMEOUT_S)
+
+    async def names(self, ids: Sequence[WorkflowId]) -> Mapping[WorkflowId, Names]:
+        """Return each workflow's names, which are empty until `definitions` and the bundle have been read."""
+        found = await self.node.workflow_names(ids)
+        return {each: found[each].names if each in found else NO_NAMES for each in ids}
+
+    async def phase_transactions(self, execution_id: ExecutionId) -> Mapping[PhaseIndex, TxHash]:
+        """Return the transactions that ended phases, as far as they are cached or can be read within the timeout."""
+        events = self.history.events.get(execution_id, ())
+        keys = {
+            each.phase_index: (block, execution_id) for block, each in events if isinstance(each, PhaseEnd)
+        }
+        found = await self.source.transactions.look_up(keys.values(), READ_TIMEOUT_S)
+        return {index: found[key][index] for index, key in keys.items() if index in found.get(key, ())}
 
     def version(self, workflow_id: WorkflowId) -> int | None:
         """Return a workflow's version number, or None until `definitions` has read the workflow."""

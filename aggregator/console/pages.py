@@ -30,10 +30,12 @@ from aggregator.console.results_over_time import MAX_EXECUTIONS, phase_outcomes,
 from aggregator.console.stream_list import MAX_ROWS, StreamRow, execution_of, stream_rows
 from hourglass.certificate.slots import ContractKind
 from hourglass.monitoring.event_loop import LoopThrottle
+from hourglass.records.names import NO_NAMES
 from hourglass.records.status_answers import decode_hex
 from hourglass.records.typed_results import decode_payload, decode_result
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import ChainTime, ExecutionId, WorkflowId
+from hourglass.workflow.starting_event import decode_event_payload
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,15 +80,18 @@ class Pages:
             ),
             self.data.definitions(execution.workflow_id for execution in found.executions),
         )
+        authored = await self.data.names([execution.workflow_id for execution in found.executions])
         listed = {execution.execution_id for execution in found.executions}
         failing, deliveries = self.data.node.failing_quorums(listed), self.data.node.delivery_notes(listed)
-        rows = []
+        codes, rows = self.data.node.problem_codes(listed), []
         for execution, execution_events in zip(found.executions, events, strict=True):
             began, ended = execution_time_span(execution_events, times)
             definition = definitions.get(execution.workflow_id)
-            phases = phase_states(execution, definition, self.data.now if ended is None else ended)
+            as_of = self.data.now if ended is None else ended
+            phases = phase_states(execution, definition, as_of, codes.get(execution.execution_id, {}))
             state = execution_display_state(execution, phases, execution.execution_id in failing)
             notes = deliveries.get(execution.execution_id, ())
+            own, event = authored[execution.workflow_id], decode_event_payload(execution.payload)
             rows.append(
                 {
                     "id": "0x" + execution.execution_id.hex(),
@@ -96,7 +101,8 @@ class Pages:
                     "state": with_deliveries(state, notes),
                     "is_running": execution.status is ExecutionStatus.RUNNING,
                     "phases": phases_with_deliveries(phases, notes),
-                    "payload": decode_payload(execution.payload).text if execution.payload else "",
+                    "payload": decode_payload(execution.payload, own).text if execution.payload else "",
+                    "emitter": str(event.emitter) if event and own is not NO_NAMES else "",
                     "block": execution_events[0][0],
                     "began": began,
                     "ended": ended,
@@ -132,12 +138,14 @@ class Pages:
         """
         known = self.data.history.executions.get(execution_id)
         definitions = await self.data.definitions([known.workflow_id] if known else [])
+        authored = next(iter((await self.data.names(list(definitions))).values()), NO_NAMES)
+        transactions = await self.data.phase_transactions(execution_id)
         planned = dict(enumerate(phase for found in definitions.values() for phase in found.phases))
         status = self.data.node.execution_status(execution_id)
         notes = self.data.node.delivery_notes({execution_id}).get(execution_id, ())
         status["approvals"] = self.data.approvals.list_execution_approvals(execution_id)
         attempts = [
-            attempt_view(attempt, self.names, planned.get(attempt["phase"]))
+            attempt_view(attempt, self.names, planned.get(attempt["phase"]), authored)
             async for attempt in status["phases"]
         ]
         history = self.data.history
@@ -165,6 +173,9 @@ class Pages:
             self.names,
             self.data.version(workflow),
             self.data.node.failing_quorums({execution_id}).get(execution_id, ()),
+            self.data.node.problem_codes({execution_id}).get(execution_id, {}),
+            authored,
+            transactions,
         )
         own = [row for row in self._list_streams() if row.status["execution"] == status["execution"]]
         return await self._render("execution.html", "executions", alone, view=view, streams=own)
@@ -178,6 +189,7 @@ class Pages:
         definition = (await self.data.definitions([workflow_id])).get(workflow_id)
         if definition is None:
             return None
+        authored = (await self.data.names([workflow_id]))[workflow_id]
         executions = executions[-MAX_EXECUTIONS:]
         notes = self.data.node.delivery_notes({execution.execution_id for execution in executions})
         latest = await LoopThrottle().collect(
@@ -186,6 +198,7 @@ class Pages:
                 history.events.get(execution.execution_id, ()),
                 definition,
                 notes.get(execution.execution_id, ()),
+                authored,
             )
             for execution in executions
         )
@@ -251,6 +264,7 @@ def _task_row(session: PhaseSession, now: ChainTime) -> dict[str, Any]:
         "is_running": state.icon is Icon.RUNNING,
         "phases": (state,),
         "payload": decode_result(terms.payload).text,
+        "emitter": "",
         "began": terms.started_at,
         "ended": None,
     }

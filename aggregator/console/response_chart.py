@@ -9,8 +9,10 @@ from itertools import accumulate, groupby
 from operator import add
 from typing import Any
 
+from aggregator.attempt.quorum_health import WAITING_CODES
 from aggregator.attempt.timings import ResponseKind, short_hash
 from aggregator.console.formats import OperatorNames, format_seconds, result_label
+from hourglass.reasons import Reason
 from hourglass.records.status_answers import Snapshot, WeightedResponses
 from hourglass.records.typed_results import decode_result
 from hourglass.workflow.definition import PhaseDefinition
@@ -49,6 +51,8 @@ class ResponseMark:
     result: int | None
     """The zero-based index of the result that this response signed. None if the response signed no displayed result."""
     text: str
+    is_waiting: bool = False
+    """True for a refusal after which the operator is expected to sign, such as one for an unmet condition."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,6 +71,12 @@ class OperatorRow:
     advice: str
     detail: str
     """The free-text detail that accompanies the reason."""
+    code: str = ""
+
+    @property
+    def is_routine(self) -> bool:
+        """True if the operator only waits, or was not needed for the quorum."""
+        return self.code in WAITING_CODES or self.code == Reason.LATE.code
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,9 +172,8 @@ def build_chart(
         elif number is not None and operator in signed[number]:
             signed[number][operator] = x
         if operator in marks:
-            marks[operator].insert(
-                0, ResponseMark(x, kind, number, _describe_response(response, number, began))
-            )
+            text, is_waiting = _describe_response(response, number, began), response["about"] in WAITING_CODES
+            marks[operator].insert(0, ResponseMark(x, kind, number, text, is_waiting))
     rows = tuple(
         _operator_row(operator, counted, marks.get(operator, ()), names, bool(phase["tick"]), planned)
         for operator, answer in counted.answers.by_operator.items()
@@ -192,7 +201,7 @@ def _describe_response(answer: Mapping[str, Any], number: int | None, began: flo
             )
             return f"signed {signed_text} {when}"
         case ResponseKind.REFUSED:
-            return f"refused {when}: {answer['about']}"
+            return f"{'waited' if answer['about'] in WAITING_CODES else 'refused'} {when}: {answer['about']}"
 
 
 def _stake_curve(counted: WeightedResponses, since: Mapping[Address, float]) -> tuple[StakeStep, ...]:
@@ -230,6 +239,7 @@ def _operator_row(
         reason.summary if reason else problem.code if problem else "",
         reason.advice if reason else "",
         problem.detail if problem else "",
+        problem.code if problem else "",
     )
 
 

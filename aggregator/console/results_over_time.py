@@ -10,16 +10,16 @@ from aggregator.console.delivery_notes import DeliveryNote, with_deliveries, wor
 from aggregator.console.execution_state import decode_alarm, decode_phase_result
 from aggregator.console.formats import PHASES, DisplayState
 from aggregator.console.overview import Events
+from hourglass.records.names import NO_NAMES, Names
 from hourglass.records.result_text import DecodedResult
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
-from hourglass.workflow.execution.events import PhaseCompleted, PhaseFailed, PhaseTimedOut
+from hourglass.workflow.execution.events import PhaseEnd
 from hourglass.workflow.execution.state import ExecutionState, PhaseState, PhaseStatus
 from hourglass.workflow.identifiers import BlockNumber, PhaseIndex
 
 MAX_EXECUTIONS = 200
 """Number of recent executions on a workflow's page. The limit bounds the time spent loading stored executions."""
 MAX_TABLE_ROWS = 20
-PHASE_END_EVENTS = PhaseCompleted | PhaseTimedOut | PhaseFailed
 MISSED = frozenset({PhaseStatus.TIMED_OUT, PhaseStatus.FAILED})
 
 
@@ -75,10 +75,14 @@ class PhaseResults:
 
 
 def phase_outcomes(
-    execution: ExecutionState, events: Events, definition: WorkflowDefinition, notes: Sequence[DeliveryNote]
+    execution: ExecutionState,
+    events: Events,
+    definition: WorkflowDefinition,
+    notes: Sequence[DeliveryNote],
+    names: Names = NO_NAMES,
 ) -> dict[PhaseIndex, Outcome]:
     """Return the outcome of each ended phase of an execution. `notes` holds the execution's deliveries."""
-    blocks = {event.phase_index: block for block, event in events if isinstance(event, PHASE_END_EVENTS)}
+    blocks = {event.phase_index: block for block, event in events if isinstance(event, PhaseEnd)}
     return {
         index: _build_outcome(
             execution,
@@ -86,6 +90,7 @@ def phase_outcomes(
             blocks[index],
             definition.phases[index],
             [note for note in notes if note.phase == index],
+            names,
         )
         for index, phase in execution.phases.items()
         if index in blocks and (phase.completed is not None or phase.status in MISSED)
@@ -98,6 +103,7 @@ def _build_outcome(
     block: BlockNumber,
     planned: PhaseDefinition,
     notes: Sequence[DeliveryNote],
+    names: Names,
 ) -> Outcome:
     result = None if phase.completed is None else phase.completed.result
     alarm = None if result is None else decode_alarm(planned, result)
@@ -106,7 +112,7 @@ def _build_outcome(
         "0x" + execution.execution_id.hex(),
         block,
         with_deliveries(PHASES[phase.status] if alarm is None else alarm[0], notes),
-        None if result is None else decode_phase_result(result, planned),
+        None if result is None else decode_phase_result(result, planned, names),
         unfinished.word.lower() if unfinished else "delivered" if notes else "",
     )
 

@@ -1,7 +1,7 @@
 """The work source for workflow phases, which builds execution state from `WorkflowStateMachine` events."""
 
 import asyncio
-from collections.abc import Callable, Hashable, Iterable
+from collections.abc import Callable, Hashable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -22,7 +22,7 @@ from hourglass.chain.port import Block, Chain
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow, WorkflowDefinition
-from hourglass.workflow.execution.events import LoggedEvent, PhaseStarted
+from hourglass.workflow.execution.events import LoggedEvent, PhaseEnd, PhaseStarted
 from hourglass.workflow.execution.history import History
 from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.identifiers import (
@@ -33,6 +33,7 @@ from hourglass.workflow.identifiers import (
     ExecutionId,
     PhaseIndex,
     Tick,
+    TxHash,
     WorkflowId,
 )
 from hourglass.workflow.phases import PLANS
@@ -61,6 +62,8 @@ class PhaseSource:
     """A cache of block timestamps. The console displays them, and sessions use them as the start times of phases."""
     definitions: ChainCache[WorkflowId, WorkflowDefinition] = field(init=False)
     """Cached workflow definitions, for the console and approvals."""
+    transactions: ChainCache[tuple[BlockNumber, ExecutionId], Mapping[PhaseIndex, TxHash]] = field(init=False)
+    """A cache of the transactions that ended an execution's phases in a block, for the console."""
     initiators: Initiators | None = None
     causes: SponsorshipResolver = field(init=False)
     """Determines who sponsors each execution."""
@@ -77,6 +80,7 @@ class PhaseSource:
     def __post_init__(self) -> None:
         self.times = ChainCache(self._read_block_time)
         self.definitions = ChainCache(self._read_definition)
+        self.transactions = ChainCache(self._read_transactions)
         self.causes = SponsorshipResolver(self, self.initiators)
 
     @property
@@ -99,6 +103,7 @@ class PhaseSource:
         self._hints.clear()
         self._was_reset.set()
         self.times = ChainCache(self._read_block_time)
+        self.transactions = ChainCache(self._read_transactions)
         for started in before:
             try:
                 view = await self.chain.phase(started.execution_id, started.phase_index)
@@ -172,6 +177,7 @@ class PhaseSource:
         """Undo the events from block `first_removed` onward, and invalidate the affected caches."""
         self.history.rewind(first_removed)
         self.times.invalidate(lambda block: block >= first_removed)
+        self.transactions.invalidate(lambda key: key[0] >= first_removed)
         self._confirmed = set()
 
     def on_new_block(self, block: Block) -> None:
@@ -336,6 +342,13 @@ class PhaseSource:
     async def _read_block_time(self, number: BlockNumber) -> ChainTime | None:
         block = await self.chain.block(number)
         return None if block is None else block.timestamp
+
+    async def _read_transactions(
+        self, key: tuple[BlockNumber, ExecutionId]
+    ) -> Mapping[PhaseIndex, TxHash] | None:
+        logs = await self.chain.execution_events(key[1], key[0], key[0])
+        # An endpoint that lags returns no logs, which must not be cached.
+        return {log.event.phase_index: log.tx_hash for log in logs if isinstance(log.event, PhaseEnd)} or None
 
     async def _read_definition(self, workflow_id: WorkflowId) -> WorkflowDefinition:
         return (await self.workflow(workflow_id)).definition

@@ -12,8 +12,9 @@ from prometheus_client.metrics_core import Metric as Family
 
 from aggregator.attempt.quorum_health import is_quorum_failing
 from aggregator.attempt.snapshot import build_attempt_status, iter_tick_statuses
-from aggregator.attempt.timings import Step
+from aggregator.attempt.timings import ResponseKind, Step
 from aggregator.console.delivery_notes import DeliveryNote
+from aggregator.console.node_data import READ_TIMEOUT_S
 from aggregator.evidence.equivocations import MAX_EVIDENCE_ENTRIES, EvidenceStore
 from aggregator.extension import Extension
 from aggregator.leader_rotation import LeaderRotation
@@ -34,6 +35,7 @@ from aggregator.status.participation import operator_table_metrics, participatio
 from aggregator.status.phases_at_risk import open_phase_metrics
 from aggregator.status.progress_report import add_delivery_problems, build_progress
 from aggregator.status.stream_report import stream_metrics, stream_statuses, stream_warnings
+from aggregator.status.workflow_names import NamesReading, WorkflowNames
 from aggregator.status_types import AggregatorStatus, AttemptStatus, StreamStatus
 from aggregator.streams.latest import Streams
 from aggregator.tables.outlook import TableOutlook
@@ -49,7 +51,7 @@ from hourglass.monitoring.readiness import Readiness
 from hourglass.reasons import Reason, reason_by_code
 from hourglass.records.progress import Progress
 from hourglass.records.stream_health import STOPPED_REASONS
-from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
+from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, WorkflowId
 from hourglass.workflow.streams.alarms import UNTIL_FEATURE
 from hourglass.workflow.streams.series import BACKOFF_FEATURE, CALLS_FEATURE
 from hourglass.workflow.streams.tick_depth import DEPTH_FEATURE
@@ -61,6 +63,7 @@ FEATURES = UNTIL_FEATURE, DEPTH_FEATURE, RULES_FEATURE, CALLS_FEATURE, BACKOFF_F
 class NodeParts(Protocol):
     """The parts of an `AggregatorNode` that a report reads."""
 
+    names: WorkflowNames
     streams: Streams
     outlook: TableOutlook
     turns: LeaderRotation
@@ -146,6 +149,19 @@ class NodeReport:
                 failing.setdefault(execution_id, set()).add(PhaseIndex(stream["phase"]))
         return failing
 
+    def problem_codes(
+        self, executions: Collection[ExecutionId]
+    ) -> dict[ExecutionId, dict[PhaseIndex, list[str]]]:
+        """Return the reason code of each operator that did not sign, for the undecided attempts that have closed."""
+        found: dict[ExecutionId, dict[PhaseIndex, list[str]]] = {}
+        for driver in self.closed_attempts():
+            terms, latest = driver.session.terms, driver.answers.latest
+            if terms.slot.execution_id in executions and driver.session.decision is None:
+                codes = [each.about for each, _ in latest.values() if each.said is ResponseKind.REFUSED]
+                silent = [Reason.NO_ANSWER.code] * (len(terms.table.members) - len(latest))
+                found.setdefault(terms.slot.execution_id, {})[terms.slot.phase_index] = codes + silent
+        return found
+
     async def progress(self, executions: Collection[ExecutionId]) -> Progress:
         """Return the response body of `GET /progress`."""
         node = self.node
@@ -220,6 +236,17 @@ class NodeReport:
         for extension in self.node.extensions:
             status.update(extension.execution_status(execution_id))
         return status
+
+    async def workflow_names(self, ids: Iterable[WorkflowId]) -> Mapping[WorkflowId, NamesReading]:
+        """Return the authors' names for those of the workflows whose definitions the node has read."""
+        return await self.node.names.look_up(filter(None, map(self.node.source.known_workflow, ids)))
+
+    async def execution_names(self, execution_id: ExecutionId) -> object:
+        """Return the author's names for an execution as JSON-compatible data, or None if they are unknown."""
+        execution = self.node.source.history.executions.get(execution_id)
+        ids = [] if execution is None else [execution.workflow_id]
+        await self.node.source.definitions.look_up(ids, READ_TIMEOUT_S)
+        return next((reading.record for reading in (await self.workflow_names(ids)).values()), None)
 
     def metric_families(self, balance: AccountBalance, names: Mapping[str, str]) -> Iterator[Family | None]:
         """Yield the aggregator's current metrics. A yielded None lets the caller return control to the event loop."""

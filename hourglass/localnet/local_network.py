@@ -38,6 +38,7 @@ from hourglass.localnet.node_files import NodeFolder, OperatorSecrets, new_accou
 from hourglass.localnet.node_processes import NodeProcess
 from hourglass.localnet.second_chain import SecondChain, start_destination_chain
 from hourglass.localnet.task_mailbox import deploy_mailbox
+from hourglass.project.contract_addresses import PROJECT, project_folder
 from hourglass.runtime.open_files import raise_open_file_limit
 from hourglass.workflow.identifiers import Address, OperatorSetId
 from messages.subjects import agent_consumer_name, aggregator_consumer_name
@@ -366,7 +367,10 @@ def _build_aggregator(network: LocalNetwork, plan: NetworkPlan, number: int, acc
         "bus": bus_settings(network.nats, aggregator_consumer_name(account.address)),
         "key": {"file": folder.write_secret("account.key", account.secret.hex())},
         "api": {"port": plan.api_port if number == 0 else 0},
-        "console": {"names": {str(node.account.address): node.name for node in network.agents}},
+        "console": {
+            "names": {str(node.account.address): node.name for node in network.agents},
+            "projects": {str(network.deployment.admin.address): path for path in _code_folders(plan)[:1]},
+        },
         "pace": dict(plan.pace),
         # Local ether has no value, so do not limit spending on executions that third parties start.
         "strangers_ether_per_day": None,
@@ -381,6 +385,13 @@ def _build_aggregator(network: LocalNetwork, plan: NetworkPlan, number: int, acc
         avss = {network.deployment.operator_set_id(operator_set).avs for operator_set in plan.tasks}
         settings["tasks"] = {"avss": [str(avs) for avs in sorted(avss)]}
     return LocalNode(name, account, _build_node_process(folder, name, "aggregator", settings))
+
+
+def _code_folders(plan: NetworkPlan) -> list[str]:
+    """Return the folders of the workflows that are part of a project, or that a user is editing."""
+    files = (Path(spec.partition(":")[0]) for operator in plan.operators for spec in operator.workflows)
+    folders = (project_folder(file.resolve().parent) for file in files if file.is_file())
+    return [str(folder) for folder in folders if plan.reload or (folder / PROJECT).is_file()]
 
 
 def _tracing_settings(plan: NetworkPlan, name: str) -> dict[str, Any]:

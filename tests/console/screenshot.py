@@ -1,4 +1,6 @@
-"""Takes the manual's screenshots of the console: `PYTHONPATH=tests python -m console.screenshot`.
+"""Takes the manual's screenshots of the console: `PYTHONPATH=tests python -m console.screenshot [guard]`.
+
+With `guard`, it takes only those of the `depeg-guard` template, which need a live network.
 
 They show running networks, so IDs and times differ each time. If pngquant is installed, it makes each file a third as
 large.
@@ -8,12 +10,14 @@ import asyncio
 import logging
 import shutil
 import subprocess
+import sys
 import time
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
 from console.browser import DESK, chromium, launched
+from console.guard_stories import play_guard_stories
 from console.keeper_week import render_keeper_week
 from console.scene import Scene, scene
 from playwright.async_api import Browser, Page, Route
@@ -37,6 +41,19 @@ async def _take(shown: Scene, browser: Browser) -> None:
     await page.wait_for_selector(".pulse.live")
     await page.wait_for_timeout(MOMENT_MS)
     await _save(page, IMAGES / "console-execution.png")
+
+
+async def _take_guard() -> None:
+    async with play_guard_stories() as urls, launched(chromium()) as browser:
+        for name, url in urls.items():
+            page = await browser.new_page(viewport=DESK, color_scheme="light")
+            await page.goto(url)
+            await page.wait_for_selector(".pulse.live")
+            await page.wait_for_timeout(MOMENT_MS)
+            overview = await page.locator("section.overview").bounding_box()
+            assert overview is not None
+            await page.set_viewport_size({**DESK, "height": int(overview["y"] + overview["height"])})
+            await _save(page, IMAGES / f"console-{name}.png")
 
 
 async def show_html(browser: Browser, html: str, **settings: Any) -> Page:
@@ -73,4 +90,6 @@ async def _main(healthy: str, broken: str) -> None:
 
 if __name__ == "__main__":
     set_up_logs(logging.CRITICAL)
-    asyncio.run(_main(*render_keeper_week()))
+    asyncio.run(_take_guard())
+    if sys.argv[1:] != ["guard"]:
+        asyncio.run(_main(*render_keeper_week()))

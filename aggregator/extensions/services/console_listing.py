@@ -33,6 +33,8 @@ class Listing:
     undelivered: frozenset[ServiceKey]
     """The services whose latest executions have a failed delivery."""
     has_more: bool
+    versions: dict[ServiceKey, WorkflowId]
+    """For each service that has run, the version of a recent execution."""
 
 
 async def list_services(data: ConsoleData, schedules: Sequence[ScheduleOverview], query: str) -> Listing:
@@ -64,7 +66,8 @@ async def list_services(data: ConsoleData, schedules: Sequence[ScheduleOverview]
     undelivered = frozenset(
         key for key in shown if any(run.execution_id in failed for run in executed.get(key, ()))
     )
-    return Listing(revisions, undelivered, len(matching) > len(shown))
+    versions = {key: executed[key][0].workflow_id for key in shown if key in executed}
+    return Listing(revisions, undelivered, len(matching) > len(shown), versions)
 
 
 async def _find_executed(data: ConsoleData, query: str) -> dict[ServiceKey, list[ExecutionState]]:

@@ -9,7 +9,8 @@ from aggregator.extensions.services.console_listing import ServiceKey
 from hourglass.extensions.schedules.contracts.status import format_ether
 from hourglass.extensions.services.activity import DayActivity
 from hourglass.extensions.services.health import ServiceHealth, ServiceState
-from hourglass.extensions.services.text import describe_service, describe_state
+from hourglass.extensions.services.text import describe_service, describe_state, with_names
+from hourglass.records.names import Names
 
 ICONS = {
     ServiceState.UNHEALTHY: Icon.FAILED,
@@ -51,6 +52,8 @@ class ServiceCard:
     health: ServiceHealth | None = None
     """None until the service has been read."""
     charts: tuple[DailyChart, ...] = ()
+    targets: tuple[str, ...] = ()
+    """The named contracts that the last effect called, each with its address."""
 
     @property
     def badge(self) -> DisplayState:
@@ -63,13 +66,17 @@ class ServiceCard:
         return [] if self.health is None else list(describe_service(self.health))
 
 
-def build_card(key: ServiceKey, health: ServiceHealth, days: Sequence[DayActivity] | None) -> ServiceCard:
+def build_card(
+    key: ServiceKey, health: ServiceHealth, days: Sequence[DayActivity] | None, names: Names
+) -> ServiceCard:
     """Build a service's card. It has no charts if the activity could not be read."""
+    health, calls = with_names(health, names), health.last_effect.calls if health.last_effect else ()
+    targets = tuple(dict.fromkeys(names.label(call.to) for call in calls if call.to in names.contracts))
     if not days:
-        return ServiceCard(key, health.state, health)
+        return ServiceCard(key, health.state, health, (), targets)
     actions = _build_chart("Actions", {day.start: day.actions for day in days}, "{:,}".format)
     spending = _build_chart("Spending", {day.start: day.spent_wei for day in days}, format_ether)
-    return ServiceCard(key, health.state, health, (actions, spending))
+    return ServiceCard(key, health.state, health, (actions, spending), targets)
 
 
 def _build_chart(title: str, amounts: dict[int, int], format_amount: Callable[[int], str]) -> DailyChart:

@@ -14,6 +14,7 @@ from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.services.activity import DayActivity
 from hourglass.extensions.services.health import ServiceHealth, ServiceState
 from hourglass.extensions.services.reader import ServiceReader
+from hourglass.records.names import NO_NAMES, Names
 from hourglass.records.progress import Progress
 from hourglass.workflow.identifiers import ExecutionId
 
@@ -52,8 +53,11 @@ class ServicesExtension(Extension):
             for key, revision in listing.revisions.items()
             if key not in readings or readings[key].revision != revision
         }
+        found = await data.names(list(listing.versions.values()))
+        names = {key: found[version] for key, version in listing.versions.items()}
+        failing = outdated & listing.undelivered
         cards = [
-            _choose_card(key, readings.get(key), key in outdated and key in listing.undelivered)
+            _choose_card(key, readings.get(key), key in failing, names.get(key, NO_NAMES))
             for key in listing.revisions
         ]
         cards.sort(key=lambda card: (card.state.rank, card.key.name, card.key.creator))
@@ -72,8 +76,10 @@ class ServicesExtension(Extension):
         return [] if self._data is None else [await self._data.node.progress(executions)]
 
 
-def _choose_card(key: ServiceKey, reading: Reading | None, has_new_failure: bool) -> ServiceCard:
+def _choose_card(
+    key: ServiceKey, reading: Reading | None, has_new_failure: bool, names: Names
+) -> ServiceCard:
     """Return the reading's card, unless a delivery has failed since the service was found to be working."""
     if reading is None or (has_new_failure and not reading.health.state.needs_attention):
         return ServiceCard(key, ServiceState.UNKNOWN)
-    return build_card(key, reading.health, reading.activity)
+    return build_card(key, reading.health, reading.activity, names)

@@ -2,6 +2,7 @@
 
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Annotated
@@ -18,6 +19,7 @@ from aggregator.extensions.services.console_sources import BURST_REQUESTS, REQUE
 from aggregator.node import AggregatorNode, Contracts
 from aggregator.node import run as run_aggregator
 from hourglass.bus.nats import NatsBus
+from hourglass.bus.nats_store import NatsStore
 from hourglass.chain.calls import SigningAccount
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.equivocation_judge import Judge
@@ -106,6 +108,7 @@ async def _run(path: Path | None, stop: ShutdownRequest) -> None:
     ):
         await chain.require_table_source()
         contracts, extensions = await open_contracts(config, chain, other_chains)
+        contracts = replace(contracts, bundles=NatsStore(bus))
 
         def ready(node: AggregatorNode) -> None:
             stop.grace_s = config.stop_grace_s

@@ -186,6 +186,9 @@ ExecutionEvent = (
 )
 """The events that change an execution's state."""
 
+PhaseEnd = PhaseCompleted | PhaseFailed | PhaseTimedOut | PhaseSkipped
+"""The events that end an attempt of a phase."""
+
 WorkflowEvent = WorkflowRegistered | ExecutionEvent
 
 

@@ -1,0 +1,109 @@
+"""Extracts the names of contracts, functions, events and errors from a bundle, without running its code.
+
+A hostile file can make Python's parser use seconds and gigabytes, so a node runs this module as a process with limits:
+`python -m hourglass.releases.names [FOLDER]`. It reads the bundle from standard input, or else the project's folder.
+"""
+
+import ast
+import json
+import os
+import resource
+import sys
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from hourglass.project.contract_addresses import ADDRESSES
+from hourglass.project.contract_objects import ABI_FILE_SUFFIXES
+from hourglass.releases.bundle import digest_of, open_bundle
+from hourglass.secrets.files import decode_text
+from hourglass.workflow.encoding.abi_declarations import Declaration, Parameter
+from hourglass.workflow.encoding.abi_json import read_declarations
+from hourglass.workflow.encoding.contract_abi import ContractAbi
+
+MAX_ADDRESSES_BYTES, MAX_ABI_BYTES = 16 * 1024, 64 * 1024
+"""The most JSON that is returned: about 250 addresses and 400 declarations."""
+MAX_CPU_S, MAX_MEMORY_BYTES, NICENESS = 5, 512 * 2**20, 10
+UNREADABLE = (ValueError, TypeError, AttributeError, SyntaxError, RecursionError, MemoryError)
+
+
+def extract_names(files: Mapping[str, bytes]) -> dict[str, Any]:
+    """Return the JSON that `Names.from_json` validates. A file that cannot be parsed only yields fewer names."""
+    contracts = {}
+    with suppress(*UNREADABLE):
+        chains = json.loads(decode_text(files.get(ADDRESSES, b"")))
+        inverted = {key: {address: name for name, address in each.items()} for key, each in chains.items()}
+        contracts = inverted if len(json.dumps(inverted)) <= MAX_ADDRESSES_BYTES else {}
+    found: dict[tuple[str, str], Declaration] = {}
+    # Modules come first, so that a large artefact cannot displace what the code declares.
+    for path in sorted(files, key=lambda path: not path.endswith(".py")):
+        with suppress(*UNREADABLE):
+            for source in _find_sources(path, files[path]):
+                for kind, each in _read_source(source):
+                    known = found.get((kind, each.signature), each)
+                    found[kind, each.signature] = max(known, each, key=_count_details)
+    abi, room = [], MAX_ABI_BYTES
+    for (kind, _), each in found.items():
+        entry = {"type": kind, "name": each.name, "inputs": list(map(_encode_parameter, each.inputs))}
+        if (size := len(json.dumps(entry)) + len(", ")) <= room:
+            abi.append(entry)
+            room -= size
+    return {"contracts": contracts, "abi": abi}
+
+
+def _find_sources(path: str, content: bytes) -> Iterator[object]:
+    """Yield whatever may be an ABI. Any literal may be, because signatures are also passed to `Call` and `on_event`."""
+    if path.lower().endswith(ABI_FILE_SUFFIXES):
+        yield decode_text(content)
+    for node in ast.walk(ast.parse(content)) if path.endswith(".py") else ():
+        if isinstance(node, ast.Constant | ast.List | ast.Tuple):
+            with suppress(*UNREADABLE):
+                yield ast.literal_eval(node)
+
+
+def _read_source(source: object) -> Iterator[tuple[str, Declaration]]:
+    """Yield the declarations that can appear in a payload, a result or an error, each with its kind."""
+    with suppress(*UNREADABLE):
+        abi = ContractAbi.of(each for each in read_declarations(source) if not each.is_view)
+        yield from (("event", each.declaration) for group in abi.events.values() for each in group)
+        yield from (("function", each.declaration) for group in abi.functions.values() for each in group)
+        yield from (("error", each.declaration) for each in abi.errors)
+
+
+def _count_details(declaration: Declaration) -> int:
+    return sum(bool(each.name) + each.is_indexed for each in declaration.inputs)
+
+
+def _encode_parameter(parameter: Parameter) -> dict[str, object]:
+    entry: dict[str, object] = {"name": parameter.name, "type": parameter.type}
+    innermost = parameter
+    while innermost.item is not None:
+        innermost = innermost.item
+    if innermost.components:
+        entry["type"] = "tuple" + parameter.type.removeprefix(innermost.type)
+        entry["components"] = list(map(_encode_parameter, innermost.components))
+    return entry | ({"indexed": True} if parameter.is_indexed else {})
+
+
+def _read_files(arguments: list[str]) -> Mapping[str, bytes]:
+    if not arguments:
+        data = sys.stdin.buffer.read()
+        return open_bundle(data, digest_of(data)).files  # The store has checked the digest.
+    # Imported lazily, because the settings' models would double the time for a bundle.
+    from hourglass.releases.config import ReleaseConfig
+    from hourglass.releases.selection import read_project
+
+    return read_project(Path(arguments[0]), ReleaseConfig())
+
+
+if __name__ == "__main__":
+    os.nice(NICENESS)
+    for limit, value in (
+        (resource.RLIMIT_CPU, MAX_CPU_S),
+        (resource.RLIMIT_AS, MAX_MEMORY_BYTES),
+        (resource.RLIMIT_CORE, 0),
+    ):
+        with suppress(ValueError):  # The limit is lower already, or macOS lacks it.
+            resource.setrlimit(limit, (value, value))
+    json.dump(extract_names(_read_files(sys.argv[1:])), sys.stdout)
