@@ -13,8 +13,11 @@ async def find_consumer_changes(
         return []
     slots, changes = consumer_slots(definition, payer.chain.chain_id), []
     kept = {(chain_id, consumer.account): consumer for (_, chain_id), consumer in slots.items()}
-    for (_, chain_id), current in (await read_consumers(payer, latest, search_destinations)).items():
-        if (wanted := kept.get((chain_id, current.account))) is None:
+    for (index, chain_id), current in (await read_consumers(payer, latest, search_destinations)).items():
+        # Phases that share a consumer have their own gas limits.
+        own = slots.get((index, chain_id))
+        wanted = own if own and own.account == current.account else kept.get((chain_id, current.account))
+        if wanted is None:
             text = f"Disconnect {current.account}. It gets no more values of {definition.name}."
         elif wanted.gas_limit != current.gas_limit:
             text = f"Change the gas limit of {current.account} from {current.gas_limit:,} to {wanted.gas_limit:,}."

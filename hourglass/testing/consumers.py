@@ -8,6 +8,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from hourglass.extensions.delivery.contracts.forwarder import SEPARATE_NEEDS
+from hourglass.operations.project.shared_forwarders import encode_phases, longest_age_s
 from hourglass.testing.fakes.chain.consumers import (
     ConsumerReverted,
     ForwarderTerms,
@@ -114,11 +116,15 @@ def build_mock_consumers(
             StubConsumer(act, workflow.phases, [] if errors is None else errors).handle_result
         )
     payloads = workflow._payloads if len(workflow._payloads or ()) < 2 else None
-    for phase, definition in zip(workflow.phases, workflow.compile().phases, strict=True):
+    definition, ages_s = workflow.compile(), dict[Address, dict[int, int]]()
+    for phase, compiled in zip(workflow.phases, definition.phases, strict=True):
         if phase.value_type in (CALL, CALLS) and (consumer := phase.settings.consumer):
-            age_s = default_result_age_s(definition, phase.settings.calls_expire_s, payloads)
-            terms = ForwarderTerms(payloads is not None, age_s)
-            consumers[consumer.account] = replace(consumers[consumer.account], forwarder=terms)
+            age_s = default_result_age_s(compiled, phase.settings.calls_expire_s, payloads)
+            ages_s.setdefault(consumer.account, {})[phase.index] = age_s
+    for account, ages in ages_s.items():
+        is_separate = bool(encode_phases(definition, list(ages)) & SEPARATE_NEEDS)
+        terms = ForwarderTerms(payloads is not None, longest_age_s(list(ages.values())), is_separate)
+        consumers[account] = replace(consumers[account], forwarder=terms)
     return consumers
 
 

@@ -347,6 +347,9 @@ contract MockDeliveries {
 }
 
 contract ResultForwarderTest is Forwarding {
+    uint32 private constant BRANCHES = 1 << 31 | 1 << 1 | 1 << 2;
+    uint32 private constant STEPS = BRANCHES | 1 << 30;
+
     MockDeliveries private deliveries;
 
     function setUp() public {
@@ -479,6 +482,77 @@ contract ResultForwarderTest is Forwarding {
         deliveries.deliver(forwarder, result);
         result.result = hex"01";
         vm.expectRevert(AllowedCalls.NotCalls.selector);
+        deliveries.deliver(forwarder, result);
+    }
+
+    function test_aSharedForwarder_takesOnlyItsPhases() external {
+        uint32[7] memory others = [0, 3, 30, 31, 257, BRANCHES, STEPS];
+        for (uint256 i = 0; i < 2; ++i) {
+            address forwarder = _share(i == 0 ? BRANCHES : STEPS, 0);
+            for (uint256 n = 0; n < others.length; ++n) {
+                _rejects(forwarder, _of(others[n], 1, _upkeep("a")), GuardedConsumer.OtherPhase.selector);
+            }
+            deliveries.deliver(forwarder, _of(2, 2, _upkeep("a")));
+            deliveries.deliver(forwarder, _of(1, 1, _upkeep("a")));
+        }
+        vm.assertEq(worker.calls(), 4, "both phases, in any order of events");
+    }
+
+    function test_branches_shareOneNeedAndOneOrder() external {
+        address forwarder = _share(BRANCHES, keccak256("payload"));
+        CertifiedResult memory stale = _of(1, 1, _stated(300, 0, "pause"));
+        skip(12);
+        deliveries.deliver(forwarder, _of(2, 2, _stated(300, 0, "unpause")));
+        _rejects(forwarder, stale, ResultConsumer.OldResult.selector);
+        _isVoid(forwarder, _of(1, 3, _stated(300, 0, "pause")));
+        skip(12);
+        deliveries.deliver(forwarder, _of(1, 4, _stated(300, 0, "pause")));
+        vm.assertEq(worker.calls(), 2, "the decisions that saw every action");
+    }
+
+    function test_steps_haveTheirOwnNeedsAndOrders() external {
+        address forwarder = _share(STEPS, keccak256("payload"));
+        CertifiedResult memory slow = _of(2, 1, _stated(300, 0, "second"));
+        CertifiedResult memory overtaken = _of(1, 1, _stated(300, block.timestamp + 24, "first"));
+        skip(12);
+        deliveries.deliver(forwarder, _of(1, 2, _stated(300, 0, "first")));
+        deliveries.deliver(forwarder, slow);
+        CertifiedResult memory repeated = _of(2, 2, _stated(300, 0, "other"));
+        vm.assertTrue(ResultForwarder(forwarder).isVoidInPhase(repeated.result, repeated.phaseStartedAt, 2), "void");
+        _rejects(forwarder, repeated, ResultForwarder.CallVoid.selector);
+        skip(12);
+        _rejects(forwarder, overtaken, ResultConsumer.OldResult.selector);
+        vm.assertEq(worker.calls(), 2, "each step once");
+    }
+
+    function test_callsThatAreOwed_outlastAnotherPhasesDecisions_whichStillExpire() external {
+        for (uint256 i = 0; i < 2; ++i) {
+            address forwarder = _share(i == 0 ? BRANCHES : STEPS, keccak256("payload"));
+            CertifiedResult memory owed = _of(1, 1, _stated(0, 0, "pay"));
+            skip(12);
+            deliveries.deliver(forwarder, _of(2, 2, _stated(300, 0, "reject")));
+            skip(12);
+            CertifiedResult memory late = _of(2, 3, _stated(300, 0, "reject"));
+            skip(3 days);
+            _rejects(forwarder, late, GuardedConsumer.ResultExpired.selector);
+            deliveries.deliver(forwarder, owed);
+        }
+        vm.assertEq(worker.calls(), 4, "the decision and the debt");
+    }
+
+    function _share(uint32 phases, bytes32 payloadHash) private returns (address) {
+        GuardedConsumer.Subscription memory subscription = _subscription(payloadHash);
+        subscription.phaseIndex = phases;
+        return deployed("ResultForwarder", abi.encode(subscription, allowed()));
+    }
+
+    function _of(uint32 phase, uint64 number, bytes memory value) private view returns (CertifiedResult memory result) {
+        result = _result(number, value);
+        result.phaseIndex = phase;
+    }
+
+    function _rejects(address forwarder, CertifiedResult memory result, bytes4 selector) private {
+        vm.expectPartialRevert(selector);
         deliveries.deliver(forwarder, result);
     }
 

@@ -18,6 +18,7 @@ from hourglass.cli.consumer.forwarders import read_forwarder_fields
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ChainError, ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.consumer_kinds import ConsumerKind, identify_consumer
+from hourglass.extensions.delivery.contracts.forwarder import SHARED, decode_phases
 from hourglass.extensions.delivery.contracts.guards import read_guard
 from hourglass.extensions.delivery.contracts.remote_deliveries import EvmRemoteDeliveries
 from hourglass.extensions.delivery.contracts.trust_policy import policy_of
@@ -150,7 +151,7 @@ async def _read_protections(address: Address, chain: EvmChain) -> dict[str, Any]
         for name in ("phaseIndex", "payloadHash")
     ]
     pinned = {
-        "phase": phase,
+        "phase": phase if (phase or 0) < SHARED else decode_phases(phase),
         "input hash": "0x" + payload_hash.hex() if any(payload_hash or b"") else "any input",
     }
     return pinned | await describe_bounds(chain, address) | await describe_policy(policy)

@@ -425,6 +425,8 @@ def print_review(report: WorkflowReview) -> None:
             cell += f"\nA contract reads {data} with {escape(f'abi.decode(data, ({solidity}))')}."
         table.add_row(parse_markup(name), parse_markup(cell))
     out.print(table)
+    for lines_to_paste in filter(None, (finding.text.partition(":\n")[2] for finding in report.findings)):
+        out.print(Text(lines_to_paste), soft_wrap=True)
     for struct in report.structs:
         out.print(Text(struct), soft_wrap=True)
     if report.network_review is not None:
@@ -485,7 +487,8 @@ def _finding_lines(findings: Sequence[Finding], phase: int | None, names: Mappin
 
 
 def _format_finding(finding: Finding, names: Mapping[str, str]) -> str:
-    text = finding.text
+    text, lines_to_paste, _ = finding.text.partition(":\n")
+    text += " (see below the table)." if lines_to_paste else ""
     for address, name in names.items():
         text = text.replace(address, name)
     rule = f" [dim]({finding.rule})[/dim]" if finding.rule and finding.severity.value != "fine" else ""

@@ -258,5 +258,7 @@ class ConsumerReader:
         phase = holds_calls(result) and await self.sources.chain.phase(run.state.execution_id, receiver.phase)
         return bool(
             phase
-            and await self.window.view(RESULT_FORWARDER, receiver.address, "isVoid", result, phase.started_at)
+            and await self.window.view(
+                RESULT_FORWARDER, receiver.address, "isVoidInPhase", result, phase.started_at, receiver.phase
+            )
         )

@@ -2,13 +2,13 @@
 
 import linecache
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 from hourglass.errors import ConfigError
-from hourglass.operations.project.allowed_calls import CALLS_KEY, parse_allowed_calls
+from hourglass.operations.project.allowed_calls import CALLS_KEY, EXAMPLE, parse_allowed_calls
 from hourglass.operations.project.artifacts import compiled_contract
 from hourglass.operations.project.references import MACHINE_VIEWS
 from hourglass.operations.project.settings import (
@@ -19,18 +19,20 @@ from hourglass.operations.project.settings import (
     is_forwarder,
     load_project,
 )
+from hourglass.operations.project.shared_forwarders import explain_conflict
 from hourglass.project.contract_addresses import (
     ADDRESSES,
     PROJECT,
     placeholder_address,
     read_all_addresses,
+    requested_contracts,
     requested_names,
 )
 from hourglass.workflow.authoring.authored_phase import Phase
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.identifiers import Address, PhaseIndex
-from hourglass.workflow.review.code_review.returned_calls import find_returned_calls
+from hourglass.workflow.review.code_review.returned_calls import ReturnedCall, find_returned_calls
 from hourglass.workflow.streams.actions import ACTION, CALL, CALLS
 
 FORWARDER_RULE = "wrong_forwarder"
@@ -65,10 +67,26 @@ def entries_for(consumer: Consumer, folder: Path, project: ProjectConfig) -> dic
     }
 
 
+def phases_delivering_to(name: str, workflow: Workflow, folder: Path) -> list[Phase[Any]]:
+    """Return the phases that deliver to the contract with this name, on any chain."""
+    return [
+        phase
+        for phase in workflow.phases
+        if any(requested_names(folder, each.account, each.chain_id, [name]) for each in consumers_of(phase))
+    ]
+
+
 def find_call_problems(
     workflow: Workflow, folder: Path, project: ProjectConfig
 ) -> Iterator[tuple[PhaseIndex, str]]:
     """Yield each phase whose values the contract in its `deliver_to` would always reject, with a message."""
+    yield from _find_missing_entries(workflow, folder, project)
+    lifetimes = {int(phase.index): phase.settings.calls_expire_s for phase in workflow.phases}
+    specs = *project.all_contracts.items(), *project.destination_contracts.items()
+    for name in sorted({name for name, spec in specs if is_forwarder(spec)}):
+        indexes = [phase.index for phase in phases_delivering_to(name, workflow, folder)]
+        if conflict := explain_conflict(workflow.compile(), indexes, lifetimes, workflow._payloads):
+            yield indexes[-1], f"`{name}` in {PROJECT}: {conflict}."
     for phase in workflow.phases:
         for consumer in consumers_of(phase):
             for name, spec in entries_for(consumer, folder, project).items():
@@ -81,6 +99,39 @@ def find_call_problems(
                         f"{contract_name(spec)}. In {PROJECT}, give {name} a list of `calls` and no `contract`."
                     )
                     yield phase.index, text
+
+
+def _find_missing_entries(
+    workflow: Workflow, folder: Path, project: ProjectConfig
+) -> Iterator[tuple[PhaseIndex, str]]:
+    """Yield the lines to paste for each forwarder that is neither declared nor has an address."""
+    requested = {name for _, name in requested_contracts}
+    declared = *project.policies, *project.all_contracts, *project.destination_contracts
+    for name in sorted(requested.difference(declared, *read_all_addresses(folder))):
+        if phases := list(filter(returns_calls, phases_delivering_to(name, workflow, folder))):
+            chain_id = consumers_of(phases[0])[0].chain_id
+            known = _read_known_addresses(folder, project, chain_id, [f"${each}" for each in requested])
+            calls = dict.fromkeys(
+                _entry_of(call, known) for phase in phases for call in _returned_calls(phase)
+            )
+            section = "contracts" if chain_id is None else "destination_contracts"
+            lines = "".join(f"\n      - {call}" for call in calls or [EXAMPLE])
+            where = (
+                f" these lines under `{section}`:"
+                if getattr(project, section)
+                else f" these lines:\n{section}:"
+            )
+            text = f"{PROJECT} lacks the forwarder {name}, with the calls that it may make. Add{where}"
+            yield phases[0].index, f"{text}\n  {name}:\n    {CALLS_KEY}:{lines}\n"
+
+
+def _returned_calls(phase: Phase[Any]) -> Iterable[ReturnedCall]:
+    return find_returned_calls(phase.handler, lambda file: "".join(linecache.getlines(file)))
+
+
+def _entry_of(call: ReturnedCall, known: Mapping[str, set[Address]]) -> str:
+    names = (f"${name}" for name, addresses in known.items() if call.target in addresses)
+    return f"{min(names, default=call.target)}.{call.functions[0].signature}"
 
 
 def _may_take_calls(folder: Path, spec: ContractSpec) -> bool:
@@ -110,7 +161,7 @@ def _compare_with_list(
         yield f"`{name}` in {PROJECT}: {error}."
         return
     known = _read_known_addresses(folder, project, chain_id, [target for target, _ in listed])
-    for call in find_returned_calls(phase.handler, lambda file: "".join(linecache.getlines(file))):
+    for call in _returned_calls(phase):
         signatures = [function.signature for function in call.functions]
         returned = f"{call.line}: {phase.name!r} returns a call of {' or '.join(signatures)}"
         if chain_id is not None and call.chain_id != chain_id:
@@ -126,8 +177,9 @@ def _compare_with_list(
             signature in signatures and not spellings.isdisjoint((target, target.lower()))
             for target, (signature, *_) in listed
         ):
-            entry = f"{f'${min(names)}' if names else call.target}.{signatures[0]}"
-            yield f"{returned}, which {name} may not make. Add `{entry}` to its `calls` in {PROJECT}."
+            entry = _entry_of(call, known)
+            advice = f"Add `{entry}` to its `calls` in {PROJECT}:\n      - {entry}\n"
+            yield f"{returned}, which {name} may not make. {advice}"
 
 
 def _read_known_addresses(

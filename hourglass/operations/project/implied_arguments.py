@@ -14,6 +14,7 @@ from hourglass.operations.project.argument_units import BOUNDS, LIMITS, SOURCE, 
 from hourglass.operations.project.named_arguments import Parameter, find_stated, struct_name
 from hourglass.operations.project.outlines import Outline, Outlines
 from hourglass.operations.project.policy_settings import PolicyConfig
+from hourglass.operations.project.shared_forwarders import encode_phases, longest_age_s
 from hourglass.operations.project.tiny_stakes import require_plausible_stake
 from hourglass.workflow.authoring.call_expiry import default_result_age_s
 from hourglass.workflow.definition import PhaseDefinition
@@ -42,6 +43,8 @@ class ImpliedArguments:
     is_local: bool
     deployed_age_s: int | None = None
     """The time for which a deployed forwarder accepts calls. A default that differs is no reason to replace it."""
+    may_be_shared: bool = False
+    """True for a built-in forwarder, which takes the calls of every phase that delivers to it."""
 
     @property
     def reads_stream(self) -> bool:
@@ -91,7 +94,7 @@ class ImpliedArguments:
             "policy": lambda: f"${self._policy_name}",
             "workflow_name": lambda: self._outline.definition.name,
             "workflow_name_hash": lambda: keccak(self._outline.definition.name.encode()),
-            "phase_index": lambda: self.phase_index,
+            "phase_index": lambda: encode_phases(self._outline.definition, self._indexes),
             "payload_hash": self._payload_hash,
             "max_result_age": self._max_result_age,
             "operator_set": lambda: [str(self.operator_set[0] or "$avs"), self.operator_set[1]],
@@ -108,8 +111,11 @@ class ImpliedArguments:
         if self.deployed_age_s is not None:
             return self.deployed_age_s
         is_open = find_stated(self.parameters, self.given, "payload_hash") == "$any_payload"
-        lifetime_s = self._outline.call_lifetimes.get(self.phase_index)
-        return default_result_age_s(self._phase, lifetime_s, None if is_open else self._outline.payloads)
+        phases, lifetimes = self._outline.definition.phases, self._outline.call_lifetimes
+        payloads = None if is_open else self._outline.payloads
+        return longest_age_s(
+            [default_result_age_s(phases[n], lifetimes.get(n), payloads) for n in self._indexes]
+        )
 
     @cached_property
     def _policy_name(self) -> str:
@@ -146,6 +152,16 @@ class ImpliedArguments:
         return self.outlines.find(self.policies[self._policy_name].workflow)
 
     @cached_property
+    def _indexes(self) -> Sequence[int]:
+        if not self.may_be_shared or len(indexes := self._outline.deliveries.get(self.name, ())) < 2:
+            return (self.phase_index,)
+        if find_stated(self.parameters, self.given, "phase_index") is not None:
+            raise ValueError(
+                "several phases deliver to it, so `phase_index` follows from the code: remove it"
+            )
+        return indexes
+
+    @cached_property
     def phase_index(self) -> int:
         """The number of the phase whose values the contract accepts."""
         phases = self._outline.definition.phases
@@ -172,8 +188,8 @@ class ImpliedArguments:
 
     @property
     def phase_name(self) -> str:
-        """The name of the contract's phase."""
-        return self._phase.name
+        """The name of the contract's phase, or the names of the phases that share it."""
+        return ", ".join(self._outline.definition.phases[index].name for index in self._indexes)
 
     @property
     def operator_set(self) -> SetKey:

@@ -28,6 +28,7 @@ from hourglass.operations.project.settings import (
     is_forwarder,
     load_project,
 )
+from hourglass.operations.project.shared_forwarders import explain_conflict
 from hourglass.project.contract_addresses import PROJECT, read_addresses
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
@@ -120,8 +121,7 @@ class ResolvedProject:
         if not isinstance(spec, dict):
             return contract_name(spec), self._with_stakes(list(spec[1:]))
         with naming_entry(name):
-            spec = self._with_forwarder(name, spec)
-            implied = self._implied(name, spec)
+            implied, spec = self._implied(name, spec), self._with_forwarder(name, spec)
             given = _with_phase_number(implied)
             return contract_name(spec), self._with_stakes(
                 order_arguments(implied.parameters, given, implied.value_of)
@@ -148,17 +148,22 @@ class ResolvedProject:
         """Add the contract of a forwarder's entry. Raises ValueError if no phase delivers calls to the forwarder."""
         if not is_forwarder(spec):
             return dict(spec)
-        outlines = self.outlines.of_project()
-        phases = [each.definition.phases[n] for each in outlines for n in each.deliveries.get(name, ())]
-        if len(phases) != 1:
+        users = [each for each in self.outlines.of_project() if name in each.deliveries]
+        if len(users) != 1:
             raise ValueError(
-                f"a forwarder serves one phase, but {len(phases)} deliver to it: give one phase that returns a Call "
-                f'`deliver_to=contract_address("{name}")`'
+                f"a forwarder serves one workflow, but {len(users)} deliver to it: give the phases of only one "
+                f'workflow `deliver_to=contract_address("{name}")`'
             )
-        return {CONTRACT_KEY: STREAM_FORWARDER if sends_calls(phases[0]) else RESULT_FORWARDER, **spec}
+        outline, indexes = users[0], users[0].deliveries[name]
+        if conflict := explain_conflict(
+            outline.definition, indexes, outline.call_lifetimes, outline.payloads
+        ):
+            raise ValueError(conflict)
+        is_watch = sends_calls(outline.definition.phases[indexes[0]])
+        return {CONTRACT_KEY: STREAM_FORWARDER if is_watch else RESULT_FORWARDER, **spec}
 
     def _implied(self, name: str, spec: Mapping[str, Any]) -> ImpliedArguments:
-        spec = self._with_forwarder(name, spec)
+        may_be_shared, spec = is_forwarder(spec), self._with_forwarder(name, spec)
         return ImpliedArguments(
             name,
             compiled_contract(self.folder, spec[CONTRACT_KEY]).contract.constructor_inputs,
@@ -169,6 +174,7 @@ class ResolvedProject:
             self.uses_ecdsa,
             self.is_local,
             self.forwarder_ages.get(name),
+            may_be_shared,
         )
 
     def _with_stakes(self, argument: Any) -> Any:

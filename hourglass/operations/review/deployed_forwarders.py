@@ -11,6 +11,7 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.consumer_kinds import ConsumerKind, identify_consumer
+from hourglass.extensions.delivery.contracts.forwarder import SEPARATE_NEEDS, decode_phases
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
 from hourglass.operations.network_config import NetworkConfig
@@ -23,10 +24,12 @@ from hourglass.operations.project.forwarder_checks import (
     describe_missing_target,
     entries_for,
     find_project_of,
+    phases_delivering_to,
     replacement_advice,
     returns_calls,
 )
 from hourglass.operations.project.settings import is_forwarder
+from hourglass.operations.project.shared_forwarders import encode_phases
 from hourglass.project.contract_addresses import PROJECT, read_addresses
 from hourglass.workflow.authoring.authored_phase import Phase
 from hourglass.workflow.authoring.workflow import Workflow
@@ -133,11 +136,19 @@ class _Review:
             yield f"serves the creator {creator}"
         if await self._view(kind, "workflowNameHash") != keccak(self.workflow.name.encode()):
             yield f"serves another workflow than {self.workflow.name!r}"
-        if (index := await self._view(kind, "phaseIndex")) != self.phase.index:
-            yield f"serves phase {index}, but {phase.name!r} is phase {self.phase.index}"
+        actual, wanted = await self._view(kind, "phaseIndex"), self._find_sharing_phases()
+        if (served := decode_phases(actual)) != wanted:
+            needed = f"{phase.name!r} is" if len(wanted) == 1 else "the workflow needs"
+            yield f"serves phase {' and '.join(map(str, served))}, but {needed} phase {' and '.join(map(str, wanted))}"
+        elif actual != encode_phases(self.workflow.compile(), wanted):
+            relation = "can both act in an execution" if actual & SEPARATE_NEEDS else "exclude each other"
+            yield f"is for phases that {relation}"
         if kind is ConsumerKind.RESULT_FORWARDER:
             view = self.chain.view_or_none(load_contract(kind), self.consumer.account, "isVoid", b"", 0)
-            if await view is None and self.phase.settings.calls_expire_s is not None:
+            is_earlier = await view is None
+            if is_earlier and len(wanted) > 1:
+                yield "is of release 0.8.0, whose forwarders cannot serve several phases"
+            elif is_earlier and self.phase.settings.calls_expire_s is not None:
                 yield "is of release 0.8.0, and would reject every call of a phase with `calls_expire`"
             return  # The state machine verifies a result, and the policy limits the quorum.
         avs, number = await self._view(kind, "avs"), await self._view(kind, "operatorSetId")
@@ -148,6 +159,16 @@ class _Review:
         payloads = {keccak(schedule.payload) for schedule in self.workflow.schedules}
         if payloads and await self._view(kind, "payloadHash") not in payloads:
             yield "accepts only another payload than the schedule has"
+
+    def _find_sharing_phases(self) -> list[int]:
+        if entry := self._find_entry():
+            return [phase.index for phase in phases_delivering_to(entry.name, self.workflow, entry.folder)]
+        account = self.consumer.account
+        return [
+            phase.index
+            for phase in self.workflow.phases
+            if account in (each.account for each in consumers_of(phase))
+        ]
 
     async def _policy_admits_quorum(self) -> bool:
         phase = self.workflow.compile().phases[self.phase.index]

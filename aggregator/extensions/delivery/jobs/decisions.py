@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from weakref import WeakValueDictionary
 
-from aggregator.extensions.delivery.jobs.pending_results import PendingDelivery, WorkflowPhase
+from aggregator.extensions.delivery.jobs.pending_results import PendingDelivery
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.port import Chain
 from hourglass.common.bounded_cache import BoundedCache
@@ -40,7 +40,7 @@ class Decisions:
     _latest: BoundedCache[Address, list[PastDelivery]] = field(
         default_factory=lambda: BoundedCache(MAX_CONSUMERS)
     )
-    _in_flight: WeakValueDictionary[tuple[WorkflowPhase, bytes], asyncio.Lock] = field(
+    _in_flight: WeakValueDictionary[tuple[WorkflowId, Address | None, bytes], asyncio.Lock] = field(
         default_factory=WeakValueDictionary
     )
 
@@ -64,12 +64,14 @@ class Decisions:
         return is_response(definition, result) or (holds_calls(result) and not is_owed(result))
 
     @asynccontextmanager
-    async def exclusive(self, delivery: PendingDelivery) -> AsyncIterator[None]:
+    async def exclusive(
+        self, delivery: PendingDelivery, consumer: Address | None = None
+    ) -> AsyncIterator[None]:
         """Wait until no other decision about the same need is in flight, because a simulation would not see it."""
         if (need := await self._find_need(delivery)) is None:
             yield
             return
-        async with self._in_flight.setdefault((delivery.workflow_phase, need), asyncio.Lock()):
+        async with self._in_flight.setdefault((delivery.workflow_id, consumer, need), asyncio.Lock()):
             yield
 
     async def find_refusal(self, delivery: PendingDelivery, consumer: Address) -> DeliveryRefusal | None:

@@ -297,7 +297,8 @@ class DeliveryWork(Work[PendingDelivery]):
             if before is not None:
                 await before.wait()
             if self.decisions is not None:
-                await until_mined.enter_async_context(self.decisions.exclusive(delivery))
+                consumer = self.pending.consumer_address(delivery)
+                await until_mined.enter_async_context(self.decisions.exclusive(delivery, consumer))
             # The simulation may miss a delivery that is mined while it runs.
             unmined_wei = self._in_flight_wei.copy()
             prepared = await self._prepare_delivery(delivery)
@@ -410,7 +411,7 @@ class DeliveryWork(Work[PendingDelivery]):
 
     async def _has_rivals(self, decisions: Decisions, delivery: PendingDelivery) -> bool:
         is_decision = await decisions.may_be_void(delivery.workflow_id, delivery.arguments.result)
-        return is_decision and len(self.pending.waiting_for(delivery.workflow_phase)) > 1
+        return is_decision and len(self.pending.rivals_of(delivery)) > 1
 
     async def _defer_to_newer(self, delivery: PendingDelivery) -> bool:
         """Let the newest decision about the need try first, because this one's action would make it void."""
@@ -421,7 +422,7 @@ class DeliveryWork(Work[PendingDelivery]):
             return False
         later = [
             each
-            for each in self.pending.waiting_for(delivery.workflow_phase)
+            for each in self.pending.rivals_of(delivery)
             if each.arguments.number > delivery.arguments.number
         ]
         if (newer := await decisions.find_newer(delivery, later, consumer.account)) is None:

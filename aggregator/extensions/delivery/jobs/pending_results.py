@@ -509,6 +509,17 @@ class PendingDeliveries:
         same = (each for each in self.iter_undelivered() if each.workflow_phase == place)
         return [each for each in same if each.progress.state not in TERMINAL_STATES]
 
+    def consumer_address(self, delivery: PendingDelivery) -> Address | None:
+        """Return the address of the result's current consumer, or None."""
+        return consumer.account if (consumer := self.get_consumer(*delivery.workflow_phase)) else None
+
+    def rivals_of(self, delivery: PendingDelivery) -> list[PendingDelivery]:
+        """Return the waiting results of every phase of the same version that has the same consumer, in order."""
+        consumer = self.consumer_address(delivery)
+        waiting = (each for each in self.iter_undelivered() if each.progress.state not in TERMINAL_STATES)
+        same = (each for each in waiting if each.workflow_id == delivery.workflow_id)
+        return [each for each in same if self.consumer_address(each) == consumer]
+
     def mark_processed(self, delivery: PendingDelivery) -> None:
         """Record that the consumer has processed the result, whether this node or another account delivered it."""
         self.sponsorship.record_delivery(delivery.start, delivery.workflow_phase)

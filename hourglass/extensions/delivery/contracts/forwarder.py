@@ -1,6 +1,6 @@
-"""Reads a `StreamForwarder` on any chain.
+"""Reads forwarders on any chain.
 
-Relayers treat a forwarder as a feed with one key, whose stored time is the block number of the latest action.
+Relayers treat a `StreamForwarder` as a feed with one key, whose stored time is the block number of the latest action.
 """
 
 from hourglass.chain.contracts.builds import Build
@@ -15,6 +15,8 @@ from hourglass.workflow.streams.feed_updates import TimedPrice
 
 STREAM_FORWARDER, RESULT_FORWARDER = "StreamForwarder", "ResultForwarder"
 EARLIER_FORWARDERS = Build(STREAM_FORWARDER, "4362441f"), Build(RESULT_FORWARDER, "4362441f")
+SHARED, SEPARATE_NEEDS = 1 << 31, 1 << 30
+"""The flags in the `phaseIndex` of a `ResultForwarder` that several phases share. The lower bits select the phases."""
 OVERHEAD_GAS = 400_000
 """An allowance for a forwarder's own checks, and the longest proof's calldata."""
 MARGIN_PERCENT = 10
@@ -24,6 +26,12 @@ MARGIN_PERCENT = 10
 def update_gas_limit(call_gas: int) -> int:
     """Return the most gas that an update needs, apart from its certificate, if its calls get `call_gas`."""
     return call_gas * (100 + MARGIN_PERCENT) // 100 + OVERHEAD_GAS
+
+
+def decode_phases(phase_index: int) -> list[int]:
+    """Return the phases that a forwarder with this `phaseIndex` serves."""
+    bits = range(SEPARATE_NEEDS.bit_length() - 1)
+    return [phase_index] if phase_index < SHARED else [index for index in bits if phase_index >> index & 1]
 
 
 async def read_forwarder(chain: Chain, forwarder: Address) -> FeedPrices:

@@ -61,6 +61,8 @@ class ForwarderTerms:
     is_pinned: bool = False
     """True if it accepts only one payload, so that all executions serve one need."""
     max_result_age_s: int = 0
+    has_separate_needs: bool = False
+    """True if it serves several phases that can act in the same execution."""
 
 
 @dataclass(frozen=True, slots=True)
