@@ -986,8 +986,8 @@ class Reason(Enum):
             "complete."
 ),
         (
-            "Fix the consumer contract, or set another one with `setConsumer`. To deliver the result manually, run "
-                "`hourglass workflow deliver`."
+            "Raise `gas_limit` if the error states a need. Otherwise fix the consumer, or set another one with "
+            "`setConsumer`. To deliver the result manually, run `hourglass workflow deliver`."
         ),
     )
     GUARD_STOPPED = (

@@ -67,7 +67,9 @@ async def explain(
     row = explanation_to_json(_add_delivery_state(explanation, states, index), network.names)
     row["story"] = tell_story(rows)
     failed = (state for at in states if index in (None, at) for state in states[at] if state.has_failed)
-    if (state := next(failed, None)) and (not row["advice"] or row["advice"].startswith("Nothing to do")):
+    if (state := next(failed, None)) and (
+        row["advice"].startswith("Nothing to do") or row["cause"] in (None, "forgotten")
+    ):
         # A phase that waits for the failed delivery, or is skipped, must not hide it.
         row |= {
             "cause": state.failure_reason.code,

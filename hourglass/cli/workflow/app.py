@@ -35,6 +35,7 @@ from hourglass.errors import HourglassError
 from hourglass.operations.safe_mode import is_for_safe
 from hourglass.settings.hex_text import parse_hex_option
 from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.definition import MAX_CONSUMER_GAS
 
 app = typer.Typer()
 
@@ -406,6 +407,14 @@ async def deliver(
             "aggregator collects the operators' signatures, and you pay for gas on that chain.",
         ),
     ] = None,
+    gas_limit: Annotated[
+        int | None,
+        typer.Option(
+            min=1,
+            max=MAX_CONSUMER_GAS,
+            help="First set the consumer's gas limit for this phase and version. Only the creator can.",
+        ),
+    ] = None,
     output: Output = Format.table,
 ) -> None:
     """Deliver a phase's certified result to its consumer contract.
@@ -415,8 +424,11 @@ async def deliver(
     costs nothing. Exits with 1 if the consumer rejects the result.
     """
     from hourglass.cli.workflow.deliver import deliver_cross_chain, deliver_result
+    from hourglass.operations.delivering import set_gas_limit
 
     phase_key = parse_execution_id(execution), phase
+    if gas_limit is not None:
+        await set_gas_limit(await context.payer(), *phase_key, on_chain, gas_limit)
     if on_chain is None:
         show_record(output, await deliver_result(context, *phase_key))
     else:

@@ -39,18 +39,21 @@ from aggregator.streams.tables import FeedTerms, StreamTables
 from aggregator.work.base import Work
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.chain.calls import CallContract
+from hourglass.chain.encoding.codec import ERROR_SELECTOR
 from hourglass.chain.events.watcher import HeadAdvanced
 from hourglass.chain.fees.gas_deposits import build_call
 from hourglass.chain.port import Chain
 from hourglass.chain.transactions.sender import SPENDING_LIMIT_REASONS
 from hourglass.common.bounded_cache import BoundedCache
-from hourglass.errors import ChainError
+from hourglass.errors import ChainError, RevertedError
+from hourglass.extensions.delivery.contracts.consumer_errors import CALL_REVERTED
 from hourglass.extensions.delivery.contracts.forwarder import (
     STREAM_FORWARDER,
     name_earlier_forwarder,
     read_forwarder,
     update_gas_limit,
 )
+from hourglass.extensions.delivery.contracts.gas_needs import explain_action_gas
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, LoggedDeliveryEvent
 from hourglass.extensions.delivery.contracts.reimbursement import (
     FORWARDING_GAS,
@@ -76,7 +79,9 @@ from hourglass.extensions.delivery.contracts.stream_feed import (
 )
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import Consumer
+from hourglass.workflow.encoding.abi import encode
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, WorkflowId
+from hourglass.workflow.streams.actions import decode_action
 from hourglass.workflow.streams.feed_updates import NO_PRICE, TimedPrice
 from hourglass.workflow.streams.latest import StreamFormat
 
@@ -388,7 +393,15 @@ class StreamFeedWork(Work[TrackedFeed]):
         certificate_gas = value.certificate_gas
         limit = (update_gas_limit(feed.gas_limit) if value.sends_calls else feed.gas_limit) + certificate_gas
         wanted = limit if offer is None else offer.fitting_gas(limit)
-        proof, gas = await fit_update(self.chain, self.sender, feed.account, chosen_proof(value), due, wanted)
+        proof = chosen_proof(value)
+        try:
+            proof, gas = await fit_update(self.chain, self.sender, feed.account, proof, due, wanted)
+        except RevertedError as error:
+            is_call = value.sends_calls and error.data.startswith(CALL_REVERTED)
+            if is_call and (text := await explain_action_gas(self.chain, decode_action(proof.signed.value))):
+                # As a revert string, the cause reaches every reader of this node's reports, of any release.
+                error.data = ERROR_SELECTOR + encode(["string"], [text])
+            raise
         if gas > limit:
             detail = (
                 f"An update takes {gas:,} gas. The feed's `gas_limit` is {feed.gas_limit:,}, and its certificate may "

@@ -13,11 +13,11 @@ from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.chain.executions.results import read_phase_result
 from hourglass.errors import ChainError
-from hourglass.extensions.delivery.contracts.consumer_errors import EMPTY_REVERT_MESSAGE
 from hourglass.extensions.delivery.contracts.execution_numbers import (
     find_execution_number,
     read_execution_count,
 )
+from hourglass.extensions.delivery.contracts.gas_needs import explain_result_gas
 from hourglass.extensions.delivery.contracts.payment import DeliveryPayments
 from hourglass.extensions.delivery.contracts.port import (
     ConsumerSet,
@@ -172,7 +172,7 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
         )
         found = await estimate_delivery_gas(self.chain, self.address, data, sender, after_pool)
         if isinstance(found, DeliveryRefusal):
-            return await self._add_gas_limit_hint(found, arguments)
+            return found if after_pool else await self._explain_gas(found, arguments)
         delivery_call = DeliverResult(self.address, data, min_gas=found)
         if not self.protects_cre_consumers:
             checked = await self._check_cre_initiator(arguments, delivery_call)
@@ -183,18 +183,22 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
             return delivery_call
         return await self._payments.check(delivery_call, arguments, sender, after_pool, bool(self.only_paid))
 
-    async def _add_gas_limit_hint(
-        self, refusal: DeliveryRefusal, arguments: DeliveryArguments
-    ) -> DeliveryRefusal:
-        """Add the consumer's gas limit to the error text if the consumer may have run out of gas."""
-        if refusal.error != EMPTY_REVERT_MESSAGE:
+    async def _explain_gas(self, refusal: DeliveryRefusal, arguments: DeliveryArguments) -> DeliveryRefusal:
+        """Replace the error's text if the consumer would accept the result with more gas."""
+        if not refusal.may_lack_gas:
             return refusal
-        execution = await self.chain.execution(arguments.execution_id)
-        if execution is None:
+        execution_id, index = arguments.execution_id, arguments.phase_index
+        execution = await self.chain.execution(execution_id)
+        phase = await self.chain.phase(execution_id, index)
+        workflow = execution and await self.chain.workflow(execution.workflow_id)
+        consumer = workflow and await self.get_consumer(workflow.workflow_id, index)
+        if not (execution and phase and workflow and consumer):
             return refusal
-        consumer = await self.get_consumer(execution.workflow_id, arguments.phase_index)
-        limit = "" if consumer is None else f": its `gas_limit` is {consumer.gas_limit:,}"
-        return replace(refusal, error=EMPTY_REVERT_MESSAGE + limit)
+        version = workflow.workflow_id, workflow.creator, workflow.definition.name, workflow.version
+        start = execution.initiator, execution.started_at, index, phase.started_at, execution.payload
+        certified = execution_id, arguments.number, *version, *start, arguments.result
+        text = await explain_result_gas(self.chain, self.address, consumer, certified)
+        return replace(refusal, error=text or refusal.error)
 
     async def _check_cre_initiator(
         self, arguments: DeliveryArguments, delivery_call: DeliverResult

@@ -63,7 +63,8 @@ def decode_delivery_revert(data: bytes) -> DeliveryRefusal:
         if reason_for_contract_error(*_decode_error(reason)) is Reason.VERSION_NOT_TRUSTED:
             # The policy may admit the version later. Retries are simulations with backoff, and cost no gas.
             return _explained(RefusalOutcome.TRY_AGAIN, Reason.VERSION_NOT_TRUSTED, reason)
-        return DeliveryRefusal(_classify_consumer_error(reason), error_text(reason))
+        outcome = _classify_consumer_error(reason)
+        return DeliveryRefusal(outcome, error_text(reason), may_lack_gas=outcome is RefusalOutcome.TRY_AGAIN)
     if reason_for_contract_error(*_decode_error(data)) is Reason.GUARD_STOPPED:
         # No retry can succeed: after a resume, the execution will have started before it.
         return _explained(RefusalOutcome.DECLINED, Reason.GUARD_STOPPED, data)

@@ -130,6 +130,8 @@ class DeliveryRefusal:
 
     If False, only this client refuses, and another account could still deliver the result.
     """
+    may_lack_gas: bool = field(default=False, compare=False)
+    """True if the consumer was called, and its error does not rule out that it ran out of gas."""
 
 
 class Deliveries(Protocol):

@@ -15,6 +15,7 @@ from hourglass.chain.endpoints.advice import ErrorAdviceRpc, with_error_advice
 from hourglass.chain.endpoints.opening import open_endpoints
 from hourglass.chain.tables.acceptance import TableChecker, TableId
 from hourglass.errors import ChainError, RevertedError
+from hourglass.extensions.delivery.contracts.gas_needs import explain_result_gas
 from hourglass.extensions.delivery.contracts.guards import read_guard_address
 from hourglass.extensions.delivery.contracts.port import TRUST_REASONS, DeliveryRefusal
 from hourglass.extensions.delivery.contracts.reports_port import (
@@ -27,6 +28,7 @@ from hourglass.extensions.delivery.contracts.reports_port import (
 from hourglass.extensions.delivery.contracts.simulation import estimate_delivery_gas
 from hourglass.extensions.delivery.contracts.view_cache import ViewCache
 from hourglass.reasons import Reason
+from hourglass.workflow.definition import Consumer
 from hourglass.workflow.identifiers import (
     Address,
     ChainId,
@@ -133,6 +135,12 @@ class EvmRemoteDeliveries(DeployedContract):
                 # The consumer is not at fault (for example, the table was replaced or disabled), so the delivery must
                 # not be abandoned.
                 raise ChainError(found.reason, found.error)
+        if isinstance(found, DeliveryRefusal) and found.may_lack_gas:
+            ((_, consumer, _, certified),) = load_contract("Reports").decode_result("reportOf", report)
+            text = await explain_result_gas(
+                self.chain, self.address, Consumer(*consumer[:2]), certified, report
+            )
+            return replace(found, error=text or found.error)
         if isinstance(found, DeliveryRefusal):
             return found
         return DeliverReport(self.address, data, min_gas=found, execution_id=execution_id)

@@ -1,5 +1,6 @@
 """What the port of deliveries promises: asked of the twin and of the real contract alike."""
 
+import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -238,7 +239,10 @@ async def test_a_rejection_says_why_and_whether_it_may_pass(scene: Scene) -> Non
     starved = await scene.refusal(scene.first)
     assert (starved.outcome, "ran out of gas" in starved.error) == (RefusalOutcome.TRY_AGAIN, True)
     if isinstance(scene.world.chain, EvmChain):
-        assert starved.error.endswith(f"its `gas_limit` is {TOO_LITTLE_GAS:,}")
+        assert f"its `gas_limit` is {TOO_LITTLE_GAS:,}" in starved.error
+        assert "needs about" not in burnt.error
+        await scene.name(feed, int(re.search(r"--gas-limit (\d+)", starved.error)[1]))
+        await scene.ready(scene.first)
     await scene.name(feed)
     assert (await scene.refusal(await scene.completed(b"no price"))).outcome is RefusalOutcome.HOPELESS
     await scene.deliver(await scene.completed())

@@ -1,5 +1,6 @@
 """What Python hashes and signs of a report is what the contracts take. One anvil stands for both chains."""
 
+import re
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from functools import partial
@@ -139,6 +140,22 @@ async def test_a_report_that_a_quorum_has_signed_takes_effect_once(scene: Scene)
     again = await scene.prepared(report, certificate)
     assert isinstance(again, DeliveryRefusal)
     assert again.outcome is RefusalOutcome.DELIVERED
+
+
+async def test_a_consumer_that_runs_out_of_gas_gets_the_report_with_the_advised_limit(scene: Scene) -> None:
+    async def prepare_with(gas_limit: int) -> DeliverReport | DeliveryRefusal:
+        chain_id = scene.chain.chain_id
+        consumer = Consumer(scene.feed, gas_limit, chain_id, confirmations=3)
+        await scene.world.send(
+            scene.reports.build_set_consumer_call(scene.workflow, FIRST, chain_id, consumer)
+        )
+        report = await scene.report()
+        return await scene.prepared(report, await scene.signed(report, 1, 2, 3, 4))
+
+    advised = re.search(
+        rf"--chain {scene.chain.chain_id} --gas-limit (\d+)", (await prepare_with(20_000)).error
+    )
+    assert isinstance(await prepare_with(int(advised[1])), DeliverReport)
 
 
 async def test_revert_is_reported_by_its_error_name(scene: Scene) -> None:

@@ -1,6 +1,7 @@
 """The feed job sends each due action once, on virtual time, to the in-memory forwarder. The tests sign the ticks."""
 
 import asyncio
+import re
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -14,6 +15,7 @@ from aggregator.extensions.delivery.jobs.stream_feeds import StreamFeedWork
 from aggregator.leader_rotation import LeaderRotation, TimingConfig
 from aggregator.streams.latest import ProvenStreamValue
 from hourglass import Call, Consumer
+from hourglass.chain.encoding.call_batches import CallOutcome
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
 from hourglass.chain.transactions.nonces import NonceTracker
 from hourglass.chain.transactions.pricing import TransactionCause
@@ -258,6 +260,19 @@ def test_a_reverting_call_is_sent_once_the_target_accepts_it() -> None:
     scene = play([24], story)
     assert scene.sent == [(252, LEADER)]
     assert scene.final_reports == UP_TO_DATE
+
+
+def test_calls_that_more_gas_would_help_are_reported_with_their_need(monkeypatch) -> None:
+    async def simulate_at(_chain, request, _block):
+        return [CallOutcome(request.gas < 1_000_000, b"")]
+
+    async def story(scene: Scene) -> None:
+        scene.change_target(reverts_during=range(scene.epoch + 240))
+        await scene.ticks(12, 84)
+        assert re.search(r"needs about 1,0\d\d,000, and its `gas_limit` is 300,000", scene.report()[1])
+
+    monkeypatch.setattr(DistantChain, "simulate_at", simulate_at)
+    assert play([24], story).sent == []
 
 
 @pytest.mark.parametrize("every", [12, 60, 3_600])
