@@ -23,7 +23,8 @@ from agent.ticks.stream_values import (
     value_count_after_tick,
 )
 from hourglass.certificate.slots import ContractKind
-from hourglass.errors import HandlerError
+from hourglass.common.bounded_cache import BoundedCache
+from hourglass.errors import HandlerError, PermanentError
 from hourglass.reasons import Reason
 from hourglass.secrets.known import KNOWN, KnownSecrets
 from hourglass.secrets.redaction import check_result
@@ -46,6 +47,8 @@ READ_TIMEOUT_FRACTION = 0.9
 """Fraction of a handler's timeout after which its chain reads time out."""
 WATCH_TIMEOUT_S = 10.0
 """Timeout for evaluating a condition. Conditions are usually polled every few seconds, so a slower result is stale."""
+MAX_PERMANENT_ERRORS = 4_096
+"""Maximum number of phases and ticks whose `PermanentError` is remembered. A forgotten handler runs once more."""
 
 
 @dataclass(slots=True)  # not frozen, like `PerformerCall`
@@ -112,6 +115,10 @@ class Handlers:
     """Tracks the source files from which the handlers were loaded."""
     releases: Releases = field(default_factory=NoReleases)
     keyed_ticks: KeyedTicks = field(default_factory=KeyedTicks)
+    _permanent_errors: BoundedCache[object, tuple[str, str]] = field(
+        default_factory=lambda: BoundedCache(MAX_PERMANENT_ERRORS), init=False
+    )
+    """The detail and frames of each handler that gave up."""
 
     def bus_metadata(self) -> dict[str, str]:
         """Return the metadata that the agent publishes on the bus: its local workflow definitions and the state of each
@@ -129,11 +136,26 @@ class Handlers:
         """Return the operator's secrets that the phase's code could have obtained."""
         return KNOWN if snapshot.release is None else self.releases.known_secrets(snapshot.release.creator)
 
+    def raise_if_given_up(self, code: Invocation) -> None:
+        """Repeat the handler's `PermanentError`, if it has raised one for the same inputs and code."""
+        if self._permanent_errors and (known := self._permanent_errors.get(key := self._work_key(code))):
+            self._permanent_errors.put_most_recent(key, known)
+            error = PermanentError(known[0])
+            error.frames = known[1]
+            raise error
+
+    def _work_key(self, code: Invocation) -> object:
+        """Identify a handler's work across attempts. Each attempt has ticks of its own."""
+        slot = code.request.slot
+        work = slot if slot.tick else (slot.kind, slot.execution_id, slot.phase_index)
+        return work, code.snapshot.view.inputs_hash, code.operator, self.files.reloads
+
     async def run(self, code: Invocation) -> bytes:
         """Run the handler and return its encoded value. For a tick, the value is an encoded `TickValue` or
         `StreamValue`.
         """
-        snapshot, slot = code.snapshot, code.request.slot
+        self.raise_if_given_up(code)
+        snapshot, slot, key = code.snapshot, code.request.slot, self._work_key(code)
         view = snapshot.view
         ends = snapshot.schedule.close_time(slot.tick) if slot.tick else view.deadline
         # A tick's window closes by block time, not by the local clock.
@@ -141,7 +163,12 @@ class Handlers:
         timeout_s = min(self.timeout_s, max(ends - now, 1.0))
         work = code.to_performer_call(timeout_s, ends)
         work.report_dropped = partial(self.keyed_ticks.record_dropped, slot)
-        value = await self._performer_for(snapshot).perform(work, timeout_s)
+        try:
+            value = await self._performer_for(snapshot).perform(work, timeout_s)
+        except HandlerError as error:
+            if error.reason is Reason.PERMANENT_ERROR:
+                self._permanent_errors[key] = error.detail, error.frames
+            raise
         phase, limit = snapshot.phase, snapshot.observation_limit
         require_value_size(value, phase, slot.kind, limit)
         await check_result(value, work.public_inputs, self._secrets_for(snapshot))

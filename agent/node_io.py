@@ -13,6 +13,7 @@ from agent.duty import Response
 from agent.handlers import Handlers, Invocation
 from agent.journal.block_log import BlockLog
 from agent.message_lanes import MessageLanes, current_ticket
+from agent.reading.abandoned_phases import AbandonedPhases
 from agent.reading.causes import CauseChecks
 from agent.reading.other_chains import OtherChains
 from agent.reading.read_point import read_point_of
@@ -134,6 +135,7 @@ class NodeIO:
     """The number of certified values in each recently active stream."""
     _search_cache: SearchCache = field(init=False)
     _tick_reads: TickReads = field(init=False)
+    _abandoned: AbandonedPhases = field(init=False)
     _reports: ReportReader = field(init=False)
     _causes: CauseChecks = field(init=False)
     _creator_causes: BoundedCache[Address, CauseChecks] = field(
@@ -156,6 +158,7 @@ class NodeIO:
         self._search_cache = SearchCache(self.connections.destination_chains)
         self.signing = NodeSigning(self.connections.signer, self._queue, self.metrics, self.spans)
         self._tick_reads = TickReads(self.connections.chain, self.connections.block_log)
+        self._abandoned = AbandonedPhases(self.connections.chain)
         self._reports = ReportReader(self.connections.chain, self.identity.confirmations)
         self._causes = self._create_cause_checks(self.connections.chain)
 
@@ -273,6 +276,7 @@ class NodeIO:
         try:
             others = self._other_chains_for(snapshot.release)
             code = Invocation(request, snapshot, self.identity.operator, other_chains=others)
+            self.connections.handlers.raise_if_given_up(code)
             chain = await self._chain_for(snapshot.release)
             outcome = await evaluate_condition(
                 code, chain, self.connections.handlers, self.identity, self._search_cache
@@ -332,9 +336,9 @@ class NodeIO:
                     point = replace(point, on_read=on_read, known_header=header)
                 count = partial(self._count_values_before, request.slot)
                 others = self._other_chains_for(snapshot.release)
-                return await self.connections.handlers.run(
-                    Invocation(request, snapshot, identity.operator, point, met.awaited, count, others)
-                )
+                code = Invocation(request, snapshot, identity.operator, point, met.awaited, count, others)
+                async with self._abandoned.cancel_if_abandoned(request.slot, snapshot.view.deadline):
+                    return await self.connections.handlers.run(code)
         except HandlerError as error:
             return Rejection(error.reason, error.detail, frames=error.frames)
         except ChainError as error:

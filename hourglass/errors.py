@@ -12,6 +12,7 @@ HourglassError
 ├── BusError (ConnectionError)      a bus operation failed
 ├── WebhookError (ConnectionError)  an alert could not be delivered
 ├── HandlerError (RuntimeError)     a handler failed
+│   └── PermanentError              a handler says that retrying cannot help
 ├── ExecutionError (RuntimeError)   an execution failed or was cancelled
 ├── ReleaseError                    a release cannot be built, opened or installed
 └── SignerError (RuntimeError)      the signer refuses or is unable to sign
@@ -108,6 +109,25 @@ class HandlerError(HourglassError, RuntimeError):
 
     frames = ""
     """The frames of the author's code in which the exception was raised, one on each line. May be empty."""
+
+
+class PermanentError(HandlerError):
+    """Raise this in a handler if retrying cannot help: `raise PermanentError("unknown account")`.
+
+    The operator does not run the handler again for this phase of this execution, even in later attempts. The chain
+    still waits for the last attempt's deadline, and then applies `on_failure`. In a tick, the operator gives up only
+    that tick. In a condition's function or a reducer, the exception is retried like any other.
+
+    Args:
+        message: The explanation that `hourglass why` shows. It is public.
+    """
+
+    def __init__(self, message: str = "") -> None:
+        super().__init__(Reason.PERMANENT_ERROR, message)
+        self.args = (message,)  # pickling passes these to the constructor
+
+    def __str__(self) -> str:
+        return str(self.detail)
 
 
 class ExecutionError(HourglassError, RuntimeError):

@@ -2,6 +2,7 @@
 
 from typing import TYPE_CHECKING
 
+from hourglass.errors import PermanentError
 from hourglass.project.contract_addresses import contract_address
 from hourglass.project.contract_objects import contract
 from hourglass.workflow.authoring.authored_phase import Phase
@@ -107,6 +108,7 @@ __all__ = [
     "HttpRefusedError",
     "Latest",
     "NoResultError",
+    "PermanentError",
     "Phase",
     "Reducer",
     "SeenEvent",

@@ -645,6 +645,15 @@ class Reason(Enum):
         "The workflow's code has a bug, or a data source that it reads was unavailable.",
         "Fix the code at the traceback's last line. `hourglass why EXECUTION` and the agent's log show it.",
     )
+    PERMANENT_ERROR = (
+        "permanent_error", Fault.AUTHOR,
+        "The handler gave up, because retrying cannot help.",
+        "The handler raised `PermanentError`. The operator does not run it again for this phase or tick.",
+        (
+            "Correct what the handler's message names. To end a waiting execution sooner, without its later phases "
+            "or fallbacks, its initiator runs `hourglass workflow cancel EXECUTION`."
+        ),
+    )
     HANDLER_TIMED_OUT = (
         "handler_timed_out", Fault.AUTHOR,
         "The handler did not return in time.",
@@ -1768,6 +1777,7 @@ HANDLER_FAILURE_REASONS = frozenset(
         Reason.HANDLER_FAILED,
         Reason.HANDLER_WRONG_TYPE,
         Reason.PERFORMER_WRONG_ANSWER,
+        Reason.PERMANENT_ERROR,
         Reason.REDUCER_FAILED,
         Reason.RESULT_TOO_LARGE,
         Reason.SECRET_IN_RESULT,

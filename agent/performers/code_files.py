@@ -37,6 +37,8 @@ class CodeFiles:
     reload: bool = False
     changed: tuple[str, ...] = ()
     """The files that have changed since the running code was loaded."""
+    reloads: int = 0
+    """The number of successful reloads."""
     serves_any_definition: bool = False
     """True if the agent has a gRPC performer, which is assumed to serve any workflow definition."""
     _performers: Sequence[PythonPerformer] = ()
@@ -99,6 +101,7 @@ class CodeFiles:
                 NOT_RELOADED, files=files, detail=error.detail, code=_code_version(performer.files_tried)
             )
         else:
+            self.reloads += 1
             redefined = [
                 spec for spec, definition in performer.definitions.items() if known.get(spec) != definition
             ]

@@ -14,6 +14,7 @@ PERFORMER_REASONS = frozenset(
         Reason.HANDLER_FAILED,
         Reason.HANDLER_TIMED_OUT,
         Reason.HANDLER_WRONG_TYPE,
+        Reason.PERMANENT_ERROR,
         Reason.RESULT_TOO_LARGE,
         Reason.SECRET_IN_RESULT,
         Reason.PERFORMER_CRASHED,

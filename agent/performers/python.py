@@ -356,7 +356,7 @@ class PythonPerformer:
         except asyncio.CancelledError:
             worker.pending.pop(request_id, None)
             if worker.alive:
-                worker.send({"id": next(self._ids), "kind": "cancel", "cancelled": request_id})
+                self._tasks.create_task(self._cancel(worker, request_id))
             raise
         if response.reason is None:
             if response.detail and report_dropped is not None:

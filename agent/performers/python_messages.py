@@ -26,6 +26,7 @@ HANDLER_REASONS = frozenset(
     {
         Reason.HANDLER_FAILED,
         Reason.HANDLER_WRONG_TYPE,
+        Reason.PERMANENT_ERROR,
         Reason.REDUCER_FAILED,
         Reason.RESULT_TOO_LARGE,
         Reason.INVALID_DEFINITION,

@@ -32,7 +32,7 @@ import msgpack
 
 from hourglass.certificate.digests import definition_hash
 from hourglass.certificate.slots import MAX_TASK_BYTES
-from hourglass.errors import HandlerError, HourglassError
+from hourglass.errors import HandlerError, HourglassError, PermanentError
 from hourglass.project.handler_sources import (
     describe_load_error,
     exception_text,
@@ -105,6 +105,8 @@ worker that exceeds them.
 """
 CANCEL_AGAIN_S = 2.0
 """Interval at which a handler is cancelled again until it ends. Cleanup code rarely takes longer."""
+MAX_CANCELLATIONS = 5
+"""The number of cancellations that a handler may catch before the process ends itself."""
 CONDITION_CACHE = ConditionCache()
 DROPPED_KEYS = ContextVar("dropped_keys", default="")
 """The explanation of the items that were dropped from the current task's value."""
@@ -176,8 +178,11 @@ def describe_workflow(workflow: Workflow, release: bytes | None = None) -> Messa
 
 
 @contextmanager
-def _as_handler_error(code: Any) -> Iterator[None]:
-    """Convert any exception from workflow code to a HandlerError, so that other handlers are unaffected."""
+def _as_handler_error(code: Any, context: Context | TaskContext | None = None) -> Iterator[None]:
+    """Convert any exception from workflow code to a HandlerError, so that other handlers are unaffected.
+
+    Only a handler may give up, and only its caller passes `context`.
+    """
     try:
         yield
     except BaseException as error:  # includes non-Exception errors, such as panics in Rust extensions
@@ -188,7 +193,13 @@ def _as_handler_error(code: Any) -> Iterator[None]:
             if error.reason.fault is not Fault.NOBODY:
                 error.frames = format_frames(error, code, LIBRARIES)
             raise
-        raise _code_error(Reason.HANDLER_FAILED, error, code) from error
+        if context is None or not isinstance(first_leaf(error), PermanentError):
+            raise _code_error(Reason.HANDLER_FAILED, error, code) from error
+        if isinstance(context, Context):
+            _reraise_failed_chain_read(
+                context
+            )  # a retry may help if the handler only caught an endpoint's failure
+        raise _code_error(Reason.PERMANENT_ERROR, error, code) from error
 
 
 class CodeError(HandlerError):
@@ -209,7 +220,7 @@ async def perform(workflow: Workflow, request: Message, chain: ChainSource | Non
     """Run a phase's handler and return its encoded value. For a CONTINUOUS phase, return one tick's observation."""
     phase = workflow.phases[request["phase"]]
     stop, context = False, _build_context(workflow, request, chain)
-    with _as_handler_error(phase.handler):
+    with _as_handler_error(phase.handler, context):
         try:
             value = await phase.handler(context)
         except EarlyStop as early_stop:
@@ -298,7 +309,7 @@ async def perform_task(workflow: Workflow, request: Message) -> bytes:
         deadline=request["deadline"],
         http_session=_http_session(request),
     )
-    with _as_handler_error(workflow.task_handler):
+    with _as_handler_error(workflow.task_handler, context):
         value = await workflow.task_handler(context)
     return BYTES.encode(value)
 
@@ -555,11 +566,13 @@ async def serve(requests: int, responses: int, options: Message, specs: list[str
             task.cancel()
 
 
-def _cancel_until_done(task: asyncio.Task[None]) -> None:
+def _cancel_until_done(task: asyncio.Task[None], left: int = MAX_CANCELLATIONS) -> None:
     """Cancel the task repeatedly until it ends. A handler that catches all exceptions could otherwise run forever."""
     if not task.done():
+        if not left:
+            _terminate("a handler ignores its cancellation")
         task.cancel()
-        task.get_loop().call_later(CANCEL_AGAIN_S, _cancel_until_done, task)
+        task.get_loop().call_later(CANCEL_AGAIN_S, _cancel_until_done, task, left - 1)
 
 
 def _on_task_done(
@@ -572,11 +585,13 @@ def _on_task_done(
 def _exit_if_threads_exhausted(threads: HandlerThreadPool) -> None:
     """Kill this process if abandoned calls occupy all threads. The agent starts a new worker for the next request."""
     if threads.is_exhausted:
-        sys.stdout.write(
-            "every thread hangs in a blocking call from a cancelled handler: terminating the worker process\n"
-        )
-        faulthandler.dump_traceback(sys.stdout)
-        os.killpg(0, signal.SIGKILL)
+        _terminate("every thread hangs in a blocking call from a cancelled handler")
+
+
+def _terminate(cause: str) -> None:
+    sys.stdout.write(f"{cause}: terminating the worker process\n")
+    faulthandler.dump_traceback(sys.stdout)
+    os.killpg(0, signal.SIGKILL)
 
 
 def _library_paths(specs: list[str], import_paths: list[str]) -> list[str]:

@@ -155,6 +155,8 @@ def _counts_as_miss(reason: Reason, is_release: bool) -> bool:
     # A release can end its own process. The check `workers` finds the crashes that the host causes.
     if is_release and (reason.fault in (Fault.AUTHOR, Fault.WORLD) or reason is Reason.PERFORMER_CRASHED):
         return False
+    if reason is Reason.PERMANENT_ERROR:
+        return False  # the handler works, and has judged its input
     # NOT_A_MEMBER does not count: streams keep an earlier table for days, and the check `operator sets` has the latest.
     return reason.fault in COUNTED_FAULTS and reason not in TRANSIENT_REASONS
 

@@ -36,6 +36,7 @@ HANDLER_REASONS = frozenset(
         Reason.HANDLER_TIMED_OUT,
         Reason.HANDLER_WRONG_TYPE,
         Reason.PERFORMER_CRASHED,
+        Reason.PERMANENT_ERROR,
         Reason.RESULT_TOO_LARGE,
         Reason.SECRET_IN_RESULT,
         Reason.SECRET_MISSING,

@@ -41,6 +41,8 @@ MAX_NAMED_RECIPIENTS = 64
 With more recipients, the request omits the list and goes to all operators. A longer list could leave too little room
 for the phase's inputs.
 """
+GIVEN_UP_BACKOFF = 15
+"""The multiple of `solicit_s` between requests to operators that gave up. They may sign after a restart or reload."""
 
 
 @dataclass(slots=True)
@@ -53,6 +55,8 @@ class ResponseCollector(SlotResponses):
     """
     _certifier: Certifier = field(default_factory=Certifier)
     _proposer: Proposer = field(init=False)
+    _asked_all_at: float = float("-inf")
+    """The time of the latest request that left out no operator for having given up."""
     _recovery: TreeRecovery | None = None
     """The search for the certified values, if the slot is a tick of a keyed stream."""
 
@@ -74,15 +78,21 @@ class ResponseCollector(SlotResponses):
             return ()
         effects = self._certifier.certify(self, now, clock)
         if self.timers.should_request(now):
-            effects += self._request_responses()
+            effects += self._request_responses(now)
         return effects if self.is_recall else effects + self._proposer.propose(self, now, clock, series)
 
-    def _request_responses(self) -> Effects:
-        answered = self.observations.keys() if self.has_observation_step else self.tally.counted_signers
+    def _request_responses(self, now: float) -> Effects:
+        is_backing_off = now < self._asked_all_at + GIVEN_UP_BACKOFF * self.pace.solicit_s
+        excused = self.given_up_operators if is_backing_off else set()
+        if not excused:
+            self._asked_all_at = now
+        answered = excused.union(
+            self.observations if self.has_observation_step else self.tally.counted_signers
+        )
         missing = tuple(o.address for o in self.terms.table.operators if o.address not in answered)
         effects: Effects = ()
         # Send the request even with all observations present: after a restart, it recovers earlier attestations.
-        if missing or self._proposer.proposal is None:
+        if missing or (self._proposer.proposal is None and not excused):
             wanted = missing if answered and len(missing) <= MAX_NAMED_RECIPIENTS else ()
             outdated = self.blocking_agents
             effects += tuple(RecordProblem(operator, Reason.PEER_OUTDATED, "") for operator in outdated)

@@ -356,6 +356,11 @@ class SlotResponses:
         return set(self.terms.table.members - self.tally.counted_signers - refusing)
 
     @property
+    def given_up_operators(self) -> set[Address]:
+        """The operators whose handlers raised `PermanentError`."""
+        return {operator for operator, reason in self.rejections.items() if reason is Reason.PERMANENT_ERROR}
+
+    @property
     def is_quorum_unreachable(self) -> bool:
         """True if quorum is impossible, because too many operators (by stake) have refused or were rejected."""
         refusing = {

@@ -566,9 +566,11 @@ class PhaseSession:
         """Return the operators that are expected to sign.
 
         These are normally all members. A speculative attempt excludes the members that cannot run the phase
-        speculatively.
+        speculatively. An attempt without a result excludes the members whose handlers gave up.
         """
         latest, members = self.latest_collector, self.terms.table.members
+        if latest is not None and latest.decision is None:
+            members -= latest.given_up_operators
         if latest is None or not self.terms.is_speculative:
             return members
         unable = {operator for operator, reason in latest.rejections.items() if reason is Reason.NOT_AHEAD}

@@ -75,6 +75,7 @@ SECTIONS = (
         "hourglass",
         (
             hourglass.EarlyStop,
+            hourglass.PermanentError,
             hourglass.NoResultError,
             hourglass.ContractError,
             hourglass.ChainReadError,

@@ -196,6 +196,8 @@ def _is_more_informative(candidate: Problem | None, current: Problem | None) -> 
     """
     if current is None or candidate is None:
         return current is None
+    if current.reason is Reason.UNKNOWN_MESSAGE:  # an earlier aggregator did not know the operator's code
+        return candidate.reason is not None
     if current.reason is Reason.TICK_MISSED:
         return candidate.reason is not Reason.TICK_MISSED
     return current.reason in SHARED_PROCESS_REASONS and candidate.reason in HANDLER_FAILURE_REASONS

@@ -10,6 +10,7 @@ from hourglass.records.attempt import PhaseAttempt
 from hourglass.records.chain import read_phase_attempts
 from hourglass.records.event_log import EventLog
 from hourglass.records.names import NO_NAMES, Names
+from hourglass.records.permanent_errors import describe_permanent_errors
 from hourglass.records.sources import Sources
 from hourglass.records.status_answers import best_snapshot_per_phase, describe_progress
 from hourglass.records.story import Gate
@@ -113,6 +114,17 @@ async def _explain_phase(
                 await sources.build_verdict(attempt, is_latest=False) for attempt in attempts[:-1]
             ]
             sentence = explanation.sentence + _describe_earlier_causes(earlier_verdicts, explanation.cause)
+            if (verdict := explanation.verdict) and Reason.PERMANENT_ERROR.code in verdict.misses_by_code:
+                view = await log.chain.execution(execution.execution_id)
+                limit = None if view is None else view.deadline
+                sentence += (
+                    f" {describe_permanent_errors(verdict, definition, execution.phase(index), limit)}"
+                )
+            if (
+                attempts[-1].status is PhaseStatus.INTERRUPTED
+                and execution.status is ExecutionStatus.CANCELLED
+            ):
+                explanation = replace(explanation, cause=Reason.EXECUTION_CANCELLED)
             return replace(explanation, sentence=sentence)
     not_started = _explain_unstarted_phase([logged.event for logged in log.events], gate)
     if isinstance(not_started, Explanation):

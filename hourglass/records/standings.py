@@ -2,7 +2,7 @@
 
 The chain proves who signed a certificate. Only the bus shows whether the other operators were late, wrong or silent.
 Signed messages count for or against an operator. Refusals are unsigned, so they explain a missing response but do not
-change a score.
+change a score, except that a `PermanentError` is excused if the attempt has no result.
 """
 
 from collections import defaultdict
@@ -12,6 +12,7 @@ from enum import Enum
 
 from hourglass.certificate.certification import Entropy
 from hourglass.certificate.slots import ObservationSlot
+from hourglass.reasons import Reason
 from hourglass.records.answers import EXPIRED_REQUEST_CODES, OperatorResponse, Problem, SignedResult, Source
 from hourglass.records.attempt import PhaseAttempt
 from hourglass.records.bus_answers import (
@@ -352,6 +353,9 @@ class _ParticipationClassifier:
                     if _is_no_later_than(min(times), self.attempt.deadline)
                     else ParticipationOutcome.LATE
                 )
+            # Claiming this gains nothing: signing any other value would also leave the attempt undecided.
+            if answer.problem is not None and answer.problem.reason is Reason.PERMANENT_ERROR:
+                return ParticipationOutcome.UNDECIDED
             return self._classify_non_responder(answer)
         if any(result.digest != self.certified for result in signed):
             return ParticipationOutcome.WRONG

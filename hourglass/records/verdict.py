@@ -51,6 +51,7 @@ RERUN_ADVICE = "and execute the workflow again if its result is still wanted."
 ADVICE_AFTER_END = {
     Reason.CONDITION_UNMET: "Give the phase a longer timeout if its condition may hold later.",
     Reason.EVENT_UNSEEN: "Replace the chain endpoints of operators that do not see the event.",
+    Reason.PERMANENT_ERROR: f"Correct what the handler's message names, {RERUN_ADVICE}",
     Reason.TABLE_DISABLED: f"Wait for the next operator table, {RERUN_ADVICE}",
     Reason.PAUSED: f"Ask the contract's admin to unpause it, {RERUN_ADVICE}",
     Reason.FEE_TOO_LOW: f"Raise `chain.max_fee_gwei`, {RERUN_ADVICE}",

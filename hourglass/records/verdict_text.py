@@ -28,6 +28,7 @@ ENDED_PHRASES: Mapping[str, tuple[str, str]] = {
     Reason.NO_ANSWER.code: ("never answered", "never answered"),
     Reason.NOT_RECEIVED.code: ("never received it", "never received it"),
     Reason.STILL_WORKING.code: ("was still working on it", "were still working on it"),
+    Reason.PERMANENT_ERROR.code: ("gave up", "gave up"),
     Reason.DISAGREED.code: ("signed another value", "signed other values"),
     Reason.OUTVOTED.code: ("signed another value", "signed other values"),
     Reason.LATE.code: ("signed too late", "signed too late"),

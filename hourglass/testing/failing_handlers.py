@@ -10,6 +10,7 @@ from agent.handlers import Handlers, Invocation
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.errors import HandlerError
+from hourglass.reasons import Reason
 from hourglass.workflow.conditions.trigger_conditions import Condition
 from hourglass.workflow.identifiers import Address, StakeWeight
 
@@ -78,6 +79,8 @@ async def waiting(
         if error is None:
             return
         cause = error.__cause__ or error
+        if error.reason is Reason.PERMANENT_ERROR:
+            counts[code.operator] = MAX_FAILURES
         if _blocks_quorum({operator for operator, count in counts.items() if count >= MAX_FAILURES}, code):
             summary = f"The {kind} of {snapshot.phase.name!r} fails on too many operators for a quorum."
             is_waiting = False

@@ -55,13 +55,13 @@ class NetworkState:
     """The mock chains behind `ctx.chain.on`, by chain ID."""
 
     def status(self, execution: ExecutionId, phase: int) -> PhaseStatus:
-        """Return a phase's current on-chain status.
+        """Return a phase's current on-chain status, or INTERRUPTED if its execution ended first.
 
         Args:
             execution: The execution ID.
             phase: The phase index.
         """
-        return self._phase_state(execution, phase).status
+        return self.ledger.latest_block.state.executions[execution].status_of(PhaseIndex(phase), ChainTime(0))
 
     def attempt(self, execution: ExecutionId, phase: int) -> int:
         """Return how many attempts of a phase have started.

@@ -75,7 +75,8 @@ async def test_an_edited_module_is_at_work_at_once_and_what_had_begun_ends_with_
 ) -> None:
     async with PythonPerformer.start((f"{author.folder}/edited.py",), {}) as performer:
         with capture_logs() as logged:
-            async with CodeFiles(reload=True).watch_source_files([performer]), asyncio.TaskGroup() as group:
+            files = CodeFiles(reload=True)
+            async with files.watch_source_files([performer]), asyncio.TaskGroup() as group:
                 begun = group.create_task(answer_of(performer, gate := author.folder / "gate"))
                 await eventually(gate.with_suffix(".begun").exists)
                 author.answers(b"new")
@@ -83,7 +84,7 @@ async def test_an_edited_module_is_at_work_at_once_and_what_had_begun_ends_with_
                 assert await answer_of(performer) == b"new"
                 assert not begun.done()
                 gate.touch()
-        assert begun.result() == b"old"
+        assert (begun.result(), files.reloads) == (b"old", 1)
         (said,) = (entry for entry in logged if entry["event"] == RELOADED)
         assert (said["files"], said["redefined"]) == ((f"{author.folder}/helper.py",), [])
 

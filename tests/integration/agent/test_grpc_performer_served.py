@@ -27,7 +27,7 @@ pytestmark = pytest.mark.processes
 
 WORKFLOW = """
 import asyncio, os
-from hourglass import Context, EarlyStop, Workflow
+from hourglass import Context, EarlyStop, PermanentError, Workflow
 
 wf = Workflow("served")
 common = dict(operator_set=1, threshold="66.67%", timeout=60)
@@ -37,6 +37,8 @@ async def answer(task) -> bytes:
     match task.payload.partition(b" ")[0]:
         case b"raise":
             raise RuntimeError("down")
+        case b"give-up":
+            raise PermanentError("unknown account")
         case b"none":
             return None
         case b"die":
@@ -138,6 +140,9 @@ async def test_a_rejection_crosses_with_its_reason(performer: GrpcPerformer) -> 
     failed = await reason_of(performer, b"raise")
     assert failed.reason is Reason.HANDLER_FAILED
     assert "RuntimeError: down" in failed.detail
+    gave_up = await reason_of(performer, b"give-up")
+    assert gave_up.reason is Reason.PERMANENT_ERROR
+    assert "PermanentError: unknown account (served.py, line" in gave_up.detail
     assert (await reason_of(performer, b"none")).reason is Reason.HANDLER_WRONG_TYPE
     assert (await reason_of(performer, b"large")).reason is Reason.RESULT_TOO_LARGE
     assert (await reason_of(performer, b"die")).reason is Reason.PERFORMER_CRASHED

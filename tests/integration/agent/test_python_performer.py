@@ -312,6 +312,29 @@ async def test_a_handler_that_tries_again_whatever_it_catches_ends_some_time_aft
     await eventually(has_ended)
 
 
+@pytest.mark.usefixtures("impatient")
+@pytest.mark.parametrize(
+    "resists",
+    [
+        ("time.sleep(3600)",),
+        ("while True:", "    try: await asyncio.sleep(60)", "    except BaseException: pass"),
+    ],
+    ids=["blocks", "swallows"],
+)
+async def test_cancelled_handler_that_does_not_stop_loses_its_process(
+    start: Start, tmp_path: Path, resists: tuple[str, ...]
+) -> None:
+    hurry = "import time\nsys.modules['__main__'].CANCEL_AGAIN_S = 0.01\n"
+    performer = await start(HEADER + hurry + handler("observe", mark(begun := tmp_path / "begun"), *resists))
+    worker = performer._worker
+    call = asyncio.create_task(performer.perform(work(performer, "observe"), 3_600))
+    await eventually(begun.exists)
+    call.cancel()
+    with pytest.raises(asyncio.CancelledError):
+        await call
+    await eventually(lambda: worker.process.returncode == -signal.SIGKILL)
+
+
 async def test_a_definition_that_was_not_loaded_is_an_unknown_workflow(start: Start) -> None:
     performer = await start()
     with pytest.raises(HandlerError) as caught:

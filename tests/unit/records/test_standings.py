@@ -81,6 +81,17 @@ def test_of_an_attempt_without_a_result_silence_counts_and_an_answer_is_held_aga
     assert standings(attempt(None), said) == ["undecided", "undecided", "late", "refused", "silent"]
 
 
+def test_permanent_error_is_excused_unless_a_quorum_had_a_result() -> None:
+    gave_up = replace(refusal_message(3), reason_code=Reason.PERMANENT_ERROR.code)
+    said: dict[Message, int] = {
+        signed_attestation(0): IN_TIME,
+        signed_attestation(1): IN_TIME,
+        gave_up: IN_TIME,
+    }
+    assert standings(attempt(None), said)[3] == "undecided"
+    assert standings(CERTIFIED, said)[3] == "refused"
+
+
 def test_a_request_that_nobody_answered_makes_nobody_silent() -> None:
     assert standings(attempt(None), {REQUEST: SOON, refusal_message(0): IN_TIME}) == ["unknown"] * 5
 

@@ -321,6 +321,17 @@ def test_every_reason_makes_a_sentence_and_a_line_of_proof(reason: Reason) -> No
     assert all(row["reason"] for row in teller.detail_rows())
 
 
+def test_reason_on_the_bus_replaces_that_of_an_aggregator_which_does_not_know_it() -> None:
+    reported = {Source.AGGREGATOR: Reason.UNKNOWN_MESSAGE, Source.BUS: Reason.PERMANENT_ERROR}
+    merged = merge_responses(
+        [
+            responses_from_problems({OPERATORS[0]: Problem(reason.code, source)})
+            for source, reason in reported.items()
+        ]
+    )
+    assert problems(explain(attempt(), merged))[OPERATORS[0]] == "permanent_error"
+
+
 def test_a_reason_of_a_later_release_is_told_by_its_code() -> None:
     newer = replace(
         responses_from_problems({OPERATORS[0]: Problem("moon_phase", Source.AGGREGATOR)}), is_complete=True
