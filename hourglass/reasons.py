@@ -491,6 +491,12 @@ class Reason(Enum):
         "Consumer contracts would mistake the result for an old event for the latest result.",
         "The creator can execute the workflow with the same payload. For a guarded result, rerun its workflow.",
     )
+    RETRY_REFUSED = (
+        "retry_refused", Fault.USER,
+        "The execution cannot be retried.",
+        "A retry runs every phase again, so it needs a failed execution of an event in which no phase has acted.",
+        "Nothing was sent. `hourglass status EXECUTION` shows what has acted. Do any remaining work by hand.",
+    )
     CONDITION_UNMET = (
         "condition_unmet", Fault.NOBODY,
         "The phase's condition does not hold.",

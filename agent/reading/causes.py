@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import NamedTuple
 
+from agent.reading.retries import RetryChecks
 from agent.rules.checks import Rejection
 from agent.rules.starting_event_checks import StartingEventChecks
 from agent.verification.pipeline import ExecutionOrigin, VerifiedEvent
@@ -63,7 +64,7 @@ class CauseChecks:
     chain: Chain
     authorization: Authorization
     confirmations: int
-    _events: StartingEventChecks = field(init=False)
+    _timing: RetryChecks = field(init=False)
     _verified: BoundedCache[tuple[ExecutionId, bool], _VerifiedCause] = field(
         default_factory=lambda: BoundedCache(MAX_EXECUTIONS)
     )
@@ -75,7 +76,7 @@ class CauseChecks:
     )
 
     def __post_init__(self) -> None:
-        self._events = StartingEventChecks(self.chain)
+        self._timing = RetryChecks(StartingEventChecks(self.chain), self.authorization)
 
     async def check(self, origin: ExecutionOrigin) -> VerifiedEvent | Rejection | None:
         """Verify the event and the account that started the execution. Raises ChainError.
@@ -113,6 +114,10 @@ class CauseChecks:
         found = None if claimed_event is None else await self._find_event(claimed_event, origin)
         if isinstance(found, Rejection):
             return found
+        if claimed_event is not None and found is not None:
+            rejection = await self._timing.check(creator, execution, claimed_event, found[1], origin.head[0])
+            if rejection is not None:
+                return rejection
         event = None if found is None else found[0]
         if event is not None and (not started_by_creator or upstream_trust_of(event.topics) is not None):
             upstream = await self.authorization.find_unauthorized_upstream(creator, event)
@@ -130,7 +135,7 @@ class CauseChecks:
             creator, execution
         ):
             return self._unauthorized_rejection(f"The stream was started by {execution.initiator}.")
-        payload = encode_full_event_payload(found[0]) if claimed_event.is_by_hash else None
+        payload = None if found[0] == claimed_event else encode_full_event_payload(found[0])
         return _VerifiedCause(origin.head, VerifiedEvent(payload, found[1]))
 
     async def _verify_starter(self, starter: _Starter, origin: ExecutionOrigin) -> _VerifiedCause | Rejection:
@@ -162,7 +167,7 @@ class CauseChecks:
     async def _find_event(
         self, event: StartingEvent, origin: ExecutionOrigin
     ) -> tuple[StartingEvent, EventPosition] | Rejection:
-        """Return the full event if it exists on-chain, has enough confirmations and is valid for its schedule."""
+        """Return the full event if it exists on-chain and has enough confirmations."""
         found = await locate_starting_event(self.chain, event)
         if found is None:
             where = f"log {event.index} of transaction 0x{event.transaction_hash.hex()}"
@@ -174,7 +179,7 @@ class CauseChecks:
         if head < block + self.confirmations:
             detail = f"The event is in block {block} and needs {self.confirmations} confirmations; the head is {head}."
             return Rejection(Reason.EVENT_UNSEEN, detail)
-        return await self._events.check(origin.execution_id, event, block, head) or found
+        return found
 
     def _unauthorized_rejection(self, detail: str) -> Rejection:
         lacks_accounts_contract = self.authorization.accounts is None

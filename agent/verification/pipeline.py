@@ -126,7 +126,7 @@ class VerifiedEvent(NamedTuple):
     """The result of an operator's lookup of an execution's starting event."""
 
     payload: bytes | None
-    """The payload with the full event data, if the on-chain payload contains only the hash of that data."""
+    """The payload with the full event data, if the on-chain payload contains only its hash or marks a retry."""
     position: EventPosition
 
 

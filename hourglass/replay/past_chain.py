@@ -18,7 +18,7 @@ from hourglass.reasons import Reason
 from hourglass.workflow.definition import TriggerMode
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.starting_event import decode_event_payload, encode_full_event_payload
+from hourglass.workflow.starting_event import RETRY_INDEX, decode_event_payload, encode_full_event_payload
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,17 +71,17 @@ class HistoricalChain:
 
 
 async def resolve_hashed_payload(payload: bytes, past: HistoricalChain | None) -> bytes | None:
-    """Return the full payload of an execution that was started with only the hash of an event's data.
+    """Return the full payload of an execution that was started with only the hash of an event's data, or as a retry.
 
     The event's data is read from the chain. Raises `ChainError` if that fails. Returns None for any other kind of
     payload.
     """
     event = decode_event_payload(payload)
-    if event is None or not event.is_by_hash:
+    if event is None or not (event.is_by_hash or event.index == RETRY_INDEX):
         return None
     found = None if past is None else await find_starting_event(past.chain, event)
     if found is None:
-        detail = "The recording has only the hash of the event that started the execution"
+        detail = "The recording has only the hash of the event, or of the retried execution, in its payload"
         raise ChainError(
             Reason.STATE_UNAVAILABLE, f"{detail}: pass --network to read the event from the chain."
         )

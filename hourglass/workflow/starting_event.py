@@ -152,11 +152,19 @@ MAX_GUARDED_RESULT_AGE_S = 900
 
 A consumer's `maxResultAge` counts from the downstream phase, so a schedule's owner can add this delay unnoticed.
 """
+MAX_RETRY_AGE_S = 30 * 86_400
+"""The same limit for a retry by the schedule's owner. It leaves time for a fix and for a trust policy's delay."""
+RETRY_INDEX = 2**32 - 1
+"""The log index that marks a retry, whose transaction hash is the ID of the failed execution. Agents of releases that
+do not know this form find no such log, and reject the execution.
+"""
 
 
-def max_start_delay_s(topics: tuple[bytes | None, ...]) -> int:
+def max_start_delay_s(topics: tuple[bytes | None, ...], is_retry: bool = False) -> int:
     """Return the maximum delay between an event with these topics and the start of its execution."""
-    return MAX_EVENT_AGE_S if upstream_trust_of(topics) is None else MAX_GUARDED_RESULT_AGE_S
+    if upstream_trust_of(topics) is not None:
+        return MAX_GUARDED_RESULT_AGE_S
+    return MAX_RETRY_AGE_S if is_retry else MAX_EVENT_AGE_S
 
 
 class EventPosition(NamedTuple):

@@ -1,6 +1,6 @@
 """Looks up accounts that start executions: their owners, whether a creator trusts them, and whether they paid."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Protocol
 
 from hourglass.chain.client import EvmChain
@@ -9,7 +9,7 @@ from hourglass.chain.executions.starting_event import find_starting_event
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId, PhaseIndex, WorkflowId
 from hourglass.workflow.starting_event import StartingEvent
 
 
@@ -60,7 +60,7 @@ class EvmInitiators:
             found = await find_starting_event(self.chain, event)
             if found is None:
                 return ZERO_ADDRESS
-            event, _ = found
+            event = replace(event, data=found[0].data)
         log = event.transaction_hash, event.index, event.topics, event.data
         try:
             (starter, _) = await self.chain.isolated().view(
@@ -71,6 +71,13 @@ class EvmInitiators:
                 return None
             raise
         return Address.parse(starter)
+
+    async def has_had_consumer(self, workflow_id: WorkflowId, index: PhaseIndex) -> bool:
+        """Return True if the phase has ever had a consumer on the source chain. A removal keeps `namedAt` set."""
+        if self.deliveries is None:
+            raise ChainError(Reason.STARTERS_UNKNOWN, "A retry cannot be checked without `chain.deliveries`.")
+        contract = load_contract("Deliveries")
+        return any(await self.chain.view(contract, self.deliveries.address, "namedAt", workflow_id, index))
 
     async def has_paid(self, execution_id: ExecutionId) -> bool:
         """Return True if the execution paid a fee into the state machine's current fee vault."""

@@ -9,12 +9,13 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Protocol
 
+from hourglass.chain.executions.retries import repeats_result
 from hourglass.chain.executions.starting_event import find_starting_event
 from hourglass.chain.executions.upstream_policy import lists_starters, objection_to_execution
 from hourglass.chain.port import Chain, ExecutionView
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, ExecutionId
+from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, ExecutionId, PhaseIndex, WorkflowId
 from hourglass.workflow.starting_event import (
     LOGGED_TOPIC_COUNT,
     PHASE_COMPLETED_TOPIC,
@@ -48,6 +49,10 @@ class Accounts(Protocol):
         """Return the account that last started the schedule for this event, or None if it is not an event schedule."""
         ...
 
+    async def has_had_consumer(self, workflow_id: WorkflowId, index: PhaseIndex) -> bool:
+        """Return True if the phase has ever had a consumer on the source chain."""
+        ...
+
 
 @dataclass(frozen=True, slots=True)
 class UnauthorizedUpstream:
@@ -55,7 +60,7 @@ class UnauthorizedUpstream:
 
     execution: ExecutionView
     policy_objection: str = ""
-    """The reason why a trust policy rejects the execution, or "" if no creator authorized its initiator."""
+    """The objection of a trust policy or of the rule for retries, or "" if no creator authorized the initiator."""
 
     def __str__(self) -> str:
         problem = self.policy_objection or f"was started by {self.execution.initiator}"
@@ -140,7 +145,12 @@ class Authorization:
             starting_event = decode_event_payload(upstream.payload)
             if starting_event is None:
                 return None
-            found = await find_starting_event(self.chain, starting_event)
+            machine = self.chain.for_state_machine(event.emitter)
+            if await repeats_result(machine, upstream, PhaseIndex(int.from_bytes(event.topics[2]))):
+                return UnauthorizedUpstream(
+                    upstream, "is a retry, and repeats an earlier result of this phase"
+                )
+            found = await find_starting_event(machine, starting_event)
             if found is None:
                 return UnauthorizedUpstream(upstream)
             event, _block = found

@@ -5,6 +5,8 @@ from dataclasses import replace
 from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.chain.port import Chain, ChainLog, ExecutionView, PhaseView
 from hourglass.common.keccak import keccak
+from hourglass.errors import ChainError
+from hourglass.reasons import Reason
 from hourglass.workflow.execution.events import PhaseCompleted
 from hourglass.workflow.execution.state import OPEN, ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
@@ -20,6 +22,19 @@ def is_stale(phase: PhaseView, index: PhaseIndex, execution: ExecutionView) -> b
     if execution.status is not ExecutionStatus.RUNNING and phase.execution_status is ExecutionStatus.RUNNING:
         return True
     return index in execution.resolved and (phase.status in OPEN or phase.status is PhaseStatus.PENDING)
+
+
+async def read_final_phases(chain: Chain, ended: ExecutionView) -> dict[PhaseIndex, PhaseView]:
+    """Return the phases of an execution that has ended. Raises ChainError."""
+    phases = {}
+    for index in map(PhaseIndex, range(ended.phase_count)):
+        phase = await chain.phase(ended.execution_id, index)
+        if phase is None or is_stale(phase, index, ended):
+            raise ChainError(
+                Reason.ENDPOINT_LAGS, "The endpoint serves a phase from before its execution ended."
+            )
+        phases[index] = phase
+    return phases
 
 
 async def read_phase_result(

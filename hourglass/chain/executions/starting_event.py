@@ -4,6 +4,7 @@ from dataclasses import replace
 
 from hourglass.chain.block_time import require_block
 from hourglass.chain.executions.results import add_origin_topics
+from hourglass.chain.executions.retries import trace_retries
 from hourglass.chain.port import Chain, ChainLog
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
@@ -42,6 +43,7 @@ async def locate_starting_event(
 
 
 async def _find_log(chain: Chain, event: StartingEvent) -> tuple[StartingEvent, ChainLog] | None:
+    event, _retried = await trace_retries(chain, event)
     logs = await chain.transaction_logs(TxHash(event.transaction_hash))
     if event.index >= len(logs):
         return None

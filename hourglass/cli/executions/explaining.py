@@ -20,14 +20,16 @@ from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.schedules.contracts.client import open_schedules
 from hourglass.extensions.schedules.contracts.status_reader import diagnose_schedule
 from hourglass.operations.arguments import resolve_phase
+from hourglass.reasons import Fault, Reason
 from hourglass.records.departures import REPLACE_ADVICE, Departures, find_departures, missing_operators
 from hourglass.records.explanation import Explanation, explain_attempt, explain_execution
 from hourglass.records.node_logs import log_files
 from hourglass.records.verdict import Verdict
 from hourglass.records.verdict_text import VerdictText
 from hourglass.settings.usage_errors import unknown_name_error
-from hourglass.workflow.execution.state import PhaseStatus
+from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import PhaseIndex
+from hourglass.workflow.starting_event import decode_event_payload
 
 ADDRESS_PATTERN = re.compile(r"0x[0-9a-fA-F]{40}")
 """Matches an Ethereum address. `hourglass why` treats such an argument as a schedule's address."""
@@ -80,7 +82,16 @@ async def explain(
         row["departed"] = [str(operator) for operator in departures.operators]
         if departures.blocks_quorum:
             row["advice"] = REPLACE_ADVICE
+    if not any(states.values()) and _invites_retry(log.execution(execution_id), explanation.cause):
+        row["retry"] = f"hourglass workflow retry 0x{execution_id.hex()}"
     return row
+
+
+def _invites_retry(execution: ExecutionState, cause: Reason | None) -> bool:
+    """Return True if an event's execution has failed, or is failing by its author's fault."""
+    if cause is None or cause is Reason.CONDITION_UNMET or decode_event_payload(execution.payload) is None:
+        return False
+    return execution.status is not ExecutionStatus.RUNNING or cause.fault is Fault.AUTHOR
 
 
 async def _read_departures(chain: EvmChain, verdict: Verdict | None) -> Departures | None:

@@ -51,5 +51,7 @@ async def why(
             print_wrapped(f"  {line}")
     if explanation["advice"]:
         print_wrapped(f"→ {explanation['advice']}")
+    if "retry" in explanation:
+        typer.echo(f"→ Once that is fixed, run the event again: {explanation['retry']}")
     if explanation["cause"]:
         print_wrapped(f"  reason code: {explanation['cause']}", dim=True)

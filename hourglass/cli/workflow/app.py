@@ -46,6 +46,11 @@ MaxFeeOption = Annotated[
         "its fee and gas deposit from the wallet, and does not use the account's balance in the vault."
     ),
 ]
+WaitOption = Annotated[bool, typer.Option(help="Wait until the execution ends.")]
+WaitTimeoutOption = Annotated[
+    float,
+    duration_option("--timeout", help="The maximum time to wait, in seconds or with a unit, such as 10m."),
+]
 
 
 @app.command()
@@ -261,13 +266,8 @@ async def execute(
         str | None,
         typer.Option(help="Insure the execution: the ether to receive if it fails. See `hourglass cover`."),
     ] = None,
-    wait: Annotated[bool, typer.Option(help="Wait until the execution ends.")] = True,
-    patience_s: Annotated[
-        float,
-        duration_option(
-            "--timeout", help="The maximum time to wait, in seconds or with a unit, such as 10m."
-        ),
-    ] = 600.0,
+    wait: WaitOption = True,
+    patience_s: WaitTimeoutOption = 600.0,
     output: Output = Format.table,
 ) -> None:
     """Execute the latest version of a workflow, and wait for the execution to end.
@@ -276,7 +276,7 @@ async def execute(
     cancelled, and with 4 if the wait times out.
     """
     from hourglass.cli.common.amounts import parse_ether_to_wei
-    from hourglass.cli.workflow.executing import start_execution, wait_for_end
+    from hourglass.cli.workflow.executing import follow_execution, start_execution
     from hourglass.operations.insured_executions import start_insured_execution
 
     payload, cover_wei = parse_payload(input), 0 if cover is None else parse_ether_to_wei(cover)
@@ -288,10 +288,29 @@ async def execute(
     else:
         starting = start_execution(payer, name, payload, creator_address, max_fee)
         execution_id = await await_with_progress(f"Starting {name}", starting)
-    if wait and not is_for_safe():
-        print_note(f"Execution 0x{execution_id.hex()} has started.")
-        raise typer.Exit(await wait_for_end(payer.chain, execution_id, patience_s, output))
-    show_record(output, {"execution": "0x" + execution_id.hex()})
+    await follow_execution(payer.chain, execution_id, patience_s if wait else None, output)
+
+
+@app.command()
+async def retry(
+    context: AccountContext,
+    execution: ExecutionArgument,
+    wait: WaitOption = True,
+    patience_s: WaitTimeoutOption = 600.0,
+    output: Output = Format.table,
+) -> None:
+    """Run a failed execution's event again with the latest version, and wait for the new execution to end.
+
+    Run it as the owner of the event's schedule, which pays the fee. Every phase runs again, so the command refuses if a
+    phase has a result that was delivered or can still be delivered. Exits as `workflow execute` does.
+    """
+    from hourglass.cli.workflow.executing import follow_execution
+    from hourglass.operations.schedules.account import open_schedule_account
+    from hourglass.operations.schedules.retrying import retry_event
+
+    execution_id, account = parse_execution_id(execution), await open_schedule_account(await context.payer())
+    started = await retry_event(account, execution_id)
+    await follow_execution(account.chain, started, patience_s if wait else None, output)
 
 
 @app.command()

@@ -4,6 +4,8 @@ import asyncio
 from contextlib import suppress
 from functools import partial
 
+import typer
+
 from hourglass.chain.client import EvmChain
 from hourglass.chain.executions.results import is_stale, read_phase_result
 from hourglass.chain.port import ExecutionView, PhaseView
@@ -16,6 +18,7 @@ from hourglass.client.execution import wait_until_ended
 from hourglass.errors import ChainError
 from hourglass.operations.connection import Connection
 from hourglass.operations.payer import Payer
+from hourglass.operations.safe_mode import is_for_safe
 from hourglass.operations.starting import start_workflow
 from hourglass.reasons import Reason
 from hourglass.workflow.execution.state import ExecutionStatus
@@ -35,6 +38,16 @@ async def start_execution(
     """
     workflow = await require_latest_workflow(payer.chain, creator or payer.address, name)
     return await start_workflow(payer, workflow, payload, max_fee)
+
+
+async def follow_execution(
+    chain: EvmChain, execution_id: ExecutionId, timeout_s: float | None, output: Format
+) -> None:
+    """Print a new execution's ID. With a timeout, wait for its end, and exit with the code of its outcome."""
+    if timeout_s is not None and not is_for_safe():
+        print_note(f"Execution 0x{execution_id.hex()} has started.")
+        raise typer.Exit(await wait_for_end(chain, execution_id, timeout_s, output))
+    show_record(output, {"execution": "0x" + execution_id.hex()})
 
 
 async def wait_for_end(chain: EvmChain, execution_id: ExecutionId, timeout_s: float, output: Format) -> Exit:

@@ -6,19 +6,18 @@ before its event occurred.
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field, replace
-from functools import partial
 
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.block_ranges import Read, read_in_ranges, sparse_search_range_size
-from hourglass.chain.executions.results import is_stale
+from hourglass.chain.executions.results import read_final_phases
+from hourglass.chain.executions.retries import started_logs_reader
 from hourglass.chain.port import Chain, ChainLog, ExecutionView
 from hourglass.common.bounded_cache import BoundedCache
-from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.calls import encode_replace, encode_restart
 from hourglass.extensions.schedules.contracts.port import Occurrence, StartOccurrence, StartRejection
 from hourglass.reasons import Reason
 from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
-from hourglass.workflow.identifiers import BlockNumber, ExecutionId, PhaseIndex
+from hourglass.workflow.identifiers import BlockNumber, ExecutionId
 from hourglass.workflow.starting_event import StartingEvent, decode_event_payload, hash_if_oversized
 
 MAX_PAID_STARTS = 3
@@ -140,8 +139,7 @@ class EventRestarts:
 
 def _started_logs_reader(chain: Chain, occurrence: Occurrence) -> Read[tuple[ChainLog, ...]]:
     assert occurrence.event is not None
-    topics = load_contract("EventSchedule").event_topic("Started"), occurrence.event.transaction_hash
-    return partial(chain.logs_matching, occurrence.schedule, topics)
+    return started_logs_reader(chain, occurrence.schedule, occurrence.event)
 
 
 async def _has_result(chain: Chain, execution: ExecutionView) -> bool:
@@ -174,17 +172,8 @@ async def _should_restart(chain: Chain, ended: ExecutionView, is_early: bool) ->
         return True
     # With `on_failure="continue"`, an execution completes even if operators were down, so look for a timed-out phase. A
     # skipped phase is a valid outcome.
-    has_timed_out = False
-    for index in map(PhaseIndex, range(ended.phase_count)):
-        phase = await chain.phase(ended.execution_id, index)
-        if phase is None or is_stale(phase, index, ended):
-            raise ChainError(
-                Reason.ENDPOINT_LAGS, "The endpoint serves a phase from before its execution ended."
-            )
-        if phase.status is PhaseStatus.COMPLETED:
-            return False
-        has_timed_out |= phase.status is PhaseStatus.TIMED_OUT
-    return has_timed_out
+    statuses = {phase.status for phase in (await read_final_phases(chain, ended)).values()}
+    return PhaseStatus.TIMED_OUT in statuses and PhaseStatus.COMPLETED not in statuses
 
 
 def _is_start_reimbursed(started: ChainLog) -> bool:

@@ -6,7 +6,7 @@ from hourglass.testing.fakes.chain.at_cost.state import DAY_S
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
 from hourglass.testing.fakes.chain.schedule_state import EventScheduleState
-from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId, PhaseIndex, WorkflowId
 from hourglass.workflow.starting_event import StartingEvent, encode_event_payload
 
 
@@ -36,6 +36,10 @@ class MemoryInitiators:
             return None
         start = record.kind.begun.get(encode_event_payload(event))
         return ZERO_ADDRESS if start is None else start.starter
+
+    async def has_had_consumer(self, workflow_id: WorkflowId, index: PhaseIndex) -> bool:
+        """Return True if the phase has ever had a consumer on the source chain."""
+        return (workflow_id, index) in self.chain.visible_state.consumer_set_at
 
     async def has_paid(self, execution_id: ExecutionId) -> bool:
         """Return True if the execution paid a fee into the state machine's current fee vault."""

@@ -1,0 +1,74 @@
+"""Checks an execution that a schedule's owner started for an event that already had one."""
+
+from dataclasses import dataclass
+
+from agent.rules.checks import Rejection
+from agent.rules.starting_event_checks import StartingEventChecks
+from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
+from hourglass.chain.executions.authorization import Authorization
+from hourglass.chain.executions.retries import (
+    completed_phases,
+    objection_to_retry,
+    started_logs_reader,
+    trace_retries,
+)
+from hourglass.chain.port import ExecutionView
+from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
+from hourglass.workflow.starting_event import EventPosition, StartingEvent, max_start_delay_s
+
+
+@dataclass(frozen=True, slots=True)
+class RetryChecks:
+    """Extends `StartingEventChecks` to an owner's retry, which is as timely as its event's first execution."""
+
+    events: StartingEventChecks
+    authorization: Authorization
+
+    async def check(
+        self,
+        creator: Address,
+        execution: ExecutionView,
+        event: StartingEvent,
+        at: EventPosition,
+        head: BlockNumber,
+    ) -> Rejection | None:
+        """Return None if the execution may act on the event in its payload. Raises ChainError."""
+        chain, accounts, schedule = self.events.chain, self.authorization.accounts, execution.initiator
+        original, retried = await trace_retries(chain, event)
+        root = retried[-1] if retried else execution
+        rejection = await self.events.check(root.execution_id, original, at.block, head)
+        if rejection is None and not retried:
+            return None
+        age_s, limit_s = execution.started_at - at.time, max_start_delay_s(event.topics, is_retry=True)
+        if age_s > limit_s:
+            detail = f"The retry started {age_s} s after block {at.block}; the limit is {limit_s} s."
+            return rejection or Rejection(Reason.EVENT_TOO_OLD, detail)
+        if accounts is None:
+            return rejection or Rejection(Reason.STARTERS_UNKNOWN, "The execution is a retry.")
+        owner = await accounts.owner_of(schedule)
+        if not (
+            owner != schedule
+            and await self.authorization.acts_for_creator(creator, schedule)
+            and await accounts.event_starter(schedule, event) == owner
+        ):
+            detail = "Only the owner of a schedule that the creator trusts may start a retry."
+            return rejection or Rejection(Reason.START_UNAUTHORIZED, detail)
+        # No earlier check is relied on, because the creator can register a version whose quorum checks nothing.
+        for failed in retried:
+            objection = await objection_to_retry(chain, failed, accounts.has_had_consumer)
+            # Without a result it can also be restarted, and another schedule can retry its own executions too.
+            if not objection and (failed.initiator != schedule or not await completed_phases(chain, failed)):
+                objection = "has no result, or belongs to another schedule"
+            if objection:
+                detail = f"It retries execution 0x{failed.execution_id.hex()}, which {objection}."
+                return Rejection(Reason.START_UNAUTHORIZED, detail)
+        if rejection is None:
+            return None
+        read = started_logs_reader(chain, schedule, original)
+        async for _, logs in read_in_ranges(read, at.block, head, size=sparse_search_range_size()):
+            for log in logs:
+                first = await chain.execution(ExecutionId(log.topics[2]))
+                if first is not None and first.payload == root.payload:
+                    return await self.events.check(first.execution_id, original, at.block, head)
+        return rejection

@@ -1,0 +1,142 @@
+"""Runs a failed execution's event again through its schedule, with the workflow's latest version."""
+
+from hourglass.chain.calls import CallContract
+from hourglass.chain.contracts.initiators import EvmInitiators
+from hourglass.chain.executions.execution_workflow import fetch_execution_workflow
+from hourglass.chain.executions.retries import (
+    MAX_RETRIES,
+    as_retry_of,
+    completed_phases,
+    objection_to_retry,
+    trace_retries,
+)
+from hourglass.chain.executions.starting_event import locate_starting_event
+from hourglass.chain.port import ExecutionView
+from hourglass.errors import ConfigError
+from hourglass.extensions.delivery.contracts.client import open_deliveries
+from hourglass.extensions.delivery.contracts.reports import open_reports
+from hourglass.extensions.schedules.contracts.calls import encode_restart, encode_start
+from hourglass.extensions.schedules.contracts.port import Occurrence
+from hourglass.operations.releases.history import events_since
+from hourglass.operations.schedules.account import ScheduleAccount
+from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import unknown_name_error
+from hourglass.workflow.execution.events import WorkflowExecutionStarted
+from hourglass.workflow.execution.state import ExecutionStatus
+from hourglass.workflow.identifiers import WORD_BYTES, ExecutionId, PhaseIndex, WorkflowId
+from hourglass.workflow.starting_event import (
+    StartingEvent,
+    decode_event_payload,
+    encode_event_payload,
+    max_start_delay_s,
+    upstream_trust_of,
+)
+
+
+async def retry_event(account: ScheduleAccount, execution_id: ExecutionId) -> ExecutionId:
+    """Start a failed execution's event again as the owner of its schedule, and return the new execution's ID.
+
+    If the event has already run again, its latest execution is retried. Raises ConfigError or ChainError.
+    """
+    failed = await _find_latest(account, execution_id)
+    schedule, label = failed.initiator, f"0x{failed.execution_id.hex()}"
+    subject = label if failed.execution_id == execution_id else f"Its event has run again as {label}, which"
+    if failed.status is ExecutionStatus.RUNNING:
+        remedy = f"Wait for its end, or run `hourglass workflow cancel {label}` and then retry."
+        raise _refusal(f"{subject} is still running.", remedy)
+    if objection := await _find_objection(account, failed):
+        raise _refusal(f"{subject} {objection}.")
+    event = await _require_event(account, failed)
+    if await completed_phases(account.chain, failed):
+        data = encode_start(Occurrence(schedule, 0, as_retry_of(failed.execution_id, event)))
+    else:
+        data = encode_restart(failed.execution_id)
+    events = (logged.event for logged in (await account.send(CallContract(schedule, data))).events)
+    return next(each.execution_id for each in events if isinstance(each, WorkflowExecutionStarted))
+
+
+async def _find_latest(account: ScheduleAccount, execution_id: ExecutionId) -> ExecutionView:
+    """Return the last of the restarts and retries that followed an execution, or the execution itself."""
+    chain = account.chain
+    if (execution := await chain.execution(execution_id)) is None:
+        raise unknown_name_error(f"The chain has no execution 0x{execution_id.hex()}.")
+    if (event := decode_event_payload(execution.payload)) is None:
+        return execution
+    initiator = None, None, [execution.initiator.rjust(WORD_BYTES, b"\0")]
+    logs = events_since(chain, execution.started_at, "WorkflowExecutionStarted", initiator, account.progress)
+    latest = {
+        logged.event.payload: logged.event.execution_id
+        async for logged in logs
+        if isinstance(logged.event, WorkflowExecutionStarted)
+    }
+    payload = execution.payload
+    while payload in latest:
+        execution = await chain.execution(latest[payload]) or execution
+        if execution.status is ExecutionStatus.RUNNING or not await completed_phases(chain, execution):
+            break
+        payload = encode_event_payload(as_retry_of(execution.execution_id, event))
+    return execution
+
+
+async def _find_objection(account: ScheduleAccount, failed: ExecutionView) -> str:
+    """Apply the operators' rule, and also count the consumers on destination chains."""
+    chain, config = account.chain, account.network.chain
+    source, reports = (
+        EvmInitiators(chain, await open_deliveries(chain, config)),
+        await open_reports(chain, config),
+    )
+    destinations = set() if reports is None else await reports.destinations_of(failed.workflow_id)
+
+    async def has_had_consumer(workflow_id: WorkflowId, index: PhaseIndex) -> bool:
+        for chain_id in destinations:
+            if reports and (await reports.consumer_registration(workflow_id, index, chain_id)).named_at:
+                return True
+        return await source.has_had_consumer(workflow_id, index)
+
+    return await objection_to_retry(chain, failed, has_had_consumer)
+
+
+async def _require_event(account: ScheduleAccount, failed: ExecutionView) -> StartingEvent:
+    """Return the execution's event with all its data, if the account's schedule can start it again."""
+    chain, schedule = account.chain, failed.initiator
+    name = (await fetch_execution_workflow(chain, failed.execution_id)).definition.name
+    claimed = decode_event_payload(failed.payload)
+    event, retried = (None, []) if claimed is None else await trace_retries(chain, claimed)
+    payload = retried[-1].payload if retried else failed.payload
+    by_hand = (
+        f"To start an unrelated execution, run `hourglass workflow execute {name} --input 0x{payload.hex()}`."
+    )
+    if (owner := await account.schedules.owner_of(schedule)) == schedule:
+        raise _refusal(f"It was started by {schedule}, which is not one of the network's schedules.", by_hand)
+    if owner != account.address:
+        raise _refusal(
+            f"Its schedule belongs to {owner}.", "Run the command with that account's key, or --safe."
+        )
+    if event is None:
+        remedy = (
+            f"The next occurrence runs the latest version. So does `hourglass schedule run-now {schedule}`."
+        )
+        raise _refusal("A timer started it, and only an event is retried.", remedy)
+    if (found := await locate_starting_event(chain, event)) is None:
+        raise _refusal(
+            "Its event is not on the chain.", "Nothing to do, unless the RPC endpoint has pruned it."
+        )
+    by_hand += " A trust policy that lists starters must list your account first."
+    if upstream_trust_of(event.topics) is not None:
+        by_hand = "An upstream policy guards its event, so run the upstream workflow again."
+    age_s, limit_s = failed.as_of - found[1].time, max_start_delay_s(event.topics, is_retry=True)
+    if age_s >= limit_s:
+        raise _refusal(f"Its event is {age_s} s old; the limit is {limit_s} s.", by_hand)
+    if len(retried) == MAX_RETRIES:
+        raise _refusal(f"Its event has had {MAX_RETRIES} retries, which is the limit.", by_hand)
+    if not (await account.schedules.limits(schedule)).runs:
+        raise _refusal(f"Its schedule {schedule} has ended or was replaced.", by_hand)
+    if await account.schedules.minimum_event_value(schedule) is None:
+        raise _refusal(f"Its schedule {schedule} is of the first release, which restarts nothing.", by_hand)
+    return found[0]
+
+
+def _refusal(detail: str, remedy: str = "") -> ConfigError:
+    error = ConfigError(Reason.RETRY_REFUSED, detail)
+    error.advice = remedy or error.advice
+    return error

@@ -1,0 +1,157 @@
+"""`hourglass workflow retry` on the real contracts starts what operators accept, or explains why not."""
+
+import asyncio
+import json
+from collections.abc import AsyncIterator
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+from support.chain.released_schedules import FIRST, deploy_schedules_build
+from support.chain.retries import (
+    CONSUMER,
+    EMITTER,
+    LIMITS,
+    OPENED,
+    PAY,
+    PAYOUT,
+    RAIN,
+    RAINFALL,
+    Insurer,
+    cover,
+)
+from support.chain.shared_chain import SharedChain, evm
+from typer.testing import CliRunner, Result
+
+from hourglass.chain.calls import Account, CallContract
+from hourglass.chain.contracts.create2 import compute_create2_address, deploy_if_missing
+from hourglass.chain.contracts.initiators import EvmInitiators
+from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.cli.app import app
+from hourglass.extensions.delivery.contracts.client import EvmDeliveries
+from hourglass.extensions.schedules.contracts.calls import build_create_call
+from hourglass.extensions.schedules.contracts.client import EvmSchedules
+from hourglass.localnet.development_chain import DevelopmentChain
+from hourglass.reasons import Reason
+from hourglass.testing.chain_under_test import THIRD_PARTY, open_anvil_chain
+from hourglass.workflow.identifiers import Address, ExecutionId
+from hourglass.workflow.schedules.terms import build_schedule
+from hourglass.workflow.starting_event import MAX_EVENT_AGE_S, MAX_RETRY_AGE_S, encode_event_payload
+
+
+@dataclass
+class Author:
+    insurer: Insurer
+    anvil: DevelopmentChain
+    settings: dict[str, Any]
+    folder: Path
+
+    async def run(self, *words: str, account: Account | None = None) -> Result:
+        network, key = self.folder / "network.yaml", self.folder / "account.key"
+        key.touch(mode=0o600)
+        key.write_text((account or self.insurer.world.admin).secret.hex())
+        network.write_text(yaml.safe_dump({"chain": self.settings, "key": {"file": str(key)}}))
+        return await asyncio.to_thread(CliRunner().invoke, app, [*words, "-n", str(network), "-o", "json"])
+
+    async def retry(self, execution: ExecutionId) -> ExecutionId:
+        ran = await self.run("workflow", "retry", f"0x{execution.hex()}", "--no-wait")
+        assert ran.exit_code == 0, ran.output
+        return ExecutionId(bytes.fromhex(json.loads(ran.stdout)["execution"][2:]))
+
+    async def refusal(self, execution: ExecutionId, account: Account | None = None) -> str:
+        """Return the error of a retry that sends nothing."""
+        before = await self.insurer.world.chain.head()
+        ran = await self.run("workflow", "retry", f"0x{execution.hex()}", account=account)
+        assert (ran.exception.reason, await self.insurer.world.chain.head()) == (Reason.RETRY_REFUSED, before)
+        return str(ran.exception)
+
+
+@pytest.fixture
+async def author(shared_chain: SharedChain, tmp_path: Path) -> AsyncIterator[Author]:
+    async with shared_chain.as_deployed() as (anvil, deployed), open_anvil_chain(anvil, deployed) as world:
+        chain = evm(world)
+        schedules = EvmSchedules(chain, deployed.schedules)
+        accounts = EvmInitiators(chain, EvmDeliveries(chain, deployed.deliveries), schedules)
+        # log1(calldata, OPENED)
+        await anvil.request("anvil_setCode", str(EMITTER), f"0x365f5f377f{OPENED.hex()}365fa1")
+
+        async def log(_topics: object, data: bytes) -> Address:
+            await world.send(CallContract(EMITTER, data))
+            return EMITTER
+
+        insurer = Insurer(replace(world, log=log), schedules, deployed.deliveries, accounts)
+        await insurer.register(cover(), PAY)
+        await insurer.create_schedule()
+        yield Author(insurer, anvil, deployed.settings(anvil.rpc_url, anvil.chain_id), tmp_path)
+
+
+async def test_an_old_event_runs_again_with_the_latest_version_until_a_phase_has_acted(
+    author: Author,
+) -> None:
+    insurer = author.insurer
+    event = await insurer.emit(bytes(9_000))
+    first = await insurer.fail(await insurer.start(event))
+    await insurer.world.advance(3 * MAX_EVENT_AGE_S)
+    restarted = await author.retry(first)
+    assert await insurer.verdict(restarted, event) is None
+    await insurer.complete(restarted, RAINFALL)
+    assert f"hourglass workflow cancel 0x{restarted.hex()}" in await author.refusal(first)
+    await insurer.call("cancel", restarted)
+    why = json.loads((await author.run("why", f"0x{restarted.hex()}")).stdout)
+    assert why["retry"] == f"hourglass workflow retry 0x{restarted.hex()}"
+
+    await insurer.register(cover("rainfall", "payout", "audit"), PAY)
+    assert str(insurer.world.admin.address) in await author.refusal(first, THIRD_PARTY)
+    retried = await author.retry(first)
+    assert (await insurer.world.chain.execution(retried)).workflow_id == insurer.version
+    assert await insurer.verdict(retried, event) is None
+    await insurer.fail(retried, RAINFALL, PAYOUT)
+    assert f"0x{retried.hex()}, which has a result of phase 'payout'" in await author.refusal(first)
+    assert "retry" not in json.loads((await author.run("why", f"0x{retried.hex()}")).stdout)
+
+
+async def test_a_consumer_on_a_destination_chain_rules_out_a_retry(author: Author) -> None:
+    insurer, reports = author.insurer, load_contract("Reports")
+    chain = evm(insurer.world)
+    code = reports.encode_creation_code(str(chain.state_machine), str(insurer.deliveries))
+    await deploy_if_missing(chain, TransactionSender(chain, insurer.world.admin), code)
+    author.settings["reports"] = str(address := compute_create2_address(code))
+    data = reports.encode_call("setConsumer", insurer.version, RAIN, 8_453, str(CONSUMER), 100_000, 0)
+    await insurer.world.send(CallContract(address, data))
+    failed = await insurer.fail(await insurer.start(await insurer.emit()), RAINFALL)
+    assert "phase 'rain'" in await author.refusal(failed)
+
+
+async def test_an_execution_that_no_schedule_can_repeat_gets_another_remedy(author: Author) -> None:
+    insurer, world = author.insurer, author.insurer.world
+    event = await insurer.emit()
+    by_hand = f"hourglass workflow execute cover --input 0x{encode_event_payload(event).hex()}"
+    fabricated = await insurer.fail(await insurer.start(replace(event, data=b"false")))
+    assert "not on the chain" in await author.refusal(fabricated)
+    manual = await insurer.fail(await world.execute(insurer.version, b"\x07"), RAINFALL)
+    assert "hourglass workflow execute cover --input 0x07" in await author.refusal(manual)
+
+    failed = await insurer.fail(await insurer.start(event), RAINFALL)
+    await insurer.call("setLimits", replace(LIMITS, runs=0).as_tuple())
+    assert f"was replaced. → To start an unrelated execution, run `{by_hand}`" in await author.refusal(failed)
+    await world.advance(MAX_RETRY_AGE_S)
+    assert f"the limit is {MAX_RETRY_AGE_S} s" in await author.refusal(failed)
+
+    me, now = world.admin.address, (await world.chain.head()).timestamp
+    await world.send(
+        build_create_call(insurer.schedules.address, me, "cover", build_schedule("1h"), LIMITS, now, 0)
+    )
+    insurer.schedule = (await insurer.schedules.list_timed_overviews())[-1].schedule
+    receipt = await world.send(EvmSchedules.build_owner_call(insurer.schedule, "startNow"))
+    timed = await insurer.fail(receipt.events[0].event.execution_id, RAINFALL)
+    assert f"hourglass schedule run-now {insurer.schedule}" in await author.refusal(timed)
+
+    address = await deploy_schedules_build(author.anvil, world.chain.state_machine, FIRST)
+    insurer.schedules, author.settings["schedules"] = EvmSchedules(evm(world), address), str(address)
+    await insurer.create_schedule()
+    assert "first release" in await author.refusal(
+        await insurer.fail(await insurer.start(await insurer.emit()))
+    )

@@ -1,0 +1,210 @@
+"""Operators sign an owner's retry of an event, unless something could act twice."""
+
+from collections.abc import AsyncIterator
+from dataclasses import replace
+
+import pytest
+from support.chain.retries import AUDIT, PAY, PAYOUT, RAIN, RAINFALL, UNLISTED, Insurer, cover
+
+from hourglass import at_time
+from hourglass.chain.executions.authorization import Authorization
+from hourglass.chain.executions.retries import MAX_RETRIES, as_retry_of
+from hourglass.errors import RevertedError
+from hourglass.reasons import Reason
+from hourglass.testing.chain_under_test import THIRD_PARTY, build_phase_definition, open_memory_chain
+from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
+from hourglass.testing.fakes.chain.initiators import MemoryInitiators
+from hourglass.testing.fakes.chain.schedules import MemorySchedules
+from hourglass.workflow.conditions.trigger_encoding import encode
+from hourglass.workflow.definition import FailurePolicy, WorkflowDefinition
+from hourglass.workflow.identifiers import ZERO_ADDRESS, ExecutionId
+from hourglass.workflow.phases import PhaseType
+from hourglass.workflow.starting_event import (
+    MAX_EVENT_AGE_S,
+    MAX_RETRY_AGE_S,
+    PHASE_COMPLETED_TOPIC,
+    StartingEvent,
+    encode_event_payload,
+)
+
+
+@pytest.fixture
+async def insurer() -> AsyncIterator[Insurer]:
+    async with open_memory_chain() as world:
+        chain = world.chain
+        made = Insurer(
+            world, MemorySchedules(chain), MemoryDeliveries(chain).address, MemoryInitiators(chain)
+        )
+        await made.register(cover(), PAY)
+        await made.create_schedule()
+        yield made
+
+
+@pytest.mark.parametrize("data", [b"claim", bytes(16_000)], ids=["short", "hashed"])
+async def test_each_failure_is_retried_once_and_handlers_get_the_real_event(
+    insurer: Insurer, data: bytes
+) -> None:
+    event = await insurer.emit(data)
+    first = await insurer.fail(await insurer.start(event), RAINFALL)
+    await insurer.world.advance(3 * MAX_EVENT_AGE_S)
+    await insurer.register(cover("region", "rainfall", "payout"), 2)
+    second = await insurer.retry(first, event)
+    assert await insurer.verdict(second, event) is None
+    with pytest.raises(RevertedError, match="AlreadyStarted"):
+        await insurer.retry(first, event)
+    third = await insurer.retry(await insurer.fail(second, RAINFALL), event)
+    assert await insurer.verdict(third, event) is None
+    assert await insurer.verdict(await insurer.call("restart", await insurer.fail(third)), event) is None
+
+
+@pytest.mark.parametrize("wiring", ["consumer", "removed consumer", "calls without a consumer"])
+async def test_a_result_that_can_act_rules_out_a_retry(insurer: Insurer, wiring: str) -> None:
+    if wiring == "removed consumer":
+        await insurer.set_consumer(PAY, ZERO_ADDRESS)
+    elif wiring == "calls without a consumer":
+        await insurer.register(cover())
+    event, result = await insurer.emit(), PAYOUT if wiring == "calls without a consumer" else b"paid"
+    failed = await insurer.fail(await insurer.start(event), RAINFALL, result)
+    await insurer.register(cover("rain", "audit", "pay"), AUDIT)
+    retry = await insurer.retry(failed, event)
+    assert await insurer.verdict(retry, event) is Reason.START_UNAUTHORIZED
+    # A version with a quorum of the creator's own could certify a result for the rejected retry.
+    laundered = await insurer.retry(await insurer.fail(retry, RAINFALL), event)
+    assert await insurer.verdict(laundered, event) is Reason.START_UNAUTHORIZED
+
+
+@pytest.mark.parametrize(
+    "options",
+    [{"on_failure": FailurePolicy.CONTINUE}, {"kind": PhaseType.CONDITIONAL, "skip_if_unmet": True}],
+    ids=["given up", "skipped at its deadline"],
+)
+async def test_an_execution_that_completed_without_a_phase_is_retried(
+    insurer: Insurer, options: dict
+) -> None:
+    if "kind" in options:
+        options = options | {"condition": encode(at_time(1))}
+    phases = build_phase_definition("rain"), build_phase_definition("pay", RAIN, **options)
+    await insurer.register(WorkflowDefinition("cover", phases), PAY)
+    event = await insurer.emit()
+    failed = await insurer.fail(await insurer.start(event), RAINFALL)
+    assert (await insurer.world.chain.execution(failed)).status.name == "COMPLETED"
+    assert await insurer.verdict(await insurer.retry(failed, event), event) is None
+
+
+async def test_a_retry_waits_for_the_end_of_a_running_execution_and_never_repeats_a_success(
+    insurer: Insurer,
+) -> None:
+    await insurer.register(cover())
+    for cancels in (True, False):
+        event = await insurer.emit()
+        await insurer.complete(running := await insurer.start(event), RAINFALL, b"")
+        retry = await insurer.retry(running, event)
+        assert await insurer.verdict(retry, event) is Reason.START_UNAUTHORIZED
+        if cancels:
+            await insurer.call("cancel", running)
+        else:
+            await insurer.world.send(await insurer.world.build_result_submission(running, AUDIT, b""))
+        assert await insurer.verdict(retry, event) is (None if cancels else Reason.START_UNAUTHORIZED)
+
+
+@pytest.mark.parametrize("starter", [THIRD_PARTY, UNLISTED], ids=["aggregator", "third party"])
+async def test_only_the_owner_retries_and_nobody_can_use_up_its_retry(insurer: Insurer, starter) -> None:
+    event = await insurer.emit()
+    failed = await insurer.fail(await insurer.start(event), RAINFALL)
+    squatter = await insurer.retry(failed, event, starter)
+    assert await insurer.verdict(squatter, event) is Reason.START_UNAUTHORIZED
+    await insurer.call("cancel", squatter)
+    assert await insurer.verdict(await insurer.call("restart", squatter), event) is None
+
+
+async def test_an_execution_has_one_successor_on_one_schedule(insurer: Insurer) -> None:
+    own, other = insurer.schedule, await insurer.create_schedule()
+    event = await insurer.emit()
+    elsewhere = await insurer.fail(await insurer.start(event), RAINFALL)
+    insurer.schedule = own
+    restartable = await insurer.fail(await insurer.start(event))
+    assert own != other
+    for failed in (elsewhere, restartable):
+        assert await insurer.verdict(await insurer.retry(failed, event), event) is Reason.START_UNAUTHORIZED
+    direct = await insurer.world.execute(insurer.version, encode_event_payload(as_retry_of(elsewhere, event)))
+    assert await insurer.verdict(direct, event) is Reason.START_UNAUTHORIZED
+
+
+async def test_a_retry_needs_the_same_real_event(insurer: Insurer) -> None:
+    event = await insurer.emit()
+    failed = await insurer.fail(await insurer.start(event), RAINFALL)
+    fabricated = replace(event, transaction_hash=b"\x05" * 32)
+    of_fabricated = await insurer.fail(await insurer.start(fabricated), RAINFALL)
+    for named, claimed in (
+        (failed, replace(event, data=b"more")),
+        (of_fabricated, event),
+        (b"\x06" * 32, event),
+    ):
+        assert await insurer.verdict(await insurer.retry(named, claimed), event) is Reason.EVENT_UNSEEN
+
+
+@pytest.mark.parametrize("results", [(), (RAINFALL,)], ids=["restart", "retry"])
+async def test_a_retry_is_as_timely_as_the_first_execution(
+    insurer: Insurer, results: tuple[bytes, ...]
+) -> None:
+    async def again(failed: ExecutionId, event: StartingEvent) -> Reason | None:
+        started = insurer.retry(failed, event) if results else insurer.call("restart", failed)
+        return await insurer.verdict(await started, event)
+
+    timely, late, forgotten = [await insurer.emit() for _ in range(3)]
+    failures = [await insurer.fail(await insurer.start(event), *results) for event in (timely, forgotten)]
+    await insurer.call("setPaused", True)
+    await insurer.world.advance(2 * MAX_EVENT_AGE_S)
+    await insurer.call("setPaused", False)
+    assert await again(failures[0], timely) is None
+    assert await again(await insurer.fail(await insurer.start(late), *results), late) is Reason.EVENT_TOO_OLD
+    await insurer.world.advance(MAX_RETRY_AGE_S)
+    assert await again(failures[1], forgotten) is Reason.EVENT_TOO_OLD
+
+
+async def test_an_aggregator_cannot_restart_an_old_event(insurer: Insurer) -> None:
+    event = await insurer.emit()
+    failed = await insurer.fail(await insurer.start(event))
+    await insurer.world.advance(MAX_EVENT_AGE_S)
+    assert (
+        await insurer.verdict(await insurer.call("restart", failed, by=THIRD_PARTY), event)
+        is Reason.EVENT_TOO_OLD
+    )
+
+
+async def test_the_retries_of_an_event_are_limited(insurer: Insurer) -> None:
+    event = await insurer.emit()
+    execution = await insurer.start(event)
+    for expected in (*[None] * MAX_RETRIES, Reason.EVENT_UNSEEN):
+        execution = await insurer.retry(await insurer.fail(execution, RAINFALL), event)
+        assert await insurer.verdict(execution, event) is expected
+
+
+@pytest.mark.parametrize(
+    ("names", "starts_downstream"),
+    [
+        (("rain", "pay", "audit"), [False, True, True]),
+        (("region", "rain", "payout"), [True, False, True]),
+        (("rainfall", "pay", "audit"), [False, True, True]),
+    ],
+    ids=["unchanged", "moved", "renamed"],
+)
+async def test_a_repeated_result_does_not_start_another_workflow_again(
+    insurer: Insurer, names: tuple[str, ...], starts_downstream: list[bool]
+) -> None:
+    chain, event = insurer.world.chain, await insurer.emit()
+    failed = await insurer.fail(await insurer.start(event), RAINFALL)
+    await insurer.register(cover(*names))
+    retry, found = await insurer.retry(failed, event), []
+    await insurer.complete(retry, RAINFALL, RAINFALL, RAINFALL)
+    for phase in range(3):
+        topics = (
+            PHASE_COMPLETED_TOPIC,
+            retry,
+            phase.to_bytes(32),
+            insurer.world.admin.address.rjust(32, b"\0"),
+        )
+        result = StartingEvent(chain.state_machine, bytes(32), 0, (*topics, bytes(32), bytes(32)), b"")
+        checks = Authorization(chain, insurer.accounts)
+        found.append(await checks.find_unauthorized_upstream(insurer.world.admin.address, result) is None)
+    assert found == starts_downstream
