@@ -247,6 +247,10 @@ class ReloadWatcher:
                 f"[yellow]![/yellow] Execution 0x{execution.hex()[:8]} is cancelled: it started on an earlier "
                 f"definition of {escape(name)}, which operators no longer serve."
             )
+            if self.served[spec].awaited:
+                out.print(
+                    f"  To run its event again: hourglass workflow retry 0x{execution.hex()}", soft_wrap=True
+                )
         return bool(cancelled)
 
     async def _sync_schedules(self, spec: str) -> bool:
