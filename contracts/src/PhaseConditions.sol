@@ -14,7 +14,8 @@ abstract contract PhaseConditions is WorkflowRecords, ITriggerConditionsTypes {
     /// @dev Bitmask of the condition types that dependency results can decide.
     uint256 private constant RESULT_DECIDABLE_TYPES = (1 << uint256(TriggerConditionType.NONE))
         | (1 << uint256(TriggerConditionType.RESULT_COMPARE)) | (1 << uint256(TriggerConditionType.ALL))
-        | (1 << uint256(TriggerConditionType.ANY)) | (1 << uint256(TriggerConditionType.NOT));
+        | (1 << uint256(TriggerConditionType.ANY)) | (1 << uint256(TriggerConditionType.NOT))
+        | (1 << uint256(TriggerConditionType.CHAIN_EVENT));
 
     ITriggerConditions internal immutable TRIGGER_CONDITIONS;
     /// @dev True if the TriggerConditions contract implements `decide`. Releases up to 0.3.0 do not, and then every
@@ -66,9 +67,9 @@ abstract contract PhaseConditions is WorkflowRecords, ITriggerConditionsTypes {
         facts.present = new bool[](facts.dependencies.length);
         for (uint256 i = 0; i < facts.dependencies.length; ++i) {
             Phase storage source = _resultSource(workflow, execution, facts.dependencies[i]);
-            if (source.status != PhaseStatus.COMPLETED || source.lengthOf() != WORD) continue;
-            facts.present[i] = true;
-            facts.results[i] = source.read();
+            bool hasResult = source.status == PhaseStatus.COMPLETED;
+            facts.present[i] = hasResult && source.lengthOf() == WORD;
+            facts.results[i] = facts.present[i] ? source.read() : abi.encodePacked(hasResult);
         }
     }
 }

@@ -37,6 +37,10 @@ contract TriggerConditions is ITriggerConditions {
     uint8 private constant V_OFFSET = 27;
     /// @dev A call forwards at most 63/64 of the remaining gas (EIP-150). The rest covers the call's own cost.
     uint256 private constant GAS_BEFORE_APPROVAL = APPROVAL_GAS * 64 / 63 + 20_000;
+    bytes32 private constant DELIVERED = keccak256("Delivered(bytes32,uint32,address)");
+    bytes32 private constant HAS_RESULT = keccak256("Hourglass: the phase has a result");
+    /// @dev Added to a phase's index in a topic, because zero is a wildcard.
+    uint256 private constant PHASE_OFFSET = 1 << 255;
     bytes4 private constant MALFORMED = TriggerMalformed.selector;
     bytes4 private constant DATA_MALFORMED = TriggerDataMalformed.selector;
 
@@ -219,6 +223,7 @@ contract TriggerConditions is ITriggerConditions {
         if (kind == TriggerConditionType.RESULT_COMPARE) {
             return _compareResult(params, facts) ? Decision.MET : Decision.UNMET;
         }
+        if (kind == TriggerConditionType.CHAIN_EVENT) return _decideAboutDependency(params, facts);
         if (kind == TriggerConditionType.NOT) return _opposite(_decide(params, facts));
         if (kind != TriggerConditionType.ALL && kind != TriggerConditionType.ANY) return Decision.UNDECIDED;
         // One UNMET child decides ALL, and one MET child decides ANY.
@@ -231,6 +236,21 @@ contract TriggerConditions is ITriggerConditions {
             if (childDecision == Decision.UNDECIDED) decision = childDecision;
         }
         return decision;
+    }
+
+    /// @dev Decides the event filters that stand for a dependency's result or its delivery. No log has the zero address.
+    function _decideAboutDependency(bytes calldata params, Facts calldata facts) private pure returns (Decision) {
+        (bytes32[] calldata topics,) = params.wordsAt(2 * WORD, MALFORMED);
+        if (params.wordAt(0, MALFORMED) != 0 || topics.length < 3 || topics[1] != 0) return Decision.UNDECIDED;
+        bool isResultTest = topics[0] == HAS_RESULT && topics.length == 3;
+        if (!isResultTest && topics[0] != DELIVERED) return Decision.UNDECIDED;
+        for (uint256 i = 0; i < facts.dependencies.length; ++i) {
+            bytes calldata result = facts.results[i];
+            if (uint256(topics[2]) != PHASE_OFFSET + facts.dependencies[i] || result.length == 0) continue;
+            if (!facts.present[i] && result[0] == 0) return Decision.UNMET;
+            if (isResultTest) return Decision.MET;
+        }
+        return Decision.UNDECIDED;
     }
 
     function _opposite(Decision decision) private pure returns (Decision) {

@@ -101,7 +101,7 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
 
     /// @inheritdoc IWorkflowExecutions
     function version() external pure returns (string memory) {
-        return "0.6.0";
+        return "0.9.0";
     }
 
     function _authorizeUpgrade(address) internal override onlyRole(UPGRADER_ROLE) {}

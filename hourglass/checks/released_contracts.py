@@ -233,6 +233,7 @@ REPLACED_BUILDS: dict[Build, tuple[Flaw, ...]] = {
     Build("Treasury", "f1ac5e8d"): (BLOCKED_BY_NUMBER,),
     Build("TriggerConditions", "570094b"): (),
     Build("TriggerConditions", "babd88a9"): (),
+    Build("TriggerConditions", "dbc3f360"): (),
     Build("TrustPolicy", "dbc3f360"): (),
     Build("TrustPolicy", "2766dd98"): (),
     # A module is replaced with its vault, under which its flaws are listed.
@@ -246,6 +247,8 @@ REPLACED_BUILDS: dict[Build, tuple[Flaw, ...]] = {
     Build("WorkflowStateMachine", "570094b"): (OLD_STATE_MACHINE,),
     Build("WorkflowStateMachine", "babd88a9"): (OLD_STATE_MACHINE,),
     Build("WorkflowStateMachine", "f1ac5e8d"): (OLD_STATE_MACHINE,),
+    # Safe to use. `workflow validate` names the phases that it skips late.
+    Build("WorkflowStateMachine", "dbc3f360"): (),
 }
 """Every build that the package no longer deploys, by name and then by age. One without flaws is safe to use."""
 PROXY = "ERC1967Proxy"

@@ -12,7 +12,7 @@ from typing import Any
 
 from hourglass.common.amounts import parse_with_unit
 from hourglass.errors import DefinitionError
-from hourglass.workflow.definition import MAX_CONFIRMATIONS, MAX_CONSUMER_GAS, Consumer
+from hourglass.workflow.definition import DEFAULT_CONSUMER_GAS, MAX_CONFIRMATIONS, MAX_CONSUMER_GAS, Consumer
 from hourglass.workflow.durations import parse_duration
 from hourglass.workflow.identifiers import Address, BasisPoints, to_address
 
@@ -142,16 +142,20 @@ def parse_stored_option(stored: object, where: str) -> bool:
     return stored == "hash"
 
 
-def parse_consumers(deliver_to: object, where: str) -> tuple[Consumer | None, tuple[Consumer, ...]]:
+def parse_consumers(
+    deliver_to: object, where: str, gas_limit: int = DEFAULT_CONSUMER_GAS
+) -> tuple[Consumer | None, tuple[Consumer, ...]]:
     """Parse `deliver_to` into the consumer on the source chain and the consumers on destination chains.
 
-    Raises DefinitionError for an invalid address or chain ID, or for two consumers on the same chain.
+    A bare address gets `gas_limit`. Raises DefinitionError for an invalid address or chain ID, or for two consumers on
+    the same chain.
     """
     if deliver_to is None:
         return None, ()
     given = deliver_to if isinstance(deliver_to, list | tuple) else (deliver_to,)
     by_chain = {
-        consumer.chain_id: consumer for consumer in (_parse_consumer(consumer, where) for consumer in given)
+        consumer.chain_id: consumer
+        for consumer in (_parse_consumer(consumer, where, gas_limit) for consumer in given)
     }
     if len(by_chain) < len(given):
         raise DefinitionError(
@@ -160,10 +164,10 @@ def parse_consumers(deliver_to: object, where: str) -> tuple[Consumer | None, tu
     return by_chain.pop(None, None), tuple(by_chain.values())
 
 
-def _parse_consumer(given: object, where: str) -> Consumer:
+def _parse_consumer(given: object, where: str, gas_limit: int) -> Consumer:
     if not isinstance(given, Consumer):
         account, chain_id = _parse_account(given, None, where, "`deliver_to`")
-        return Consumer(account, chain_id=chain_id)
+        return Consumer(account, gas_limit, chain_id=chain_id)
     if given.chain_id is not None and require_int(given.chain_id, where, "consumer's chain id") < 1:
         raise DefinitionError(f"{where}: a chain ID must be at least 1, not {given.chain_id}.")
     # `Consumer.account` may have been given as a string or as a contract object.

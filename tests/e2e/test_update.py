@@ -291,8 +291,7 @@ async def test_network_update_fails_no_running_execution(commit: str, tmp_path: 
             )
         await executions.start()
         upgraded = await network.run_documented("hourglass deploy upgrade", "--yes")
-        has_current_machine = commit in [RELEASES[name] for name in ("dbc3f360", "2766dd98", "4362441f")]
-        assert ("upgraded in block" in upgraded) != has_current_machine
+        assert "upgraded in block" in upgraded
         await executions.run_next()
         ends = await asyncio.gather(*map(executions.ended, executions.started))
         await executions.read()

@@ -57,7 +57,9 @@ interface ITriggerConditionsTypes {
     /// @param blockNumber block.number.
     /// @param approvalDigest The EIP-712 digest that MULTI_SIG signers sign to approve this attempt.
     /// @param dependencies The indices of the conditional phase's dependencies.
-    /// @param results The result of each dependency, in the same order. Only 32-byte results can be compared.
+    /// @param results The result of each dependency, in the same order. Only 32-byte results can be compared. In
+    /// place of any other outcome there is one byte: 1 for a result of another length, and 0 for none. State machines
+    /// before 0.9.0 leave that entry empty.
     /// @param present True for each dependency that has a 32-byte result.
     struct Facts {
         uint64 timestamp;
@@ -138,7 +140,9 @@ interface ITriggerConditions is ITriggerConditionsErrors {
 
     /// @notice Evaluates a condition from dependency results alone, in three-valued logic. NONE is MET, and
     /// RESULT_COMPARE is MET or UNMET. NOT, ALL and ANY combine their children: one UNMET child decides ALL, and one
-    /// MET child decides ANY. Every other type is UNDECIDED.
+    /// MET child decides ANY. Two CHAIN_EVENT filters of the zero address stand for facts about a dependency. Their
+    /// third topic is 2^255 plus its index. With the first topic of `Delivered`, the filter is UNMET if the dependency
+    /// has no result. With keccak256("Hourglass: the phase has a result"), it is MET or UNMET. All else is UNDECIDED.
     /// Requirements: the condition passes `check` with these dependencies.
     function decide(bytes calldata condition, Facts calldata facts) external pure returns (Decision);
 }

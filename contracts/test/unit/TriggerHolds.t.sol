@@ -430,4 +430,28 @@ contract TriggerHoldsTest is Conditions {
         _decides(none(), Types.Decision.MET, "NONE");
         _decides(node(TIME, abi.encode(uint256(0))), Types.Decision.UNDECIDED, "TIME");
     }
+
+    function _aboutPhase(address emitter, bytes32 topic, uint256 index) private pure returns (bytes memory) {
+        bytes32[] memory topics = new bytes32[](3);
+        (topics[0], topics[2]) = (topic, bytes32((1 << 255) + index));
+        return node(EVENT, abi.encode(emitter, topics));
+    }
+
+    function test_aDependencysOutcomeDecidesItsResultAndItsMissingDelivery() external view {
+        bytes32 hasResult = keccak256("Hourglass: the phase has a result");
+        bytes32 delivered = keccak256("Delivered(bytes32,uint32,address)");
+        // Not stated, as by an earlier state machine; no result; a result of another length; and a zero word.
+        bytes[4] memory outcomes = [bytes(""), hex"00", hex"01", abi.encode(0)];
+        uint8[4] memory ofResult = [0, 2, 1, 1];
+        uint8[4] memory ofDelivery = [0, 2, 0, 0];
+        Types.Facts memory facts = _facts();
+        for (uint256 i = 0; i < outcomes.length; ++i) {
+            (facts.results[1], facts.present[1]) = (outcomes[i], i == 3);
+            vm.assertEq(uint256(triggers.decide(_aboutPhase(address(0), hasResult, 7), facts)), ofResult[i], "result");
+            vm.assertEq(uint256(triggers.decide(_aboutPhase(address(0), delivered, 7), facts)), ofDelivery[i], "delivery");
+            vm.assertEq(uint256(triggers.decide(_aboutPhase(address(0), hasResult, 8), facts)), 0, "no dependency");
+            vm.assertEq(uint256(triggers.decide(_aboutPhase(address(1), delivered, 7), facts)), 0, "a real event");
+            vm.assertEq(uint256(triggers.decide(_aboutPhase(address(0), "other", 7), facts)), 0, "another topic");
+        }
+    }
 }

@@ -7,6 +7,7 @@ therefore creates exactly the contract that `apply` would have created.
 
 from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
+from typing import Any
 
 from hourglass.avs.config import AvsChain, AvsConfig, DestinationChain
 from hourglass.avs.deployment import MACHINE, MANAGER, REGISTRAR, TIMELOCK, AvsDeployment, AvsSite
@@ -15,14 +16,20 @@ from hourglass.avs.planning.fee_contracts import place_fee_vault
 from hourglass.avs.planning.slashing_contracts import place_slashing
 from hourglass.avs.record import Record
 from hourglass.chain.client import EvmChain
-from hourglass.chain.contracts.create2 import SALT
-from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.contracts.builds import Build
+from hourglass.chain.contracts.create2 import SALT, compute_create2_address
+from hourglass.chain.contracts.upgrades import PARTS
+from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.endpoints.opening import open_endpoints
 from hourglass.chain.reading.view_calls import ContractCalls
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainId
+
+PROXY = "ERC1967Proxy"
+FIRST_AVS_RELEASE = "dbc3f360"
+"""The release with the state machine 0.6.0, which `avs apply` deployed up to release 0.8.0."""
 
 
 @asynccontextmanager
@@ -100,15 +107,7 @@ async def _find_avs(config: AvsConfig, record: Record, source: AvsSite) -> Addre
 async def _place_on_source(deployment: AvsDeployment) -> None:
     config, site = deployment.config, deployment.source
     if "state_machine" not in site.addresses:
-        registry = site.place("registry", "WorkflowRegistry")
-        conditions = site.place("trigger_conditions", "TriggerConditions")
-        implementation = site.place("implementation", MACHINE, registry, conditions)
-        verifier = str(site.eigenlayer("bn254_verifier"))
-        # The aggregators are set later, so that editing them does not change the address.
-        initialize = load_contract(MACHINE).encode_call(
-            "initialize", str(site.timelock), verifier, str(deployment.avs), [str(site.timelock)]
-        )
-        site.place("state_machine", "ERC1967Proxy", implementation, initialize)
+        await _place_state_machine(site, deployment.avs)
     machine = site.addresses["state_machine"]
     guard = site.place("guard", "Guard", str(site.timelock), str(site.guardian))
     deliveries = site.place("deliveries", "GuardedDeliveries", str(machine), guard)
@@ -119,6 +118,30 @@ async def _place_on_source(deployment: AvsDeployment) -> None:
         site.place("reports", "Reports", str(machine), deliveries)
     if config.fees:
         await place_fee_vault(site, config.fees)
+
+
+async def _place_state_machine(site: AvsSite, avs: Address) -> None:
+    """Place the state machine of this release, unless the owner has set up that of an earlier one."""
+    timelock, verifier = str(site.timelock), str(site.eigenlayer("bn254_verifier"))
+    # The aggregators are set later, so that editing them does not change the address.
+    initialize = load_contract(MACHINE).encode_call("initialize", timelock, verifier, str(avs), [timelock])
+
+    def address_of(contract: Contract, *arguments: Any) -> str:
+        return str(compute_create2_address(contract.encode_creation_code(*arguments), site.salt))
+
+    parts = [address_of(Build(name, FIRST_AVS_RELEASE).contract) for name in PARTS]
+    released = address_of(Build(MACHINE, FIRST_AVS_RELEASE).contract, *parts)
+    earlier = Address.parse(address_of(load_contract(PROXY), released, initialize))
+    # Anyone can deploy the earlier build, but only the owner can set its aggregators.
+    aggregators = await site.read(MACHINE, earlier, "aggregators", default=[site.timelock])
+    if list(aggregators) != [site.timelock]:
+        site.addresses["state_machine"] = earlier
+        return
+    registry = site.place("registry", "WorkflowRegistry")
+    conditions = site.place("trigger_conditions", "TriggerConditions")
+    site.place(
+        "state_machine", PROXY, site.place("implementation", MACHINE, registry, conditions), initialize
+    )
 
 
 async def _place_registrar(deployment: AvsDeployment) -> None:

@@ -21,11 +21,11 @@ IMPLEMENTATION_SLOT = int.from_bytes(keccak(b"eip1967.proxy.implementation"), "b
 MACHINE, PARTS = "WorkflowStateMachine", ("WorkflowRegistry", "TriggerConditions")
 """Names of the implementation contract and of the helper contracts that it calls."""
 TRUE = (1).to_bytes(WORD_BYTES, "big")
-VERSIONS = ("0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0")
+VERSIONS = ("0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.9.0")
 """All released contract versions. Upgrading to a later version is always compatible with existing storage, but
 downgrading may not be.
 """
-SAME_STORAGE_LAYOUT = {"0.5.0": "0.4.0", "0.6.0": "0.4.0"}
+SAME_STORAGE_LAYOUT = {"0.5.0": "0.4.0", "0.6.0": "0.4.0", "0.9.0": "0.4.0"}
 """Maps a version to an earlier version with the same storage layout. Such versions can read each other's storage."""
 WITH_NUMBERED_VAULTS = "0.4.0"
 """The first contract version in which `setFeeVault` assigns a number to the fee vault.

@@ -21,7 +21,7 @@ from hourglass.extensions.delivery.contracts.consumers import build_set_consumer
 from hourglass.extensions.delivery.contracts.measured_gas import DELIVER, SET_CONSUMER
 from hourglass.extensions.fees.earlier.meter import StreamMeter
 from hourglass.operations.review.approver_checks import check_approvers
-from hourglass.operations.review.timing_checks import check_timeouts
+from hourglass.operations.review.timing_checks import check_skips, check_timeouts
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address, OperatorSetId, WorkflowId
@@ -118,6 +118,7 @@ class PlannedRegistration:
         ]
         findings += await check_approvers(self.chain, self.definition)
         findings += await check_timeouts(self.chain, self.definition, self.confirmations)
+        findings += await check_skips(self.chain, self.definition)
         prices = await read_storage_prices_or_default(self.chain.rpc)
         vault, costs = await FeeVault.find(self.chain), Costs()
         if self.creator is None:

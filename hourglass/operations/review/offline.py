@@ -11,6 +11,7 @@ from hourglass.operations.project.settings import unknown_contracts
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import TriggerMode, WorkflowDefinition
 from hourglass.workflow.identifiers import Address, PhaseIndex
+from hourglass.workflow.review.code_review.dropped_conditions import review_conditions
 from hourglass.workflow.review.code_review.loop_variables import review_loops
 from hourglass.workflow.review.code_review.review import review_code
 from hourglass.workflow.review.definition_warnings import Finding, Severity, find_definition_warnings
@@ -34,6 +35,7 @@ def offline_findings(
     for issue in (
         *review_code(workflow, _read_source, workflow.hosts),
         *review_loops(workflow, _read_source),
+        *review_conditions(workflow, _read_source),
     ):
         severity = Severity.ERROR if issue.is_error else Severity.WARNING
         findings.append(Finding(severity, issue.rule.name, str(issue), issue.phase))

@@ -1,17 +1,21 @@
-"""Checks a workflow's timeouts against a chain's block time."""
+"""Checks a workflow's timeouts against a chain's block time and its state machine."""
 
 import asyncio
 
 from hourglass.chain.block_time import MEDIAN_BLOCKS, estimate_block_time_s
 from hourglass.chain.client import EvmChain
+from hourglass.chain.contracts.upgrades import VERSIONS
 from hourglass.project.contract_addresses import LOCAL_SOURCE_CHAINS
+from hourglass.workflow.conditions.trigger_conditions import HasResult
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.identifiers import BlockNumber
-from hourglass.workflow.review.definition_warnings import Finding
+from hourglass.workflow.identifiers import BlockNumber, PhaseIndex
+from hourglass.workflow.review.definition_warnings import Finding, Severity, leaf_conditions
 from hourglass.workflow.review.timing_warnings import MIN_CONFIRMATIONS, find_timing_warnings
 
 MIN_LOCAL_BLOCK_S = 10
 """A local chain with shorter gaps between its blocks is assumed to mine on demand, so it has no block time."""
+LATE_SKIPPERS = VERSIONS[: VERSIONS.index("0.9.0")]
+"""The versions of the state machine that cannot decide `HasResult`."""
 
 
 async def read_block_time_s(chain: EvmChain) -> float:
@@ -38,3 +42,22 @@ async def check_timeouts(
     if chain.chain_id in LOCAL_SOURCE_CHAINS and block_s < MIN_LOCAL_BLOCK_S:
         return []
     return find_timing_warnings(definition, block_s, max(confirmations, MIN_CONFIRMATIONS))
+
+
+async def check_skips(chain: EvmChain, definition: WorkflowDefinition) -> list[Finding]:
+    """Return a warning for each phase that this state machine cannot skip with its branch. Raises ChainError."""
+    followers = [
+        PhaseIndex(index)
+        for index, phase in enumerate(definition.phases)
+        if any(isinstance(leaf, HasResult) for leaf in leaf_conditions(phase))
+    ]
+    if not followers:
+        return []
+    (version,) = await chain.view(chain.machine, chain.state_machine, "version")
+    text = (
+        f"It follows a branch, but the state machine has version {version}, which skips it only at its deadline, and "
+        "also if its handler fails. The AVS's owner should run `hourglass deploy upgrade`."
+    )
+    return [
+        Finding(Severity.WARNING, "late_skip", text, index) for index in followers if version in LATE_SKIPPERS
+    ]

@@ -30,11 +30,17 @@ from hourglass.workflow.conditions.trigger_conditions import (
     leaves_of,
 )
 from hourglass.workflow.conditions.waiting import is_awaited
+from hourglass.workflow.definition import DEFAULT_CONSUMER_GAS
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.phase_arguments import Duration, return_annotation
-from hourglass.workflow.streams.actions import calls_codec_of
+from hourglass.workflow.phase_arguments import Duration, parse_consumers, return_annotation
+from hourglass.workflow.streams.actions import CALLS, calls_codec_of
 
 DEFAULT_FORWARDER = "Forwarder"
+LIST_GAS, OWED_LIST_GAS = 3_000_000, 6_000_000
+"""The default gas limits of a list of calls. Only used gas is charged, but an aggregator advances the whole limit, so a
+higher one is held back at a lower gas price. Owed calls can wait for that. 40 payouts take 5 million after the
+Amsterdam fork.
+"""
 
 
 class BranchPhases(ConditionalPhases):
@@ -56,7 +62,8 @@ class BranchPhases(ConditionalPhases):
 
         The branch runs after the phases that its condition names, and those that its handler passes to `ctx.result` by
         name. It is skipped if one of them is, and the phases that follow it are skipped with it. If the handler returns
-        calls, `deliver_to` defaults to the project's `Forwarder`.
+        calls, `deliver_to` defaults to the project's `Forwarder`. A list of calls gets 3,000,000 gas by default, or
+        twice that with `calls_expire="never"`.
 
         Args:
             condition: A comparison such as `price < 97`, a `bool` phase, any other condition, or a deterministic
@@ -162,8 +169,7 @@ class BranchPhases(ConditionalPhases):
             isinstance(given, NonEmptyResult) or (leaves and not any(map(is_awaited, leaves)))
         ):
             timeout = ACTION_TIMEOUT
-        if "deliver_to" not in common and _returns_calls(handler, where):
-            common = {**common, "deliver_to": _default_forwarder(handler)}
+        common = _with_call_defaults(common, handler, where)
         phase = self._build_conditional(
             handler, given, operator_set, threshold, timeout, WaitOptions(), common
         )
@@ -193,10 +199,17 @@ def _as_alternative(
     return replace(with_dependencies(phase, dependencies), trigger_condition=condition)
 
 
-def _returns_calls(handler: Handler[Any], where: str) -> bool:
-    return (
-        inspect.iscoroutinefunction(handler) and calls_codec_of(return_annotation(handler, where)) is not None
+def _with_call_defaults(common: DecoratorKeywords, handler: Handler[Any], where: str) -> DecoratorKeywords:
+    """Return the options with the forwarder and the gas limit that a branch's calls get by default."""
+    codec = (
+        calls_codec_of(return_annotation(handler, where)) if inspect.iscoroutinefunction(handler) else None
     )
+    if codec is None:
+        return common
+    given = common["deliver_to"] if "deliver_to" in common else _default_forwarder(handler)
+    list_gas = OWED_LIST_GAS if common.get("calls_expire") == "never" else LIST_GAS
+    local, remote = parse_consumers(given, where, list_gas if codec is CALLS else DEFAULT_CONSUMER_GAS)
+    return {**common, "deliver_to": [*([local] if local else []), *remote]}
 
 
 def _default_forwarder(handler: Handler[Any]) -> Address:

@@ -26,12 +26,13 @@ from hourglass.workflow.authoring.triggers import (
     at_time,
     chain_event,
     data_hash,
+    delivered,
     not_,
     oracle_within,
     price_above,
     result_above,
 )
-from hourglass.workflow.conditions.trigger_conditions import Condition
+from hourglass.workflow.conditions.trigger_conditions import Condition, DynamicCondition, HasResult
 from hourglass.workflow.conditions.trigger_encoding import encode, encode_log
 from hourglass.workflow.definition import (
     MAX_STORED_RESULT_BYTES,
@@ -255,6 +256,30 @@ async def test_a_condition_reads_the_results_of_the_phases_it_depends_on(world: 
         if met:
             assert (await world.send(Trigger(execution, SECOND, b""))).succeeded
     assert len(price(6) * 129) > MAX_STORED_RESULT_BYTES
+
+
+@pytest.mark.parametrize(
+    ("price_of_gate", "result", "expected"),
+    [(5, None, "SSSAS"), (6, b"", "AAASA"), (6, price(0) * 129, "AAASA")],
+    ids=["skipped", "empty result", "long result"],
+)
+async def test_what_follows_a_skipped_phase_is_decided_in_the_same_transaction(
+    world: ChainUnderTest, price_of_gate: int, result: bytes | None, expected: str
+) -> None:
+    def branch(name: str, condition: Condition, after: int) -> PhaseDefinition:
+        options = {"condition": encode(condition), "skip_if_unmet": True}
+        return build_phase_definition(name, after, kind=PhaseType.CONDITIONAL, **options)
+
+    tests = [HasResult(SECOND), delivered(1), delivered(1, chain=8_453), not_(HasResult(SECOND))]
+    tests.append(all_of(HasResult(SECOND), DynamicCondition()))
+    followers = [branch(f"follower{index}", test, 1) for index, test in enumerate(tests)]
+    phases = build_phase_definition("a"), branch("gate", result_above(0, 5), 0), *followers
+    execution = await world.register_and_execute(WorkflowDefinition("w", phases))
+    await world.send(await world.build_result_submission(execution, FIRST, price(price_of_gate)))
+    if result is not None:
+        await world.send(await world.build_result_submission(execution, SECOND, result))
+    views = [await world.view(execution, PhaseIndex(index)) for index in range(2, len(phases))]
+    assert "".join(view.status.name[0] for view in views) == expected
 
 
 async def test_a_gate_once_open_stays_open_for_the_next_attempt(world: ChainUnderTest) -> None:

@@ -27,6 +27,8 @@ from typer.testing import CliRunner
 
 from hourglass import Context, Workflow, found
 from hourglass.avs.deployment import MANAGER, TIMELOCK
+from hourglass.avs.planning.discovery import open_deployment
+from hourglass.avs.record import Record
 from hourglass.avs.slashing.exposure import read_exposures
 from hourglass.avs.slashing.offences import describe_liability
 from hourglass.avs.slashing.payouts import read_payouts
@@ -814,6 +816,10 @@ async def test_an_avs_without_slashing_adopts_it_and_an_operator_commits(
             f"{drill.contracts['timelock']} can slash all"
             in (await launch.command(*joining, *first_run))["slashing"]
         )
+
+        # The state machine's address follows from the earlier build, so a lost lock must not lead to a second one.
+        async with open_deployment(load_avs(launch.file)[0], Record()) as found:
+            assert found.source.addresses["state_machine"] == drill.contracts["state_machine"]
 
         launch.edit(slashing=slashing)
         assert waits(await launch.settle()) == [(31_337, "slasher")]

@@ -23,20 +23,28 @@ from hourglass.cli.common.exit_codes import Exit
 from hourglass.errors import ConfigError
 from hourglass.localnet.deployment import DeploymentScript
 from hourglass.localnet.development_chain import DevelopmentChain
+from hourglass.operations.review.timing_checks import check_skips
 from hourglass.testing.chain_under_test import (
     FIRST,
     SECOND,
     THIRD_PARTY,
     TWO_PHASES,
     ChainUnderTest,
+    build_phase_definition,
     open_anvil_chain,
 )
+from hourglass.workflow.conditions.trigger_conditions import HasResult
+from hourglass.workflow.conditions.trigger_encoding import encode
+from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address
+from hourglass.workflow.phases import PhaseType
 
 pytestmark = pytest.mark.usefixtures("cached_reads")
 
 MACHINE = load_contract("WorkflowStateMachine")
+AFTER_GATE = build_phase_definition("pay", 0, kind=PhaseType.CONDITIONAL, condition=encode(HasResult(FIRST)))
+FOLLOWER = WorkflowDefinition("follower", (build_phase_definition("gate"), AFTER_GATE))
 
 
 @dataclass(frozen=True)
@@ -87,8 +95,11 @@ async def test_running_execution_continues_after_an_upgrade_and_rollback_steps_a
 
         assert await it.run() == Exit.USAGE
         assert await it.version() == version
+        (late,) = await check_skips(evm(it.world), FOLLOWER)
+        assert (late.rule, late.phase) == ("late_skip", SECOND)
 
         told = await it.run("--yes")
+        assert await check_skips(evm(it.world), FOLLOWER) == []
         assert str(it.code) in told["implementation now"]
         assert told["may upgrade"] == str(it.world.admin.address)
         assert told["way back"].endswith(f"/network.yaml --to {it.code}")
@@ -101,7 +112,7 @@ async def test_running_execution_continues_after_an_upgrade_and_rollback_steps_a
         again = await it.run("--yes")
         assert again["way back"] == told["way back"]
         assert "transaction" not in again
-        if version in ("0.4.0", "0.5.0"):
+        if version != "0.3.0":
             back = await it.run("--to", str(it.code), "--yes")
             assert str(it.code) in back["implementation then"]
         else:

@@ -8,6 +8,7 @@ import pytest
 
 from hourglass import (
     Call,
+    Consumer,
     Context,
     Workflow,
     all_of,
@@ -26,6 +27,7 @@ from hourglass.workflow.conditions.exclusion import exclude_each_other
 from hourglass.workflow.conditions.trigger_encoding import decode
 from hourglass.workflow.conditions.trigger_rules import evaluate_from_results
 from hourglass.workflow.encoding.value_codecs import INT
+from hourglass.workflow.review.code_review.dropped_conditions import review_conditions
 from hourglass.workflow.review.definition_warnings import find_definition_warnings
 
 SINK = "0x" + "70" * 20
@@ -310,3 +312,58 @@ def test_a_delivery_that_ignores_a_failed_check_gets_the_warning():
     flow, _ = new_flow()
     plain(flow, "payout", plain(flow, "check", on_failure="continue"), deliver_to=SINK)
     assert rules(flow) == ["ignores_skip"]
+
+
+def test_a_list_of_calls_gets_more_gas_unless_the_author_states_a_limit():
+    async def calls(ctx: Context) -> list[Call]:
+        return []
+
+    flow, price = new_flow()
+    options = [{}, {"calls_expire": "never"}, {"deliver_to": [SINK]}, {"deliver_to": Consumer(SINK)}]
+    for index, given in enumerate(options):
+        flow.when(price < 97, name=f"list{index}", **given)(calls)
+    flow.when(price < 97, calls_expire="never")(call)
+    flow.immediate(timeout="1m", deliver_to=SINK)(calls)
+    limits = [phase.consumer.gas_limit for phase in flow.compile().phases[1:]]
+    assert limits == [3_000_000, 6_000_000, 3_000_000, 500_000, 500_000, 500_000]
+
+
+JOINED = """
+from hourglass import *
+
+flow = Workflow("flow", operator_set=1, threshold="66.67%")
+STRICT = True
+
+@flow.immediate(timeout="1m")
+async def valid(ctx: Context) -> bool:
+    valid = ctx.payload
+    return bool(valid and STRICT)
+
+@flow.immediate(timeout="1m")
+async def price(ctx: Context) -> int:
+    return 1
+
+is_high = result_above(price, 5)
+
+@flow.{}, timeout="1m")
+async def act(ctx: Context) -> int:
+    return 1
+"""
+
+
+@pytest.mark.parametrize(
+    ("decorator", "errors"),
+    [
+        ("when(valid and price < 97", [True]),
+        ("when(is_high or valid", [True]),
+        ("when(all_of(valid, at_time(1) and is_high)", [True]),
+        ("when(lambda ctx: at_time(1) and is_high", [True]),
+        ("conditional(after=[valid, price], when=valid and is_high", [False]),
+        ("when(STRICT and is_high", []),
+        ("when(all_of(valid, price < 97)", []),
+    ],
+)
+def test_conditions_that_python_would_join_are_a_finding(decorator, errors):
+    source, names = JOINED.format(decorator), {}
+    exec(compile(source, "joined.py", "exec"), names)
+    assert [finding.is_error for finding in review_conditions(names["flow"], lambda _: source)] == errors

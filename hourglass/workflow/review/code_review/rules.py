@@ -91,6 +91,11 @@ LOOP_VARIABLE = CodeRule(
     "is read after its loop has ended, so the phases {phases} all get its last value, {value}",
     "add the parameter `{0}={0}` to the function that reads it, or create each phase in a factory function",
 )
+DROPPED_CONDITION = CodeRule(
+    "dropped_condition",
+    "is evaluated by Python when the file loads, so only one side becomes the condition",
+    "write `all_of(…)` for `and`, and `any_of(…)` for `or`",
+)
 NEVER_MATCHES = CodeRule(
     "filter",
     "can never match",

@@ -1,0 +1,50 @@
+"""Finds conditions that are joined with `and` or `or`, of which Python keeps only one."""
+
+import ast
+from collections.abc import Iterator
+
+from hourglass.workflow.authoring.workflow import Workflow
+from hourglass.workflow.conditions.trigger_conditions import Condition
+from hourglass.workflow.handler.context import PhaseReference
+from hourglass.workflow.review.code_review.names import ResolvedName
+from hourglass.workflow.review.code_review.review import CodeFinding, ReadSource, SourceCache
+from hourglass.workflow.review.code_review.rules import DROPPED_CONDITION
+
+CONSTRUCTORS = "hourglass.workflow.authoring.triggers"
+
+
+def review_conditions(workflow: Workflow, read: ReadSource) -> Iterator[CodeFinding]:
+    """Yield a finding for each phase or condition that the file of a conditional phase uses as a truth value."""
+    sources, reviewed = SourceCache(read), set()
+    for phase in workflow.phases:
+        function = ResolvedName("", phase.handler).python_function() if phase.trigger_condition else None
+        if function is None or (file := function.__code__.co_filename) in reviewed:
+            continue
+        reviewed.add(file)
+        if sources.find_function_node(function) is None:
+            continue
+        # Inside a function, a local variable may hide a phase's name.
+        for node in _outside_functions(sources.trees[file]):
+            operands = node.values[:-1] if isinstance(node, ast.BoolOp) else []
+            if any(_is_condition(operand, function.__globals__) for operand in operands):
+                assert isinstance(node, ast.BoolOp)
+                if not sources.is_suppressed(file, node, DROPPED_CONDITION):
+                    is_error = any(other._branch for other in workflow.phases)
+                    yield CodeFinding(file, node.lineno, ast.unparse(node), DROPPED_CONDITION, None, is_error)
+
+
+def _outside_functions(node: ast.AST) -> Iterator[ast.AST]:
+    yield node
+    is_function = isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)
+    for child in getattr(node, "decorator_list", ()) if is_function else ast.iter_child_nodes(node):
+        yield from _outside_functions(child)
+
+
+def _is_condition(node: ast.expr, names: dict[str, object]) -> bool:
+    match node:
+        case ast.Name(name):
+            return isinstance(names.get(name), PhaseReference | Condition)
+        case ast.Call(ast.Name(name)):
+            return getattr(names.get(name), "__module__", None) == CONSTRUCTORS
+        case _:
+            return False
