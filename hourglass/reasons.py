@@ -495,7 +495,7 @@ class Reason(Enum):
         "retry_refused", Fault.USER,
         "The execution cannot be retried.",
         "A retry runs every phase again, so it needs a failed execution of an event in which no phase has acted.",
-        "Nothing was sent. `hourglass status EXECUTION` shows what has acted. Do any remaining work by hand.",
+        "`hourglass status EXECUTION` shows what has acted. If any work remains, do it by hand.",
     )
     CONDITION_UNMET = (
         "condition_unmet", Fault.NOBODY,

@@ -74,7 +74,8 @@ def _story_columns(gate: Gate, codes: Sequence[str]) -> dict[str, Any]:
     is_idle = phase.phase_type is PhaseType.CONTINUOUS and len(result) == WORD_BYTES
     return {
         "event": decode_payload(payload, names).text if event else "",
-        "event transaction": f"0x{event.transaction_hash.hex()}" if event else "",
+        "event transaction": f"0x{event.transaction_hash.hex()}" if event and not event.is_retry else "",
+        "retry of": f"0x{event.transaction_hash.hex()}" if event and event.is_retry else "",
         "condition": gate.describe(codes),
         "missed": gate.is_missed(codes),
         "result text": "no alarm"

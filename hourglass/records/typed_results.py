@@ -16,7 +16,7 @@ from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.encoding.calls import Call
 from hourglass.workflow.encoding.value_codecs import INT
 from hourglass.workflow.identifiers import WORD_BYTES
-from hourglass.workflow.starting_event import RETRY_INDEX, StartingEvent, decode_event_payload
+from hourglass.workflow.starting_event import StartingEvent, decode_event_payload
 from hourglass.workflow.streams.actions import decode_action, decode_calls, holds_calls
 from hourglass.workflow.streams.decimals import decimals_of
 from hourglass.workflow.streams.series import keyed_plan_of, sends_calls
@@ -78,7 +78,7 @@ def _describe_event(event: StartingEvent, names: Names) -> str:
     if (named := names.describe_event(event)) is not None:
         return f"{names.contracts[event.emitter]}.{named}" if event.emitter in names.contracts else named
     if event.is_by_hash:
-        source = "execution" if event.index == RETRY_INDEX else "transaction"
+        source = "execution" if event.is_retry else "transaction"
         return f"a large event of {source} 0x{event.transaction_hash.hex()}"
     with suppress(ValueError):
         return f"upstream result: {decode_result(event.raw_result).text}"

@@ -18,7 +18,7 @@ from hourglass.reasons import Reason
 from hourglass.workflow.definition import TriggerMode
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.starting_event import RETRY_INDEX, decode_event_payload, encode_full_event_payload
+from hourglass.workflow.starting_event import decode_event_payload, encode_full_event_payload
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,7 +77,7 @@ async def resolve_hashed_payload(payload: bytes, past: HistoricalChain | None) -
     payload.
     """
     event = decode_event_payload(payload)
-    if event is None or not (event.is_by_hash or event.index == RETRY_INDEX):
+    if event is None or not (event.is_by_hash or event.is_retry):
         return None
     found = None if past is None else await find_starting_event(past.chain, event)
     if found is None:

@@ -155,9 +155,7 @@ A consumer's `maxResultAge` counts from the downstream phase, so a schedule's ow
 MAX_RETRY_AGE_S = 30 * 86_400
 """The same limit for a retry by the schedule's owner. It leaves time for a fix and for a trust policy's delay."""
 RETRY_INDEX = 2**32 - 1
-"""The log index that marks a retry, whose transaction hash is the ID of the failed execution. Agents of releases that
-do not know this form find no such log, and reject the execution.
-"""
+"""The log index that marks a retry. Agents of earlier releases find no such log, and reject the execution."""
 
 
 def max_start_delay_s(topics: tuple[bytes | None, ...], is_retry: bool = False) -> int:
@@ -242,6 +240,11 @@ class StartingEvent:
         event.
         """
         return self.emitter == ZERO_ADDRESS
+
+    @property
+    def is_retry(self) -> bool:
+        """True if this is a placeholder whose `transaction_hash` is a failed execution's ID. Handlers never get one."""
+        return self.index == RETRY_INDEX
 
     def args(self, event: abi_signatures.EventLike) -> NamedValues:
         """Decode the event's arguments.

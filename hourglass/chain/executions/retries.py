@@ -42,7 +42,7 @@ async def trace_retries(chain: Chain, event: StartingEvent) -> tuple[StartingEve
     For an invalid retry, the returned event is itself a retry, and so matches no log.
     """
     retried = list[ExecutionView]()
-    while event.index == RETRY_INDEX and len(retried) < MAX_RETRIES:
+    while event.is_retry and len(retried) < MAX_RETRIES:
         execution = await chain.execution(ExecutionId(event.transaction_hash))
         earlier = None if execution is None else decode_event_payload(execution.payload)
         if execution is None or earlier is None or as_retry_of(execution.execution_id, earlier) != event:
@@ -70,7 +70,7 @@ async def objection_to_retry(chain: Chain, execution: ExecutionView, has_had_con
             or holds_calls(result)
         ):
             name = (await _phase_names(chain, execution))[index]
-            return f"has a result of phase {name!r}, which was delivered or can still be delivered"
+            return f"has a result of phase {name!r} that was delivered or can still be delivered"
     # The chain cannot tell a handler that kept raising from a condition that stayed unmet until the deadline.
     has_failed = execution.status is not ExecutionStatus.COMPLETED or any(
         phase.status is PhaseStatus.FAILED or (phase.started_at and phase.status is not PhaseStatus.COMPLETED)

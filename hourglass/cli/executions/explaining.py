@@ -27,7 +27,7 @@ from hourglass.records.node_logs import log_files
 from hourglass.records.verdict import Verdict
 from hourglass.records.verdict_text import VerdictText
 from hourglass.settings.usage_errors import unknown_name_error
-from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus, PhaseStatus
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.starting_event import decode_event_payload
 
@@ -82,16 +82,17 @@ async def explain(
         row["departed"] = [str(operator) for operator in departures.operators]
         if departures.blocks_quorum:
             row["advice"] = REPLACE_ADVICE
-    if not any(states.values()) and _invites_retry(log.execution(execution_id), explanation.cause):
+    is_event = decode_event_payload(story.execution.payload) is not None
+    if is_event and not any(states.values()) and _has_failed(story.execution.status, explanation.cause):
         row["retry"] = f"hourglass workflow retry 0x{execution_id.hex()}"
     return row
 
 
-def _invites_retry(execution: ExecutionState, cause: Reason | None) -> bool:
-    """Return True if an event's execution has failed, or is failing by its author's fault."""
-    if cause is None or cause is Reason.CONDITION_UNMET or decode_event_payload(execution.payload) is None:
-        return False
-    return execution.status is not ExecutionStatus.RUNNING or cause.fault is Fault.AUTHOR
+def _has_failed(status: ExecutionStatus, cause: Reason | None) -> bool:
+    """Return True if an execution has failed, has lost a phase, or is failing by its author's fault."""
+    if status is ExecutionStatus.RUNNING:
+        return cause is not None and cause.fault is Fault.AUTHOR
+    return status is not ExecutionStatus.COMPLETED or cause not in (None, Reason.CONDITION_UNMET)
 
 
 async def _read_departures(chain: EvmChain, verdict: Verdict | None) -> Departures | None:

@@ -14,6 +14,8 @@ Row = Mapping[str, Any]
 def describe_start(rows: Sequence[Row]) -> str:
     """Return the event that started the execution, or "" if none did."""
     row = rows[0] if rows else {}
+    if row.get("retry of"):
+        return f"Started by {row['event']}, as a retry of execution {row['retry of']}"
     return f"Started by {row['event']} in transaction {row['event transaction']}" if row.get("event") else ""
 
 

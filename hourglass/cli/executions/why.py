@@ -52,6 +52,6 @@ async def why(
     if explanation["advice"]:
         print_wrapped(f"→ {explanation['advice']}")
     if "retry" in explanation:
-        typer.echo(f"→ Once that is fixed, run the event again: {explanation['retry']}")
+        typer.echo(f"→ To run the event again with the latest code: {explanation['retry']}")
     if explanation["cause"]:
         print_wrapped(f"  reason code: {explanation['cause']}", dim=True)

@@ -40,12 +40,13 @@ async def retry_event(account: ScheduleAccount, execution_id: ExecutionId) -> Ex
     """
     failed = await _find_latest(account, execution_id)
     schedule, label = failed.initiator, f"0x{failed.execution_id.hex()}"
-    subject = label if failed.execution_id == execution_id else f"Its event has run again as {label}, which"
+    subject = "It" if failed.execution_id == execution_id else f"Its event's latest execution, {label},"
     if failed.status is ExecutionStatus.RUNNING:
         remedy = f"Wait for its end, or run `hourglass workflow cancel {label}` and then retry."
         raise _refusal(f"{subject} is still running.", remedy)
     if objection := await _find_objection(account, failed):
-        raise _refusal(f"{subject} {objection}.")
+        remedy = f"`hourglass status {label}` shows what has acted. If any work remains, do it by hand."
+        raise _refusal(f"{subject} {objection}.", remedy)
     event = await _require_event(account, failed)
     if await completed_phases(account.chain, failed):
         data = encode_start(Occurrence(schedule, 0, as_retry_of(failed.execution_id, event)))
@@ -136,7 +137,7 @@ async def _require_event(account: ScheduleAccount, failed: ExecutionView) -> Sta
     return found[0]
 
 
-def _refusal(detail: str, remedy: str = "") -> ConfigError:
+def _refusal(detail: str, remedy: str) -> ConfigError:
     error = ConfigError(Reason.RETRY_REFUSED, detail)
-    error.advice = remedy or error.advice
+    error.advice = remedy
     return error

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 import yaml
+from support.chain.real_safe import RealSafe
 from support.chain.released_schedules import FIRST, deploy_schedules_build
 from support.chain.retries import (
     CONSUMER,
@@ -22,6 +23,7 @@ from support.chain.retries import (
     Insurer,
     cover,
 )
+from support.chain.safe_commands import SafeUser
 from support.chain.shared_chain import SharedChain, evm
 from typer.testing import CliRunner, Result
 
@@ -37,6 +39,7 @@ from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import THIRD_PARTY, open_anvil_chain
+from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.identifiers import Address, ExecutionId
 from hourglass.workflow.schedules.terms import build_schedule
 from hourglass.workflow.starting_event import MAX_EVENT_AGE_S, MAX_RETRY_AGE_S, encode_event_payload
@@ -109,8 +112,27 @@ async def test_an_old_event_runs_again_with_the_latest_version_until_a_phase_has
     assert (await insurer.world.chain.execution(retried)).workflow_id == insurer.version
     assert await insurer.verdict(retried, event) is None
     await insurer.fail(retried, RAINFALL, PAYOUT)
-    assert f"0x{retried.hex()}, which has a result of phase 'payout'" in await author.refusal(first)
-    assert "retry" not in json.loads((await author.run("why", f"0x{retried.hex()}")).stdout)
+    assert f"0x{retried.hex()}, has a result of phase 'payout'" in await author.refusal(first)
+    why = json.loads((await author.run("why", f"0x{retried.hex()}")).stdout)
+    assert "retry" not in why
+    assert f"as a retry of execution 0x{restarted.hex()}" in str(why["story"])
+
+
+async def test_a_safe_that_owns_the_schedule_gets_a_batch_that_starts_one_retry(author: Author) -> None:
+    insurer, safe = author.insurer, await RealSafe.deploy(author.anvil)
+    me, awaited = insurer.world.admin.address, ChainEvent(EMITTER, (OPENED,))
+    creation = insurer.schedules.build_create_event_schedule_call(me, "cover", awaited, LIMITS, 10**18)
+    await safe.execute([(creation.to, 10**18, creation.data)])
+    insurer.schedule = await insurer.schedules.latest_schedule_of_owner(safe.address, for_events=True)
+    await insurer.world.send(insurer.accounts.deliveries.build_set_starter_call(insurer.schedule))
+    event = await insurer.emit()
+    failed = await insurer.fail(await insurer.start(event), RAINFALL)
+    user = SafeUser(safe, author.folder, {"chain": author.settings})
+    output = await user.do("workflow", "retry", f"0x{failed.hex()}")
+    assert len(output["batches"]) == 1
+    (started,) = await insurer.schedules.latest_runs(insurer.schedule, 1)
+    assert started.execution_id != failed
+    assert await insurer.verdict(started.execution_id, event) is None
 
 
 async def test_a_consumer_on_a_destination_chain_rules_out_a_retry(author: Author) -> None:

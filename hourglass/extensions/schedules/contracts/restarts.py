@@ -8,9 +8,9 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field, replace
 
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.chain.endpoints.block_ranges import Read, read_in_ranges, sparse_search_range_size
+from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.chain.executions.results import read_final_phases
-from hourglass.chain.executions.retries import started_logs_reader
+from hourglass.chain.executions.retries import completed_phases, started_logs_reader
 from hourglass.chain.port import Chain, ChainLog, ExecutionView
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.extensions.schedules.contracts.calls import encode_replace, encode_restart
@@ -81,7 +81,7 @@ class EventRestarts:
             return pending
         # A running execution may be past its deadline: aggregators time out third parties' executions last.
         ready = await simulated(encode_restart(execution.execution_id))
-        if has_failed and isinstance(ready, StartRejection) and await _has_result(chain, execution):
+        if has_failed and isinstance(ready, StartRejection) and await completed_phases(chain, execution):
             return replace(ready, is_abandoned=ready.is_over)
         if not is_running or isinstance(ready, StartOccurrence):
             return ready
@@ -94,7 +94,11 @@ class EventRestarts:
 
     async def _starts_since_event(self, chain: Chain, occurrence: Occurrence) -> list[ChainLog]:
         """Return the schedule's `Started` logs for the event, from the event's block on."""
-        read, head = _started_logs_reader(chain, occurrence), (await chain.head()).number
+        assert occurrence.event is not None
+        read, head = (
+            started_logs_reader(chain, occurrence.schedule, occurrence.event),
+            (await chain.head()).number,
+        )
         found: list[ChainLog] = []
         async for _, logs in read_in_ranges(
             read, BlockNumber(occurrence.at), head, size=sparse_search_range_size()
@@ -108,7 +112,8 @@ class EventRestarts:
         Returns the latest such execution, or None. An unfinished search also returns None, and continues on the next
         call.
         """
-        read, pages = _started_logs_reader(chain, occurrence), 0
+        assert occurrence.event is not None
+        read, pages = started_logs_reader(chain, occurrence.schedule, occurrence.event), 0
         first = await chain.start_block()
         last = self._searched_to.pop(occurrence, BlockNumber(occurrence.at - 1))
         async for start, logs in read_in_ranges(
@@ -135,17 +140,6 @@ class EventRestarts:
                 return False
             self._events[execution_id] = decode_event_payload(execution.payload)
         return self._events[execution_id] == hash_if_oversized(event)
-
-
-def _started_logs_reader(chain: Chain, occurrence: Occurrence) -> Read[tuple[ChainLog, ...]]:
-    assert occurrence.event is not None
-    return started_logs_reader(chain, occurrence.schedule, occurrence.event)
-
-
-async def _has_result(chain: Chain, execution: ExecutionView) -> bool:
-    """Return True if a phase has completed, which rules out a restart."""
-    phases = [await chain.phase(execution.execution_id, index) for index in sorted(execution.resolved)]
-    return any(phase is not None and phase.status is PhaseStatus.COMPLETED for phase in phases)
 
 
 async def _has_stream(chain: Chain, execution: ExecutionView) -> bool:
