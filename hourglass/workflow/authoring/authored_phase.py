@@ -89,6 +89,10 @@ class Branch:
 
     own: Condition | None = None
     """The stored form of the condition that the author gave to `when` or `otherwise`, if any."""
+    path: tuple[Condition, ...] = ()
+    """The other terms of its condition: that its gates are taken, and that the earlier alternatives are not."""
+    previous: "Phase[Any] | None" = None
+    """The alternative before this one, after whose dependencies it runs."""
 
 
 @dataclass(frozen=True, slots=True, eq=False, kw_only=True)

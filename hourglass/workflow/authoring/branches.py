@@ -13,18 +13,14 @@ from hourglass.workflow.authoring.conditional import ConditionalPhases, WaitOpti
 from hourglass.workflow.authoring.decorator_types import DecoratorKeywords, ResultDecorator
 from hourglass.workflow.authoring.gates import (
     Phases,
-    encode_terms,
     resolve_phases,
     stored_condition,
-    with_dependencies,
 )
 from hourglass.workflow.authoring.triggers import NonEmptyResult, to_condition
-from hourglass.workflow.conditions.exclusion import conjuncts
+from hourglass.workflow.conditions.exclusion import conjuncts, opposite
 from hourglass.workflow.conditions.trigger_conditions import (
     Always,
     Condition,
-    HasResult,
-    Not,
     ResultCompare,
     ResultDelivered,
     leaves_of,
@@ -106,8 +102,7 @@ class BranchPhases(ConditionalPhases):
         """Add the alternative of a branch, as `else` or `elif` would. It has the defaults of `when`.
 
         The alternative runs if the branch's condition is false. If the branch is skipped with an earlier phase, or that
-        phase gives it nothing to compare, neither runs. If the branch waits for its condition, the alternative runs
-        once the branch has missed its deadline, for whatever reason.
+        phase gives it nothing to compare, neither runs.
 
         Args:
             branch: A phase that `when`, or `otherwise` with `when`, has returned.
@@ -121,7 +116,8 @@ class BranchPhases(ConditionalPhases):
             A decorator that adds the handler to the workflow and returns its `Phase`.
 
         Raises:
-            DefinitionError: `branch` has no condition of its own, or an option or the handler's signature is invalid.
+            DefinitionError: Earlier results do not decide the branch's condition, or an option or the handler's
+                signature is invalid.
 
         Example:
             ```python
@@ -139,6 +135,12 @@ class BranchPhases(ConditionalPhases):
             raise DefinitionError(
                 f"workflow {self.name!r}: `otherwise` takes a phase that `when` has added to this workflow, as in "
                 f"`@workflow.otherwise(pay)`, not {getattr(branch, 'name', branch)!r}."
+            )
+        if _is_left_to_operators(branch._branch.own):
+            raise DefinitionError(
+                f"phase {branch.name!r} can have no `otherwise`: only operators can check its condition, so the chain "
+                "cannot tell a false condition from a failed handler. Return the test from a `bool` phase, and make "
+                "that the condition. To act after a missed deadline, use `conditional` with `on_failure`."
             )
         return lambda handler: self._add_branch(
             handler, when, branch, operator_set, threshold, timeout, common
@@ -176,27 +178,44 @@ class BranchPhases(ConditionalPhases):
         names = {other.name for other in self.phases}
         if later := [name for name in phase.settings.after if isinstance(name, str) and name not in names]:
             raise DefinitionError(f"{where}: `after` names {later[0]!r}, which is not an earlier phase.")
+        own = None if is_else else stored_condition(phase)
+        settings = phase.settings
+        if _is_left_to_operators(own) and (settings.attempts > 1 or settings.on_failure != "fail"):
+            raise DefinitionError(
+                f"{where}: only operators can check its condition, so a missed deadline skips it, and `attempts` and "
+                "`on_failure` would have no effect. Give it a longer `timeout`, or use `conditional`."
+            )
         if reads_at is not None:
             phase = with_reads_at(phase, reads_at)
-        own = None if is_else else stored_condition(phase)
-        if previous is not None:
-            phase = _as_alternative(phase, own, previous, self.phases)
-        return self._add_phase(replace(phase, _branch=Branch(own)))
+        phase = self._add_phase(_as_branch(phase, own, previous))
+        if reads_at is not None:
+            _check_read_dependency(phase, reads_at, self.phases)
+        return phase
 
 
-def _as_alternative(
-    phase: Phase[Any], own: Condition | None, previous: Phase[Any], earlier: Phases
-) -> Phase[Any]:
-    """Return the phase with the previous alternative's dependencies and gates, and with the opposite of its test."""
-    test, whole = previous._branch.own if previous._branch else None, stored_condition(previous)
-    assert test is not None, "`otherwise` has checked that the branch has a condition"
-    inherited = [term for term in conjuncts(whole) if term not in conjuncts(test)]
-    # A negated wait would hold while the previous alternative is still waiting.
-    waits = any(map(is_awaited, leaves_of(test)))
-    opposite = Not(HasResult(previous.index) if waits else test)
-    dependencies = [*resolve_phases(previous.settings.after, earlier), *([previous] if waits else [])]
-    condition = encode_terms(phase, [*inherited, opposite, *conjuncts(own)])
-    return replace(with_dependencies(phase, dependencies), trigger_condition=condition)
+def _is_left_to_operators(condition: Condition | None) -> bool:
+    return condition is not None and any(map(is_awaited, leaves_of(condition)))
+
+
+def _as_branch(phase: Phase[Any], own: Condition | None, previous: Phase[Any] | None) -> Phase[Any]:
+    """Return the phase as a branch. An alternative gets the previous one's path, and the opposite of its test."""
+    if previous is None or previous._branch is None or previous._branch.own is None:
+        return replace(phase, _branch=Branch(own))
+    branch = Branch(own, (*previous._branch.path, *conjuncts(opposite(previous._branch.own))), previous)
+    return replace(phase, _branch=branch, trigger_condition=phase.trigger_condition if own else b"")
+
+
+def _check_read_dependency(phase: Phase[Any], read: Phase[Any], phases: Phases) -> None:
+    """Raise DefinitionError if anything but the phase in `reads_at` can delay the branch, whose calls age meanwhile."""
+    preceding = [read]
+    for other in preceding:  # the list grows
+        preceding += [each for each in resolve_phases(other.settings.after, phases) if each not in preceding]
+    later = [other.name for other in resolve_phases(phase.settings.after, phases) if other not in preceding]
+    if later or read.settings.on_failure not in ("fail", "continue"):
+        raise DefinitionError(
+            f"phase {phase.name!r}: with `reads_at`, its calls age from the start of {read.name!r}, and could expire "
+            f"while it waits for {repr(later[0]) if later else 'a fallback'}: omit `reads_at`."
+        )
 
 
 def _with_call_defaults(common: DecoratorKeywords, handler: Handler[Any], where: str) -> DecoratorKeywords:

@@ -13,7 +13,7 @@ from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring.authored_phase import Branch, FixedCondition, Phase
 from hourglass.workflow.authoring.result_uses import results_used_by
 from hourglass.workflow.authoring.triggers import NonEmptyResult
-from hourglass.workflow.conditions.exclusion import conjuncts, exclude_each_other, implied_by_result
+from hourglass.workflow.conditions.exclusion import conjuncts, exclude_each_other, implied_by
 from hourglass.workflow.conditions.trigger_conditions import (
     AllOf,
     Always,
@@ -24,8 +24,10 @@ from hourglass.workflow.conditions.trigger_conditions import (
     ResultCompare,
     ResultDelivered,
     TriggerError,
+    leaves_of,
 )
 from hourglass.workflow.conditions.trigger_encoding import decode, encode
+from hourglass.workflow.conditions.waiting import is_awaited
 from hourglass.workflow.definition import MAX_PHASES, TriggerMode
 from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.phases import PLANS, PhaseType
@@ -34,37 +36,54 @@ Phases = Sequence[Phase[Any]]
 
 
 def add_gates(phase: Phase[Any], earlier: Phases) -> Phase[Any]:
-    """Return a branch, or a phase that follows one, with the condition that its gates have results."""
-    phases = [*earlier, phase]
-    if len(phases) > MAX_PHASES or not any(other._branch for other in phases):
+    """Return a branch, or a phase that follows one, with the condition that its gates are taken."""
+    if len(earlier) >= MAX_PHASES or not any(other._branch for other in (*earlier, phase)):
         return phase
-    follows_branch = any(gate._branch for gate in ignored_gates(phase, phases))
-    if phase._branch is None and not (follows_branch and _can_be_skipped(phase)):
+    follows_branch = _can_be_skipped(phase) and any(gate._branch for gate in ignored_gates(phase, earlier))
+    if phase._branch is None and not follows_branch:
         return phase
+    branch = phase._branch or Branch()
     read, checked = results_used_by(phase, earlier)
-    phase = with_dependencies(phase, sorted(read | checked, key=lambda other: other.index))
-    optional = checked - set(resolve_phases(phases[-1].settings.after, earlier))
-    gates = ignored_gates(phase, [*earlier, phase], optional)
+    whole = [*branch.path, *conjuncts(stored_condition(phase))]
+    # The gates of the previous alternative are in the path. Its test holds without a value if it is negated.
+    negated = _tested_phases(phase, whole)[1]
+    phase = with_dependencies(
+        phase, [each for each in earlier if each in read - checked or each.index in negated]
+    )
+    gates = ignored_gates(
+        replace(phase, trigger_condition=_encode_terms(phase, whole), _branch=None), earlier
+    )
     conditions = [_condition_for_exclusion(other) for other in earlier]
     terms: list[Condition] = []
     for gate in gates:
         # After `when` and `otherwise`, one of the alternatives is enough.
         either = [
-            HasResult(other.index)
+            HasResult(other.index) if other.index in negated else _taken(other, earlier)
             for other in gates
             if other is gate or exclude_each_other(gate.index, other.index, conditions)
         ]
-        terms.append(AnyOf(tuple(either)) if len(either) > 1 else either[0])
+        terms += [AnyOf(tuple(either))] if len(either) > 1 else conjuncts(either[0])
+    tested = set.union(*_tested_phases(phase, terms))
+    inherited = resolve_phases(branch.previous.settings.after, earlier) if branch.previous else []
+    awaited = [each for each in earlier if each in (*gates, *checked, *inherited) or each.index in tested]
     return replace(
-        with_dependencies(phase, gates),
+        with_dependencies(phase, awaited),
         phase_type=PhaseType.CONDITIONAL,
-        trigger_condition=encode_terms(phase, [*terms, *conjuncts(stored_condition(phase))]),
+        trigger_condition=_encode_terms(phase, [*terms, *whole]),
         skip_if_unmet=True,
-        _branch=phase._branch or Branch(),
+        _branch=replace(branch, path=(*branch.path, *terms)),
     )
 
 
-def encode_terms(phase: Phase[Any], terms: Sequence[Condition]) -> bytes:
+def _taken(gate: Phase[Any], phases: Phases) -> Condition:
+    """Return the condition that a gate is not skipped. With `on_failure="continue"`, it may still have no result."""
+    condition = stored_condition(gate)
+    if condition is not None and _may_fail(gate, phases) and not any(map(is_awaited, leaves_of(condition))):
+        return condition
+    return HasResult(gate.index)
+
+
+def _encode_terms(phase: Phase[Any], terms: Sequence[Condition]) -> bytes:
     """Encode the condition that all the terms hold. Raises DefinitionError if it exceeds a limit."""
     distinct = tuple(dict.fromkeys(terms)) or (Always(),)
     try:
@@ -84,9 +103,7 @@ def with_dependencies(phase: Phase[Any], others: Phases) -> Phase[Any]:
     return replace(phase, settings=replace(phase.settings, after=after))
 
 
-def ignored_gates(
-    phase: Phase[Any], phases: Phases, optional: set[Phase[Any]] | None = None
-) -> list[Phase[Any]]:
+def ignored_gates(phase: Phase[Any], phases: Phases) -> list[Phase[Any]]:
     """Return the direct and indirect dependencies whose skip would not stop the phase, although nobody said so.
 
     A dependency with `on_failure="continue"` counts if the condition negates a test of its result, which then holds.
@@ -96,18 +113,18 @@ def ignored_gates(
 
     @cache
     def ignored_by(current: Phase[Any]) -> frozenset[Phase[Any]]:
-        if current.settings.run_if_skipped or current in entered:  # `compile` rejects a cycle
+        # `add_gates` has dealt with the gates of a branch, and `compile` rejects a cycle.
+        if current._branch or current.settings.run_if_skipped or current in entered:
             return frozenset()
         entered.add(current)
-        tested, negated = _tested_phases(current)
+        terms = list(conjuncts(stored_condition(current)))
+        tested, negated = _tested_phases(current, terms)
         gates: set[Phase[Any]] = set()
         for other in resolve_phases(current.settings.after, phases):
-            if current is phase and other in (optional or ()):
-                continue
             gates |= ignored_by(other)
             if _may_be_skipped(other, phases) or (other.index in negated and _may_fail(other, phases)):
                 gates.add(other)
-        implied = implied_by_result(current.index, conditions)
+        implied = implied_by(terms, conditions)
         return frozenset(
             gate
             for gate in gates
@@ -173,8 +190,8 @@ def _condition_for_exclusion(phase: Phase[Any]) -> Condition | None:
     return None if has_fallback and not phase.skip_if_unmet else stored_condition(phase)
 
 
-def _tested_phases(phase: Phase[Any]) -> tuple[set[PhaseIndex], set[PhaseIndex]]:
-    """Return the phases for whose missing result the condition provides, and those whose test it negates."""
+def _tested_phases(phase: Phase[Any], terms: Sequence[Condition]) -> tuple[set[PhaseIndex], set[PhaseIndex]]:
+    """Return the phases for whose missing result the terms provide, and those whose test they negate."""
 
     def tests(condition: Condition | None, is_negated: bool) -> Iterator[tuple[PhaseIndex, bool]]:
         match condition:
@@ -188,7 +205,7 @@ def _tested_phases(phase: Phase[Any]) -> tuple[set[PhaseIndex], set[PhaseIndex]]
             case HasResult(index):
                 yield index, False
 
-    found = set(tests(stored_condition(phase), False))
+    found = {test for term in terms for test in tests(term, False)}
     if isinstance(phase.when, FixedCondition):
         found |= set(tests(phase.when.condition, False))
     elif isinstance(phase.when, NonEmptyResult):

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 
 from hourglass.workflow.conditions.trigger_conditions import (
     AllOf,
+    AnyOf,
     Condition,
     HasResult,
     Not,
@@ -24,23 +25,36 @@ def conjuncts(condition: Condition | None) -> Iterator[Condition]:
         yield condition
 
 
+def opposite(condition: Condition) -> Condition:
+    """Return the negation in a form that is nested at most one level deeper, by De Morgan's laws."""
+    match condition:
+        case Not(part):
+            return part
+        case AllOf(parts):
+            return AnyOf(tuple(map(opposite, parts)))
+        case AnyOf(parts):
+            return AllOf(tuple(map(opposite, parts)))
+        case _:
+            return Not(condition)
+
+
 def exclude_each_other(first: PhaseIndex, second: PhaseIndex, conditions: Sequence[Condition | None]) -> bool:
     """Return True if at most one of the phases is certified. False also means that no proof was found.
 
     `conditions` has each phase's decoded condition, or None. Give None for a phase whose false condition starts a
     fallback.
     """
-    implied = implied_by_result(first, conditions) | implied_by_result(second, conditions)
-    if any(isinstance(term, Not) and set(conjuncts(term.condition)) <= implied for term in implied):
+    implied = implied_by([HasResult(first), HasResult(second)], conditions)
+    if any(set(conjuncts(opposite(term))) <= implied for term in implied):
         return True
     comparisons = [term for term in implied if isinstance(term, ResultCompare)]
     return any(_are_disjoint(one, other) for one in comparisons for other in comparisons)
 
 
-def implied_by_result(index: PhaseIndex, conditions: Sequence[Condition | None]) -> set[Condition]:
-    """Return the conditions on results that hold if the phase has a result. Other conditions change with time."""
+def implied_by(terms: Sequence[Condition], conditions: Sequence[Condition | None]) -> set[Condition]:
+    """Return the conditions on results that follow from these terms. Other conditions change with time."""
     implied: set[Condition] = set()
-    pending: list[Condition] = [HasResult(index)]
+    pending = list(terms)
     while pending:
         term = pending.pop()
         if isinstance(term, ResultCompare | ResultDelivered):

@@ -17,6 +17,7 @@ from hourglass import (
     call_returns_true,
     contract_address,
     delivered,
+    found,
     median,
     not_,
     result_above,
@@ -156,15 +157,67 @@ def test_neither_alternative_runs_without_a_value_to_compare():
     assert [run(flow, rain=mm) for mm in (None, 10, 80)] == [[], ["rain", "reject"], ["rain", "pay"]]
 
 
-def test_the_alternative_of_a_wait_runs_only_after_that_wait_has_ended_without_a_result():
+@pytest.mark.parametrize("kind", ["time", "delivery", "function", "found", "mixed"])
+def test_a_failure_of_a_branch_that_operators_check_cannot_start_an_alternative(kind):
     flow, price = new_flow()
-    gate = flow.when(price < 97, name="gate")(text)
-    approved = flow.when(at_time(1), after=[gate], timeout="1h", name="approved")(text)
-    refund = flow.otherwise(approved, name="refund")(text)
-    assert approved.index in flow.compile().phases[refund.index].dependencies
-    assert run(flow, ["approved"], price=90) == ["gate", "approved"]
-    assert run(flow, ["approved"], price=90, approved=None) == ["gate", "refund"]
+    names = plain(flow, "names", deliver_to=SINK)
+    condition = {
+        "time": at_time(1),
+        "delivery": delivered(names),
+        "function": lambda ctx: price < 97,
+        "found": found(names),
+        "mixed": all_of(price < 97, at_time(1)),
+    }[kind]
+    with pytest.raises(DefinitionError, match=r"can have no `otherwise`.*`bool` phase"):
+        flow.otherwise(flow.when(condition, timeout="1h")(text))
+    for options in ({"attempts": 3}, {"on_failure": "continue"}):
+        with pytest.raises(DefinitionError, match="would have no effect"):
+            flow.when(condition, timeout="1h", **options)(number)
+
+
+def test_an_alternative_that_repeats_an_earlier_test_does_not_release_the_last_one():
+    flow, price = new_flow()
+    pay = flow.when(price < 97, name="pay")(text)
+    review = flow.otherwise(pay, when=all_of(not_(price < 97), price > 200), name="review")(text)
+    flow.otherwise(review, name="refund")(text)
+    assert [run(flow, price=price) for price in (90, 100, 201)] == [["pay"], ["refund"], ["review"]]
+
+
+@pytest.mark.parametrize("is_branch", [False, True])
+def test_a_phase_that_may_fail_passes_its_gate_on_instead_of_becoming_one(is_branch):
+    flow, price = new_flow()
+    options = {"name": "notify", "on_failure": "continue"}
+    if is_branch:
+        notify = flow.when(price < 97, **options)(text)
+    else:
+        notify = plain(flow, "notify", flow.when(price < 97, name="gate")(text), on_failure="continue")
+    plain(flow, "payout", notify, deliver_to=SINK)
+    assert run(flow, price=90, notify=None)[-1] == "payout"
     assert run(flow, price=100) == []
+
+
+def test_a_branch_that_a_handler_checks_for_gates_neither_its_followers_nor_its_alternative():
+    flow, price = new_flow()
+    bonus = flow.when(price > 100, name="bonus")(number)
+
+    @flow.when(price > 5, deliver_to=SINK)
+    async def total(ctx: Context) -> int:
+        return ctx.result(bonus) if ctx.has_result(bonus) else 0
+
+    flow.otherwise(total, name="nothing")(text)
+    plain(flow, "payout", total, deliver_to=SINK)
+    assert [run(flow, price=price) for price in (1, 10)] == [["nothing"], ["total", "payout"]]
+
+
+@pytest.mark.parametrize("delay", ["after", "gate", "fallback"])
+def test_calls_that_could_expire_before_their_branch_starts_are_refused(delay):
+    flow, first = new_flow()
+    wait = flow.when(at_time(1), timeout="1d", name="wait")(text)
+    failure = "wait" if delay == "fallback" else "fail"
+    usd = flow.immediate(after=[first], timeout="1m", name="usd", on_failure=failure)(number)
+    after = {"after": [plain(flow, "slow", first)], "gate": [wait], "fallback": [first]}[delay]
+    with pytest.raises(DefinitionError, match="could expire while it waits"):
+        flow.when(usd < 97, after=after, reads_at=usd, calls_expire="5m")(call)
 
 
 @pytest.mark.parametrize("seed", range(5))
