@@ -22,7 +22,7 @@ from aggregator.work.phases import PhaseWork
 from hourglass.chain.port import Block
 from hourglass.errors import HourglassError
 from hourglass.reasons import Reason, reason_by_code
-from hourglass.records.progress import MAX_REVERT_BYTES, AwaitedPhase, PhaseProblem, PhaseProgress, Progress
+from hourglass.records.progress import MAX_REVERT_BYTES, PhaseProblem, PhaseProgress, Progress
 from hourglass.records.stream_health import describe_problems
 from hourglass.workflow.identifiers import ExecutionId
 from hourglass.workflow.streams.series import TickSchedule
@@ -65,9 +65,6 @@ def build_progress(
         if not (driver.session.terms.phase.is_stream or driver.session.terms.is_speculative)
     ]
     progress: Progress = {"chain_time": None if head is None else head.timestamp, "phases": reports}
-    closed = (driver for slot, driver in phases.closed_sessions.items() if slot.execution_id in executions)
-    if awaited := list(filter(None, map(_describe_awaited, closed))):
-        progress["awaited"] = awaited
     if obstacle is not None:
         progress["obstacle"] = {"reason": obstacle.reason.code, "detail": obstacle.reason.summary}
     return progress
@@ -121,23 +118,6 @@ def _describe_attempt(driver: SessionDriver) -> PhaseProgress:
         "phase": session.terms.slot.phase_index,
         "checked_s_ago": int(now - max(polls)) if polls and not is_failing else None,
         "problems": [_explain_failure(driver)] if is_failing and not has_no_cause(session, answers) else [],
-    }
-
-
-def _describe_awaited(driver: SessionDriver) -> AwaitedPhase | None:
-    """Report what the chain does not show about a skipped phase: whether its operators found the condition false."""
-    terms, collector = driver.session.terms, driver.session.latest_collector
-    if collector is None or not terms.awaits_condition or terms.is_speculative:
-        return None
-    signers = driver.session.signers()
-    reasons = (
-        Reason.NOT_MINED if each in signers else collector.operator_problem_reason(each) or Reason.NO_ANSWER
-        for each in terms.table.members
-    )
-    return {
-        "execution": "0x" + terms.slot.execution_id.hex(),
-        "phase": terms.slot.phase_index,
-        "reasons": sorted(reason.code for reason in reasons),
     }
 
 

@@ -12,7 +12,7 @@ from prometheus_client.metrics_core import Metric as Family
 
 from aggregator.attempt.quorum_health import is_quorum_failing
 from aggregator.attempt.snapshot import build_attempt_status, iter_tick_statuses
-from aggregator.attempt.timings import ResponseKind, Step
+from aggregator.attempt.timings import Step
 from aggregator.console.delivery_notes import DeliveryNote
 from aggregator.console.node_data import READ_TIMEOUT_S
 from aggregator.evidence.equivocations import MAX_EVIDENCE_ENTRIES, EvidenceStore
@@ -152,14 +152,24 @@ class NodeReport:
     def problem_codes(
         self, executions: Collection[ExecutionId]
     ) -> dict[ExecutionId, dict[PhaseIndex, list[str]]]:
-        """Return the reason code of each operator that did not sign, for the undecided attempts that have closed."""
+        """Return each operator's reason code, for the closed attempts that awaited a condition.
+
+        The codes are those of the attempt's status, where a refusal of a late request replaces no earlier failure.
+        """
         found: dict[ExecutionId, dict[PhaseIndex, list[str]]] = {}
-        for driver in self.closed_attempts():
-            terms, latest = driver.session.terms, driver.answers.latest
-            if terms.slot.execution_id in executions and driver.session.decision is None:
-                codes = [each.about for each, _ in latest.values() if each.said is ResponseKind.REFUSED]
-                silent = [Reason.NO_ANSWER.code] * (len(terms.table.members) - len(latest))
-                found.setdefault(terms.slot.execution_id, {})[terms.slot.phase_index] = codes + silent
+        for session in (driver.session for driver in self.closed_attempts()):
+            slot, collector = session.terms.slot, session.latest_collector
+            if slot.execution_id in executions and collector is not None and session.terms.awaits_condition:
+                signers = session.signers()
+                reasons = (
+                    Reason.NOT_MINED
+                    if each in signers
+                    else collector.operator_problem_reason(each) or Reason.NO_ANSWER
+                    for each in session.terms.table.members
+                )
+                found.setdefault(slot.execution_id, {})[slot.phase_index] = sorted(
+                    each.code for each in reasons
+                )
         return found
 
     async def progress(self, executions: Collection[ExecutionId]) -> Progress:
@@ -168,6 +178,12 @@ class NodeReport:
         failures = {} if node.readiness is None else await node.readiness.run_checks()
         error = next(filter(None, map(failures.get, ("bus", "account", "listed"))), None)
         progress = build_progress(node.phases, node.source, node.streams, executions, node.head, error)
+        if codes := self.problem_codes(executions):
+            progress["awaited"] = [
+                {"execution": f"0x{execution.hex()}", "phase": phase, "reasons": reasons}
+                for execution, phases in codes.items()
+                for phase, reasons in phases.items()
+            ]
         add_delivery_problems(progress, self.delivery_notes(executions))
         return progress
 
