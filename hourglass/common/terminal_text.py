@@ -13,3 +13,8 @@ CONTROL_CHAR_REPLACEMENTS = {
 def sanitize_for_terminal(text: str) -> str:
     """Replace control characters, which could move the cursor, access the clipboard or reorder text on a terminal."""
     return text.translate(CONTROL_CHAR_REPLACEMENTS)
+
+
+def printable(text: str) -> str:
+    """Replace line breaks, and control, direction and invisible characters, with spaces."""
+    return "".join(letter if letter.isprintable() else " " for letter in text)

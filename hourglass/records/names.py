@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from itertools import islice
 from typing import Self
 
+from hourglass.common.terminal_text import printable
 from hourglass.records.abi_values import format_abi_values
 from hourglass.records.result_text import truncate
 from hourglass.workflow.encoding.abi_declarations import Declaration, Parameter
@@ -153,11 +154,6 @@ NO_NAMES = Names()
 def needs_names(text: str) -> bool:
     """Return True if the text has a selector or revert data."""
     return bool(SELECTOR.search(text) or REVERT_DATA.search(text))
-
-
-def printable(text: str) -> str:
-    """Replace line breaks, and control, direction and invisible characters, with spaces."""
-    return "".join(letter if letter.isprintable() else " " for letter in text)
 
 
 def _is_fit(parameters: Iterable[Parameter]) -> bool:

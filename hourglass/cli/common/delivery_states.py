@@ -40,6 +40,7 @@ UNTRUSTED = "the workflow's creator does not trust the account that started it"
 UNTRUSTED_INITIATOR_ERRORS = ("InitiatorNotTrusted", "StartedByStranger")
 """The errors with which consumer contracts reject an execution from an untrusted initiator."""
 BLOCKED = "it will not be delivered"
+VOID_ERROR, VOID = "CallVoid(", "another call for the same need has already acted"
 UP_TO_DATE = "up to date"
 MAX_SEARCHED_RANGES = 4
 """The most requests that search for a delivery's transaction."""
@@ -103,6 +104,7 @@ class DeliveryState:
             where += f": waiting for {self.blocks_left} more confirmations"
         next_step = f" ({self.next_step})" if self.next_step else ""
         error_suffix = f": {self.error}{next_step}" if self.error else ""
+        error_suffix = f": {VOID}" if self.error.startswith(VOID_ERROR) else error_suffix
         yet = "" if self.next_step in (DECLINED, UNTRUSTED, BLOCKED) else " yet"
         return f"not delivered{yet} to {self.consumer}{where}{error_suffix}"
 

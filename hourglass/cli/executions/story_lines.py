@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from hourglass.cli.common.output import MAX_RESULT_CHARS
-from hourglass.records.names import printable
+from hourglass.common.terminal_text import printable
 from hourglass.records.result_text import truncate
 
 MAX_NAMED_CONTRACTS = 8
@@ -60,7 +60,7 @@ def tell_story(rows: Sequence[Row]) -> list[str]:
             else [row["condition"], status]
         )
         where = f" in transaction {row['transactions'][-1]['transaction']}" if row["transactions"] else ""
-        has_ended = row["seconds left"] == "" and row["status"] in ("COMPLETED", "SKIPPED", "FAILED")
+        has_ended = row["status"] in ("COMPLETED", "SKIPPED", "FAILED")
         lines.append(f"{printable(row['name'])}: {'; '.join(filter(None, parts))}{where * has_ended}")
         lines += [
             f"{printable(row['name'])}: {describe_delivery(each)}" for each in row.get("deliveries", ())

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Collection, Mapping
-from contextlib import AsyncExitStack, aclosing, suppress
+from contextlib import AsyncExitStack, aclosing
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -11,18 +11,20 @@ from rich.markup import escape
 from hourglass.chain.client import EvmChain
 from hourglass.chain.events.past_events import AllEvents
 from hourglass.chain.events.watcher import HeadAdvanced, Reorged, watch
-from hourglass.cli.common.delivery_states import fetch_delivery_reports
-from hourglass.cli.common.output import format_result
+from hourglass.cli.common.delivery_states import VOID, VOID_ERROR, fetch_delivery_reports
+from hourglass.cli.common.output import MAX_RESULT_CHARS
 from hourglass.cli.local.action_messages import ActionMessages
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, Delivered
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.project.call_names import CallNames
+from hourglass.records.result_text import truncate
+from hourglass.records.typed_results import decode_result
 from hourglass.workflow.definition import Consumer, WorkflowDefinition
 from hourglass.workflow.execution.events import PhaseCompleted, WorkflowExecutionStarted, WorkflowFailed
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, WorkflowId
-from hourglass.workflow.streams.actions import decode_calls
+from hourglass.workflow.streams.actions import holds_calls
 from hourglass.workflow.streams.series import sends_calls
 
 POLL_INTERVAL_S = 0.2
@@ -70,11 +72,10 @@ class EventMessages:
                 self._results[event.execution_id, event.phase_index] = event.result
             case Delivered():
                 raw = self._results.pop((event.execution_id, event.phase_index), None)
-                value = "its result" if raw is None else self._format_result(raw)
-                phase = workflow.phases[event.phase_index].name
-                message = (
-                    f"{workflow.name}: {self._contract_name(event.consumer)} has acted on `{phase}`: {value}"
-                )
+                phase = workflow.phases[event.phase_index]
+                text = "its result" if raw is None else decode_result(raw, phase, names=self.names).text
+                value = text if raw and holds_calls(raw) else truncate(text, MAX_RESULT_CHARS)
+                message = f"{workflow.name}: {self._contract_name(event.consumer)} has acted on `{phase.name}`: {value}"
                 return f"[green]✓[/green] {escape(message)}"
             case WorkflowFailed():
                 return f"[red]✗[/red] {escape(workflow.name)} failed: hourglass why 0x{event.execution_id.hex()[:8]}"
@@ -90,17 +91,15 @@ class EventMessages:
             return None
         self._reported_failures.add((execution, phase, error))
         workflow_id, workflow = self._running[execution]
+        if error.startswith(VOID_ERROR):
+            return escape(
+                f"· {workflow.name}: `{workflow.phases[phase].name}` is not delivered, because {VOID}"
+            )
         consumer = self._consumers[workflow_id, phase]
         consumer_name = "its consumer" if consumer is None else self._contract_name(consumer.account)
         cause = self.names.explain(error)
         message = f"{workflow.name}: {consumer_name} refuses `{workflow.phases[phase].name}`: {cause}"
         return f"[red]✗[/red] {escape(message)}"
-
-    def _format_result(self, raw: bytes) -> str:
-        with suppress(ValueError):
-            if calls := decode_calls(raw):
-                return self.names.describe_calls(calls)
-        return format_result(raw.hex())
 
     def _contract_name(self, contract: Address) -> str:
         return self.contracts.get(contract, str(contract))

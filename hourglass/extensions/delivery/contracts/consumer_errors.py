@@ -10,6 +10,7 @@ from hourglass.chain.encoding.decoding import format_contract_error
 from hourglass.chain.reverts.contract_errors import reason_for_contract_error
 from hourglass.chain.reverts.other_errors import decode_external_error
 from hourglass.common.keccak import keccak
+from hourglass.common.terminal_text import printable
 from hourglass.extensions.delivery.contracts.port import DeliveryRefusal, RefusalOutcome
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address
@@ -94,7 +95,7 @@ def error_text(data: bytes) -> str:
     if not data:
         return EMPTY_REVERT_MESSAGE
     if data[:SELECTOR_BYTES] == ERROR_SELECTOR:
-        return _replace_control_characters(_decode_error_string(data[SELECTOR_BYTES:]))
+        return printable(_decode_error_string(data[SELECTOR_BYTES:]))
     if data.startswith(CALL_REVERTED) and len(data) >= CALL_REASON_START:
         return _describe_reverted_call(data)
     name, fields = _decode_error(data)
@@ -102,7 +103,7 @@ def error_text(data: bytes) -> str:
         (code,) = fields
         return f"Panic({code:#04x}): {PANICS.get(code, 'see the Solidity documentation')}"
     if name:
-        return _replace_control_characters(format_contract_error(name, fields))
+        return printable(format_contract_error(name, fields))
     return "0x" + data.hex()
 
 
@@ -137,8 +138,3 @@ def _decode_error_string(data: bytes) -> str:
     length = int.from_bytes(data[WORD_BYTES:start], "big")
     text = data[start : start + length].decode("utf-8", "replace")
     return text + ("…" if length > len(data) - start else "")
-
-
-def _replace_control_characters(text: str) -> str:
-    """Replace control characters with spaces, because the text is untrusted and goes to logs and terminals."""
-    return "".join(letter if letter.isprintable() else " " for letter in text)
