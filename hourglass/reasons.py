@@ -57,7 +57,7 @@ class Reason(Enum):
     OVERSIZED = (
         "oversized", Fault.PEER,
         "The message is larger than the protocol allows.",
-        "The message or one of its fields exceeds a size limit in docs/reference/messages.md.",
+        "The message or one of its fields exceeds a size limit in the manual's page reference/messages.",
         "Ask the sender to upgrade. If many such messages arrive, find out which node is flooding the subject.",
     )
     MALFORMED = (
@@ -294,7 +294,7 @@ class Reason(Enum):
             "With a gRPC performer the agent runs the reducer itself, but the workflow uses a custom reducer or "
                 "one that needs the values' type."
         ),
-        "Use a reducer listed in docs/developers/performers.md, or give the agent the Python workflow.",
+        "Use a reducer listed in the manual's page developers/performers, or give the agent the Python workflow.",
     )
 
     NOT_AHEAD = (
@@ -675,7 +675,7 @@ class Reason(Enum):
     RESULT_TOO_LARGE = (
         "result_too_large", Fault.AUTHOR,
         "The value is larger than the protocol allows.",
-        "A result, observation or tick's value exceeds its limit in docs/reference/phases.md.",
+        "A result, observation or tick's value exceeds its limit in the manual's page reference/phases.",
         "Return a hash or a summary, and publish the data elsewhere.",
     )
     SECRET_IN_RESULT = (
@@ -732,7 +732,7 @@ class Reason(Enum):
     TOO_MANY_READS = (
         "too_many_reads", Fault.AUTHOR,
         "The handler exceeded its limit on chain reads.",
-        "The handler exceeded a limit on reads, bytes or blocks. See docs/reference/handlers.md.",
+        "The handler exceeded a limit on reads, bytes or blocks. See the manual's page reference/handlers.",
         "Read less, spread the reads over several phases, or aggregate the data in one contract call.",
     )
     PERFORMER_CRASHED = (
@@ -751,7 +751,7 @@ class Reason(Enum):
         "sandbox_unavailable", Fault.OPERATOR,
         "The code must run in the sandbox, which this host cannot provide.",
         "Landlock, seccomp or libseccomp is missing or disabled, or a system call filter around the agent blocks it.",
-        "Use Linux 5.13 or later with Landlock enabled, and install libseccomp2. See docs/reference/sandbox.md.",
+        "Use Linux 5.13 or later with Landlock, and install libseccomp2. See the manual's page reference/sandbox.",
     )
     SANDBOX_EXPOSES_SECRET = (
         "sandbox_exposes_secret", Fault.OPERATOR,
@@ -784,7 +784,7 @@ class Reason(Enum):
         "performer_wrong_answer", Fault.AUTHOR,
         "The performer's response does not match the request.",
         "The response has a different task ID, or its result has the wrong format for the phase type.",
-        "Respond with the request's task ID, in the format described in docs/developers/performers.md.",
+        "Respond with the request's task ID, in the format described in the manual's page developers/performers.",
     )
     PERFORMER_UNSUITED = (
         "performer_unsuited", Fault.OPERATOR,
@@ -991,7 +991,7 @@ class Reason(Enum):
         "call_refused", Fault.USER,
         "The contract rejects the call.",
         "The call violates one of the contract's rules. The name of the custom error identifies the rule.",
-        "Correct the call. docs/reference/errors.md explains each error.",
+        "Correct the call. The manual's page reference/errors explains each error.",
     )
     CONSUMER_FAILED = (
         "consumer_failed", Fault.AUTHOR,
@@ -1166,7 +1166,7 @@ class Reason(Enum):
         "trigger_data_invalid", Fault.USER,
         "The trigger data does not match the phase's condition.",
         "The trigger data is too long, or is not encoded as the condition type requires.",
-        "Encode the data as described in docs/reference/triggers.md.",
+        "Encode the data as described in the manual's page reference/triggers.",
     )
     NOT_WAITING = (
         "not_waiting", Fault.NOBODY,
@@ -1199,7 +1199,7 @@ class Reason(Enum):
         "bn254_ended", Fault.AUTHOR,
         "The contract no longer accepts signatures by BN254 keys.",
         "The phase's operator set uses BN254 keys, and the admin's cutoff time for BN254 signatures has passed.",
-        "Register the workflow for an operator set with ECDSA keys. See docs/operators/leave-bn254.md.",
+        "Register the workflow for an operator set with ECDSA keys. See the manual's page operators/leave-bn254.",
     )
     TRANSACTION_REVERTED = (
         "transaction_reverted", Fault.WORLD,
@@ -1261,7 +1261,7 @@ class Reason(Enum):
 ),
         (
 "Wait: these executions resume within 24 hours. To change the limit, see "
-            "docs/operators/run-an-aggregator.md#spending-limit-for-third-party-executions."
+            "the manual's page operators/run-an-aggregator#spending-limit-for-third-party-executions."
 ),
     )
     STREAM_DECLINED = (
@@ -1362,7 +1362,7 @@ class Reason(Enum):
         "contract_outdated", Fault.USER,
         "The state machine is from an older release and lacks a required function.",
         "The workflow uses a feature that only later contract releases support.",
-        "Upgrade the state machine as described in docs/contracts.md, or avoid the feature.",
+        "Upgrade the state machine as described in the manual's page contracts, or avoid the feature.",
     )
     NO_FEE_VAULT = (
         "no_fee_vault", Fault.USER,
@@ -1370,7 +1370,7 @@ class Reason(Enum):
         "The state machine has no fee vault, which is optional.",
         (
             "Nothing to do: executions cost only gas. To use an earlier vault, pass `--vault`. To add one, see "
-                "docs/contracts.md."
+                "the manual's page contracts."
         ),
     )
     BUS_UNREACHABLE = (
@@ -1538,7 +1538,7 @@ class Reason(Enum):
     BUNDLE_TOO_LARGE = (
         "bundle_too_large", Fault.AUTHOR,
         "The bundle is too large.",
-        "Its size, file count or manifest exceeds a limit in docs/reference/bundles.md.",
+        "Its size, file count or manifest exceeds a limit in the manual's page reference/bundles.",
         "Omit files with `release.exclude` in hourglass.yaml, or move large data into a dependency.",
     )
     BUNDLE_CORRUPT = (
@@ -1617,7 +1617,7 @@ class Reason(Enum):
         "creator_not_accepted", Fault.OPERATOR,
         "This agent does not accept releases of the workflow's creator.",
         "The release's creator is not in the agent's `releases.creators`, or is bound to other operator sets.",
-        "Add the address to `releases.creators`, or the set to its `operator_sets` (docs/operators/releases.md).",
+        "Add the address to `releases.creators`, or the set to its `operator_sets`.",
     )
     RELEASE_UNANNOUNCED = (
         "release_unannounced", Fault.AUTHOR,
@@ -1673,7 +1673,7 @@ class Reason(Enum):
         "invalid_definition", Fault.AUTHOR,
         "The workflow definition is invalid.",
         "The definition violates a validation rule. The error message names the phase and the rule.",
-        "Correct the definition. docs/reference/errors.md explains every rule.",
+        "Correct the definition. The manual's page reference/errors explains every rule.",
     )
     CODE_DOES_NOT_LOAD = (
         "code_does_not_load", Fault.AUTHOR,

@@ -46,7 +46,9 @@ class KnownRelease(ReleaseReport):
 def releases_setting(config: AgentConfig) -> ReleasesConfig:
     """Return the `releases` setting. Raises ConfigError if there is none."""
     if config.releases is None:
-        raise invalid_config_error("The settings have no `releases`. See docs/operators/releases.md.")
+        raise invalid_config_error(
+            "The settings have no `releases`. See the manual's page operators/releases."
+        )
     return config.releases
 
 

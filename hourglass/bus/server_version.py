@@ -6,7 +6,7 @@ TESTED_VERSION = (2, 15, 1)
 """The version in `requirements/run.txt`. CVE-2026-33218 and CVE-2026-33249, among others, affect earlier servers."""
 _TESTED = ".".join(map(str, TESTED_VERSION))
 UPGRADE_ADVICE = (
-    f"Ask the bus administrator to run NATS {_TESTED} or later (docs/operators/secure-the-bus.md)."
+    f"Ask the bus administrator to run NATS {_TESTED} or later (the manual's page operators/secure-the-bus)."
 )
 
 

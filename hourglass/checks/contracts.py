@@ -42,7 +42,7 @@ from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, P
 CHECK_NAME = "contract versions"
 UNKNOWN_CODE_ADVICE = (
     "If one of your contracts uses ResultConsumer or StreamProofs, compare it with this release's version: "
-    "docs/upgrade.md#earlier-contracts."
+    "the manual's page upgrade#earlier-contracts."
 )
 MAX_CHECKED_WORKFLOWS = 100
 Location = tuple[int, Address]

@@ -20,12 +20,14 @@ REDEPLOY_ADVICE = (
     "Run the command that deployed it again, such as `hourglass deploy contracts`. Then move its permissions and "
     "readers, and put the new address in `deliver_to`."
 )
-MOVE_READERS = "Then move its readers, its gas deposit and `deliver_to`: docs/upgrade.md#move-a-guarded-feed."
+MOVE_READERS = (
+    "Then move its readers, its gas deposit and `deliver_to`: the manual's page upgrade#move-a-guarded-feed."
+)
 MOVE_SCHEDULES = (
     "Remove `schedules` from the network file, run `hourglass deploy schedules`, and move the schedules: "
-    "docs/upgrade.md#move-schedules."
+    "the manual's page upgrade#move-schedules."
 )
-MOVE_VAULT = "Move to a new fee vault: docs/upgrade.md#move-to-a-new-vault."
+MOVE_VAULT = "Move to a new fee vault: the manual's page upgrade#move-to-a-new-vault."
 
 OLD_STATE_MACHINE = Flaw(
     "The contract accepts any number of speculative rounds, and sets no limit on the age of operator tables.",
@@ -48,7 +50,7 @@ UNLIMITED_REPORTS = Flaw(
 )
 ONE_ROUND_JUDGE = Flaw(
     "The contract does not slash conflicting signatures from different rounds.",
-    "Deploy a new EquivocationJudge and move JUDGE_ROLE to it: docs/contracts.md#equivocationjudge.",
+    "Deploy a new EquivocationJudge and move JUDGE_ROLE to it: the manual's page contracts#equivocationjudge.",
 )
 EARLY_STARTS = Flaw(
     "Anyone can delay or prevent an event's execution by starting it early.",
@@ -111,7 +113,8 @@ UNCAPPED_TIP = Flaw(
     MOVE_VAULT,
 )
 REPLACE_VAULT = (
-    "The AVS's owner replaces the vault: docs/reference/earlier/vaults.md#replace-the-first-at-cost-vault."
+    "The AVS's owner replaces the vault: "
+    "the manual's page reference/earlier/vaults#replace-the-first-at-cost-vault."
 )
 NO_OVERDRAFT = Flaw(
     "Once one service has spent an account's daily budget, the starts and deliveries of its other services wait for "
@@ -121,7 +124,7 @@ NO_OVERDRAFT = Flaw(
 REBATES_AS_CASH = Flaw("A recount refunds as cash the fees that forfeited shares had paid.", REPLACE_VAULT)
 MOMENTARY_LOAD = Flaw(
     "Anyone can raise all prices by starting executions and cancelling them at once.",
-    "Replace the fee vault, then run `hourglass deploy load-pricer`: docs/upgrade.md#move-to-a-new-vault.",
+    "Replace the fee vault, then run `hourglass deploy load-pricer`: the manual's page upgrade#move-to-a-new-vault.",
 )
 CERTAIN_CLAIMS = Flaw(
     "A buyer can insure an execution that must fail, and claim the payout.",
@@ -129,7 +132,7 @@ CERTAIN_CLAIMS = Flaw(
 )
 UNCHECKED_STARTERS = Flaw(
     "The contract lets any account's execution drive a consumer written for Chainlink CRE (`onReport`).",
-    "Run `hourglass deploy deliveries`, and move the consumers: docs/upgrade.md#move-deliveries.",
+    "Run `hourglass deploy deliveries`, and move the consumers: the manual's page upgrade#move-deliveries.",
 )
 CANCELLED_ALARM = Flaw(
     'Anyone can suppress a "yes" result by delivering a later "no" result first.', REDEPLOY_ADVICE
@@ -145,13 +148,13 @@ BLOCKED_BY_NUMBER = Flaw(
 UNCHECKED_MEANING = Flaw(
     "The feed cannot check a value's phase name and decimals, so only the commands keep a release from rescaling it.",
     "State the feed's decimals on its phase. For the check on-chain, deploy a new policy and feed: "
-    "docs/upgrade.md#state-the-decimals.",
+    "the manual's page upgrade#state-the-decimals.",
 )
 UNSTATED_DECIMALS = Flaw(
     "The feed's stream states no decimals, so the feed would accept a release that rescales its values.",
-    "State the feed's decimals on its phase, and publish the release: docs/upgrade.md#state-the-decimals.",
+    "State the feed's decimals on its phase, and publish the release: the manual's page upgrade#state-the-decimals.",
 )
-REPLACE_FORWARDER = "Replace the forwarder: docs/upgrade.md#replace-a-forwarder."
+REPLACE_FORWARDER = "Replace the forwarder: the manual's page upgrade#replace-a-forwarder."
 REPEATED_CALLS = Flaw(
     "The forwarder accepts a call whose need another call has served, and rejects the calls of a phase with "
     "`calls_expire`.",

@@ -131,9 +131,11 @@ class Names:
 
     def _name_function(self, match: re.Match[str]) -> str:
         function = self.functions.get(bytes.fromhex(match[1][2:]))
-        callee = match[1] if function is None else truncate(function.signature, MAX_VALUES_CHARS)
-        target = Address(bytes.fromhex(match[2][2:]))
-        return f"{callee} to {self.label(target) if target in self.contracts else match[2]}"
+        return (
+            match[0]
+            if function is None
+            else f"{truncate(function.signature, MAX_VALUES_CHARS)} to {match[2]}"
+        )
 
     def _name_error(self, match: re.Match[str]) -> str:
         data = bytes.fromhex(match[0][2:])

@@ -33,7 +33,7 @@ async def check_bus_server(resources: NodeResources) -> AsyncIterator[CheckResul
             Reason.BUS_UNREACHABLE,
         )
     elif server_status.latency_s > SLOW_LATENCY_S:
-        advice = "Connect to a closer server. Each site can run its own (docs/operators/secure-the-bus.md)."
+        advice = "Connect to a closer server. Each site can run its own (the manual's page operators/secure-the-bus)."
         yield warns(message, advice=advice)
     elif server_status.missing_streams:
         missing = f"The server does not have {' and '.join(server_status.missing_streams)} yet."
@@ -56,7 +56,7 @@ async def check_bus_server(resources: NodeResources) -> AsyncIterator[CheckResul
         )
         advice = (
             "Run the latest NATS with all its servers and 1 GiB for each bus stream, then restart a stream "
-            "administrator of this release (docs/operators/secure-the-bus.md)."
+            "administrator of this release (the manual's page operators/secure-the-bus)."
         )
         yield warns(displaced, advice=advice)
     else:

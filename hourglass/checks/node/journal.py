@@ -27,7 +27,7 @@ CLOCK_SKEW_S = 60
 """The tolerated skew between the local clock and chain time, which may be a few blocks behind."""
 RESTORE_ADVICE = (
     "If you still have the latest journal, restore it together with its high-water mark file. Otherwise start a "
-    "new journal as described in docs/operators/on-call.md#recover-from-disk-loss."
+    "new journal as described in the manual's page operators/on-call#recover-from-disk-loss."
 )
 
 

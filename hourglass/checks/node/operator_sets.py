@@ -22,7 +22,9 @@ from hourglass.workflow.identifiers import Address, OperatorSetId
 RECENT_BLOCKS = BlockSpan(2_000, 1_000)
 """The block range to search for recent phases. Most endpoints serve this range in a single request."""
 ALLOCATE_ADVICE = "Allocate stake to the operator set, and wait for its next table."
-JOIN_ECDSA_ADVICE = "Join the replacement operator set, which uses ECDSA keys: docs/operators/leave-bn254.md."
+JOIN_ECDSA_ADVICE = (
+    "Join the replacement operator set, which uses ECDSA keys: the manual's page operators/leave-bn254."
+)
 REMOVE_SET_ADVICE = "Remove the operator set from the settings once the operator is in a set with ECDSA keys."
 
 

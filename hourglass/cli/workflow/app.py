@@ -320,7 +320,7 @@ async def trigger(
     phase: PhaseName,
     data: Annotated[
         str | None,
-        typer.Option(help="The complete trigger data in hex. See docs/reference/triggers.md."),
+        typer.Option(help="The complete trigger data in hex. See the manual's page reference/triggers."),
     ] = None,
     price: Annotated[
         int | None, typer.Option(help="The price or value that the condition compares, in the feed's units.")

@@ -252,7 +252,7 @@ RULES = (
         "{{ $labels.instance }} is temporarily ignoring operator {{ $labels.operator }}, which sends too many "
         "messages.",
         "Responses of other operators are still processed. Ask the operator to check for a send loop or a stolen "
-        "key. To block the operator from the bus, see docs/operators/secure-the-bus.md#flood-protection.",
+        "key. To block the operator from the bus, see the manual's page operators/secure-the-bus#flood-protection.",
     ),
     Rule(
         "HourglassTableOverdue",
@@ -305,7 +305,7 @@ RULES = (
         "{{ $labels.instance }} has reached its daily spending limit for unsponsored (third-party) executions.",
         "Sponsored executions continue, but paid ones, feed updates and actions of keepers may wait too. "
         "For who is affected and what to do, see "
-        "docs/operators/run-an-aggregator.md#spending-limit-for-third-party-executions.",
+        "the manual's page operators/run-an-aggregator#spending-limit-for-third-party-executions.",
     ),
     Rule(
         "HourglassDeliveryGivenUp",
@@ -525,7 +525,7 @@ RULES = (
         5 * MINUTE_S,
         AlertSeverity.WARNING,
         "{{ $labels.instance }} is losing messages: {{ $labels.reason }}.",
-        "Lost messages are resent. Look up the reason code in docs/reasons.md for advice.",
+        "Lost messages are resent. Look up the reason code in the manual's page reasons for advice.",
     ),
     Rule(
         "HourglassBusCertificateExpires",
@@ -603,7 +603,7 @@ RULES = (
         0,
         AlertSeverity.CRITICAL,
         "{{ $labels.instance }} has evidence that an operator signed two results for one slot.",
-        "Fetch the evidence with `GET /evidence`. See docs/developers/slashing-and-rewards.md for how to use it.",
+        "Fetch the evidence with `GET /evidence`. The manual's page developers/slashing-and-rewards explains it.",
     ),
     Rule(
         "HourglassAggregatorEquivocates",

@@ -7,7 +7,7 @@ from pathlib import Path
 
 FOREIGN_FOLDERS = frozenset({"lib", "node_modules", "dependencies", "out", "cache"})
 """The top-level folders of a Foundry project that hold dependencies and build output."""
-GUIDE = "docs/upgrade.md#update-your-own-feed"
+GUIDE = "the manual's page upgrade#update-your-own-feed"
 NO_HALT = (
     "calls `_move`, so the feed does not halt: after a move beyond its bounds, it serves the earlier price "
     "as current"

@@ -101,6 +101,11 @@ async def test_a_result_is_delivered_by_hand_once(scene: Scene) -> None:
     assert told["gas used"] > 0
     (row,) = await scene.run("status", execution)
     assert row["delivery"] == f"delivered to {feed}"
+    assert [each["transaction"] for each in row["deliveries"]] == [told["transaction"]]
+    assert (
+        f"delivered to {feed} in transaction {told['transaction']}"
+        in (await scene.run("why", execution))["story"][1]
+    )
     assert (await scene.run("workflow", "deliver", execution, "0"))["gas used"] == 0
 
 

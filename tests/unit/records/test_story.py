@@ -13,6 +13,7 @@ from hourglass.workflow.conditions.trigger_conditions import (
     ChainEvent,
     Comparison,
     Condition,
+    HasResult,
     Not,
     PriceThreshold,
     ResultCompare,
@@ -71,6 +72,13 @@ def gate(
         (gate(AnyOf((BELOW, WATCHED)), done()), "90 is below 97 (`price`)"),
         (gate(WATCHED, EXPIRED), "no quorum confirmed by the deadline that the value is above 5"),
         (gate(BELOW, PhaseState()), ""),
+        (gate(AllOf((HasResult(1), BELOW)), done()), "90 is below 97 (`price`)"),
+        (gate(AllOf((HasResult(1), BELOW)), RULED_OUT, pause=RULED_OUT), "skipped with `pause`"),
+        (gate(Not(HasResult(1)), RULED_OUT), "`pause` has a result"),
+        (
+            gate(Not(AllOf((Not(HasResult(1)), BELOW))), RULED_OUT, pause=RULED_OUT),
+            "`pause` has no result and 90 is below 97 (`price`)",
+        ),
     ],
 )
 def test_a_condition_is_told_with_the_facts_that_decide_it(told: Gate, text: str) -> None:

@@ -50,4 +50,6 @@ def judge_outlook(facts: ServiceFacts, receiver: Receiver) -> Iterator[ServicePr
         detail = (
             f"{receiver.address} is release 0.8.0's {receiver.earlier_build}. {LACKS[receiver.earlier_build]}"
         )
-        yield build_problem(NOTE, Reason.CALL_EXPIRED, detail, "See docs/upgrade.md#replace-a-forwarder.")
+        yield build_problem(
+            NOTE, Reason.CALL_EXPIRED, detail, "See the manual's page upgrade#replace-a-forwarder."
+        )
