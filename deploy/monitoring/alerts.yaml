@@ -171,7 +171,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is temporarily ignoring operator {{ $labels.operator }}, which sends too many messages."
-          description: "Responses of other operators are still processed. Ask the operator to check for a send loop or a stolen key. To block the operator from the bus, see docs/operators/secure-the-bus.md#flood-protection."
+          description: "Responses of other operators are still processed. Ask the operator to check for a send loop or a stolen key. To block the operator from the bus, see the manual's page operators/secure-the-bus#flood-protection."
 
       - alert: HourglassTableOverdue
         expr: >-
@@ -215,7 +215,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has reached its daily spending limit for unsponsored (third-party) executions."
-          description: "Sponsored executions continue, but paid ones, feed updates and actions of keepers may wait too. For who is affected and what to do, see docs/operators/run-an-aggregator.md#spending-limit-for-third-party-executions."
+          description: "Sponsored executions continue, but paid ones, feed updates and actions of keepers may wait too. For who is affected and what to do, see the manual's page operators/run-an-aggregator#spending-limit-for-third-party-executions."
 
       - alert: HourglassDeliveryGivenUp
         expr: >-
@@ -426,7 +426,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is losing messages: {{ $labels.reason }}."
-          description: "Lost messages are resent. Look up the reason code in docs/reasons.md for advice."
+          description: "Lost messages are resent. Look up the reason code in the manual's page reasons for advice."
 
       - alert: HourglassBusCertificateExpires
         expr: >-
@@ -484,7 +484,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has evidence that an operator signed two results for one slot."
-          description: "Fetch the evidence with `GET /evidence`. See docs/developers/slashing-and-rewards.md for how to use it."
+          description: "Fetch the evidence with `GET /evidence`. The manual's page developers/slashing-and-rewards explains it."
 
       - alert: HourglassAggregatorEquivocates
         expr: >-

@@ -101,11 +101,9 @@ async def test_a_result_is_delivered_by_hand_once(scene: Scene) -> None:
     assert told["gas used"] > 0
     (row,) = await scene.run("status", execution)
     assert row["delivery"] == f"delivered to {feed}"
-    assert [each["transaction"] for each in row["deliveries"]] == [told["transaction"]]
-    assert (
-        f"delivered to {feed} in transaction {told['transaction']}"
-        in (await scene.run("why", execution))["story"][1]
-    )
+    transaction = row["deliveries"][0]["transaction"]
+    assert (await scene.chain.receipt(bytes.fromhex(transaction[2:]))).gas_used == told["gas used"]
+    assert (await scene.run("why", execution))["story"][1].endswith(f"{feed} in transaction {transaction}")
     assert (await scene.run("workflow", "deliver", execution, "0"))["gas used"] == 0
 
 

@@ -99,5 +99,5 @@ async def test_outside_a_project_a_list_asks_once_per_workflow_and_names_only_it
     reader = story.NameReader(SimpleNamespace(aggregators=["url"], chain=SimpleNamespace(chain_id=1)))
     for _ in range(2):
         events = await reader.describe_events([first, second, foreign])
-    assert list(events.values()) == [*["LargeWithdrawal(amount=5000)"] * 2, f"event of {POOL}: 5000"]
+    assert list(events.values()) == [*["LargeWithdrawal(amount=5000)"] * 2, f"event of {POOL}: 5,000"]
     assert len(asked) == 2
