@@ -52,7 +52,9 @@ def test_the_story_names_the_event_the_call_and_the_addresses_behind_them() -> N
 
 def test_a_retry_names_the_execution_that_it_repeats() -> None:
     event = encode_event_payload(replace(decode_event_payload(EVENT), index=RETRY_INDEX))
-    assert tell_story(rows_of(gate(BELOW, done()), event))[0].endswith(f"as a retry of 0x{bytes(32).hex()}")
+    assert tell_story(rows_of(gate(BELOW, done()), event))[0].endswith(
+        f"as a retry of execution 0x{bytes(32).hex()}"
+    )
 
 
 def test_forty_calls_take_one_line_and_json_has_them_all() -> None:
