@@ -113,7 +113,7 @@ class ExecutionPage:
             shown += [result.signed.result for attempt in phase.attempts[:1] for result in attempt.results]
             shown += [note.receipt.consumer for note in phase.notes if note.receipt]
         data = b"".join(shown)
-        return [(address, name) for address, name in self.names.contracts.items() if address in data]
+        return [(address, name) for address, name in self.names.contracts.items() if data.find(address) >= 0]
 
     @property
     def failed(self) -> tuple[PhaseSection, ...]:

@@ -24,7 +24,8 @@ from hourglass.workflow.encoding.contract_abi import ContractAbi
 
 MAX_ADDRESSES_BYTES, MAX_ABI_BYTES = 16 * 1024, 64 * 1024
 """The most JSON that is returned: about 250 addresses and 400 declarations."""
-MAX_CPU_S, MAX_MEMORY_BYTES, NICENESS = 5, 512 * 2**20, 10
+MAX_CPU_S, MAX_MEMORY_BYTES, NICENESS = 5, 256 * 2**20, 10
+"""The process shares the 1 GiB to which deployments limit an aggregator."""
 UNREADABLE = (ValueError, TypeError, AttributeError, SyntaxError, RecursionError, MemoryError)
 
 
@@ -101,9 +102,9 @@ if __name__ == "__main__":
     os.nice(NICENESS)
     for limit, value in (
         (resource.RLIMIT_CPU, MAX_CPU_S),
-        (resource.RLIMIT_AS, MAX_MEMORY_BYTES),
+        (resource.RLIMIT_DATA, MAX_MEMORY_BYTES),
         (resource.RLIMIT_CORE, 0),
     ):
-        with suppress(ValueError):  # The limit is lower already, or macOS lacks it.
+        with suppress(ValueError):  # The limit is lower already.
             resource.setrlimit(limit, (value, value))
     json.dump(extract_names(_read_files(sys.argv[1:])), sys.stdout)

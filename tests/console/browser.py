@@ -72,7 +72,8 @@ async def new_page(browser: Browser, **settings: Any) -> Page:
 async def launched(path: str) -> AsyncIterator[Browser]:
     """The browser, with a profile of its own that is gone afterwards."""
     async with async_playwright() as playwright:
-        arguments = [*QUIET, f"--disable-features={','.join(DISABLED_FEATURES)}"]
+        # Text without colored fringes makes screenshots smaller.
+        arguments = [*QUIET, "--disable-lcd-text", f"--disable-features={','.join(DISABLED_FEATURES)}"]
         browser = await playwright.chromium.launch(executable_path=path, args=arguments)
         try:
             yield browser

@@ -12,12 +12,13 @@ from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
 from hourglass.cli.local.project_network import ProjectNetwork, start_project_network
 from hourglass.operations.project.templates import write_project
-from hourglass.project.contract_addresses import placeholder_address
+from hourglass.project.contract_addresses import LOCAL_CHAIN, placeholder_address, write_addresses
 from hourglass.workflow.execution.events import WorkflowCompleted, WorkflowFailed
 
+POOL = placeholder_address("Pool")
 PRICE_TIMEOUT_S = 120
-STORIES = {"skip": (1.00, 5_000), "failure": (0.0, 80_000), "pause": (0.90, 250_000)}
-"""The price that the API returns, and the amount that is withdrawn."""
+STORIES = {"skip": (1.00, 5_000), "pause": (0.90, 250_000), "failure": (0.0, 80_000)}
+"""The price that the API returns, and the amount that is withdrawn. A failed event runs again, so it comes last."""
 
 
 @asynccontextmanager
@@ -25,6 +26,10 @@ async def play_guard_stories() -> AsyncIterator[dict[str, str]]:
     """Yield the URL of each story's execution in the console."""
     with TemporaryDirectory() as parent:
         write_project(folder := Path(parent, "depeg-guard"), "depeg-guard")
+        # `hourglass dev` writes this file, but a project's test network does without.
+        write_addresses(
+            folder, LOCAL_CHAIN, {name: placeholder_address(name) for name in ("Pool", "Forwarder")}
+        )
         async with (
             start_project_network(folder, schedules=True) as network,
             EvmChain.connect(load_network(network.nodes.network_file).chain) as chain,
@@ -50,5 +55,7 @@ async def _play(network: ProjectNetwork, chain: EvmChain, dollars: float, amount
         return None
 
     network.http = quote
-    await network.chain.send(placeholder_address("Pool"), "withdraw(uint256)", amount, sender=1)
+    if await network.chain.call(POOL, "paused()(bool)"):
+        await network.chain.send(POOL, "unpause()")
+    await network.chain.send(POOL, "withdraw(uint256)", amount, sender=1)
     return await eventually(find_end, "the execution's end")

@@ -17,6 +17,7 @@ from hourglass import Call, Context, Workflow, all_of, contract, delivered, resu
 from hourglass.releases.names import extract_names
 from hourglass.testing.network import MemoryNetwork, memory_network
 from hourglass.workflow.identifiers import Address, ExecutionId
+from hourglass.workflow.starting_event import decode_event_payload
 
 POOL, FORWARDER = Address(b"\xc0" * 20), Address(b"\xf0" * 20)
 ABI = "event LargeWithdrawal(uint256 amount); function pause(); event Note(string text);"
@@ -139,6 +140,17 @@ async def test_a_missed_phase_is_a_failure_and_a_cancelled_one_is_not_active(
         assert not re.search(r'class="[^"]*\brunning\b| left<', await console.page(cancelled, "Cancelled"))
     cause = text_of(page.partition('id="why"')[2].partition("</section>")[0])
     assert ("pause" in cause, "a bug" in cause) == (True, True)
+
+
+async def test_a_retry_links_to_the_failed_execution(monkeypatch: pytest.MonkeyPatch) -> None:
+    async with open_console(monkeypatch, project()) as console:
+        execution = await console.network.execute_on(pool, pool.LargeWithdrawal, 10_000)
+        assert "retry" not in await console.page(execution, "Completed")
+        executions = console.network.aggregator_nodes[0].source.history.executions
+        event = decode_event_payload(executions[execution].payload)
+        monkeypatch.setattr("hourglass.workflow.starting_event.RETRY_INDEX", event.index)
+        page = await console.page(execution, "Completed")
+    assert f'retry of execution <a href="/console/executions/0x{event.transaction_hash.hex()}"' in page
 
 
 @pytest.mark.parametrize("name", [HOSTILE, "0x" + "ab" * 20, "P" * 5_000], ids=["html", "address", "long"])
