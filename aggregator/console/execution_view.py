@@ -110,7 +110,9 @@ class ExecutionPage:
         shown = [self.payload.data] if self.payload else []
         for phase in self.phases:
             shown += [phase.result.data] if phase.result else []
-            shown += [result.signed.result for attempt in phase.attempts[:1] for result in attempt.results]
+            for attempt in phase.attempts:
+                shown += [result.signed.result for result in attempt.results]
+                shown += [tick.value.data for tick in attempt.ticks if tick.value]
             shown += [note.receipt.consumer for note in phase.notes if note.receipt]
         data = b"".join(shown)
         return [(address, name) for address, name in self.names.contracts.items() if data.find(address) >= 0]
