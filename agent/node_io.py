@@ -53,7 +53,7 @@ from hourglass.monitoring.tracing import NOOP_TRACER, Tracer
 from hourglass.reasons import Reason
 from hourglass.runtime.batch_verifier import BatchVerifier
 from hourglass.secrets.redaction import ConfinedText
-from hourglass.workflow.execution.speculation import read_dependency_of
+from hourglass.workflow.definition import read_dependency_of
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Tick
 from hourglass.workflow.streams.series import depth_of
 from messages.subjects import subject_of

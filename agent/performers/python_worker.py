@@ -59,8 +59,8 @@ from hourglass.workflow.authoring.compiling import validate_dynamic_condition
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.conditions.trigger_conditions import Condition
 from hourglass.workflow.conditions.trigger_encoding import encode_filtered_condition, filtered_event_at
+from hourglass.workflow.definition import read_dependency_of
 from hourglass.workflow.encoding.value_codecs import BYTES, INT, type_name
-from hourglass.workflow.execution.speculation import read_dependency_of
 from hourglass.workflow.handler.chain_reads import (
     ChainReader,
     ChainReadError,

@@ -25,8 +25,7 @@ from hourglass.workflow.conditions.trigger_conditions import (
     ResultDelivered,
     TimeThreshold,
 )
-from hourglass.workflow.definition import TriggerMode
-from hourglass.workflow.execution.speculation import read_dependency_of
+from hourglass.workflow.definition import TriggerMode, read_dependency_of
 from hourglass.workflow.identifiers import WORD_BYTES, BlockNumber, ChainTime
 from hourglass.workflow.phases import PLANS
 

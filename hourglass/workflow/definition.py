@@ -65,6 +65,8 @@ UNTIL_FINALIZED = MAX_CONFIRMATIONS
 """The value of a consumer's `confirmations` that requires the result's block to be finalized."""
 FINALITY_S = 1_800
 """The time to allow for Ethereum's finality, for which a delivery to a destination chain waits."""
+READS_AT_MARKER = b"\xffreads_at="
+"""Starts the metadata of a phase that reads the block in which a dependency started. A byte with its index follows."""
 DEFAULT_CONSUMER_GAS = 500_000
 """A consumer's default gas limit: enough to write three new storage slots and do some arithmetic."""
 MAX_CONSUMER_GAS = 10_000_000
@@ -278,3 +280,9 @@ operators - 128 bytes.
 """
 MAX_TRIGGER_DATA_BYTES = 4_096
 MAX_PHASES = 64
+
+
+def read_dependency_of(metadata: bytes) -> PhaseIndex | None:
+    """Return the phase whose start block a phase with this metadata reads, or None if it reads its own."""
+    index = metadata[len(READS_AT_MARKER) :][:1]
+    return PhaseIndex(index[0]) if index and metadata.startswith(READS_AT_MARKER) else None

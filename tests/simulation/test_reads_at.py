@@ -8,7 +8,7 @@ from support.waiting import on_virtual_time
 from hourglass import Call, Context, Workflow, all_of, at_time, contract, stake_weighted_median
 from hourglass.errors import DefinitionError
 from hourglass.testing.network import memory_network
-from hourglass.workflow.execution.speculation import read_dependency_of
+from hourglass.workflow.definition import read_dependency_of
 from hourglass.workflow.release import with_release
 
 FORWARDER = "0x" + "f0" * 20

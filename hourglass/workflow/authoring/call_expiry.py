@@ -17,8 +17,14 @@ from hourglass.workflow.conditions.trigger_conditions import (
     leaves_of,
 )
 from hourglass.workflow.conditions.waiting import awaited_conditions, is_awaited, waits_for_condition
-from hourglass.workflow.definition import FINALITY_S, UNTIL_FINALIZED, PhaseDefinition, TriggerMode
-from hourglass.workflow.execution.speculation import READS_AT_MARKER, read_dependency_of
+from hourglass.workflow.definition import (
+    FINALITY_S,
+    READS_AT_MARKER,
+    UNTIL_FINALIZED,
+    PhaseDefinition,
+    TriggerMode,
+    read_dependency_of,
+)
 from hourglass.workflow.handler.context import Context
 from hourglass.workflow.phase_arguments import Duration, parse_seconds
 from hourglass.workflow.schedules.terms import DAY_S

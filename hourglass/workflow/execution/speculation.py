@@ -21,14 +21,6 @@ short range also limits how many signatures an attacker can collect.
 """
 SPECULATIVE_LABEL = "ahead of its start"
 """The label shown to users for messages about a phase that had not yet started on-chain."""
-READS_AT_MARKER = b"\xffreads_at="
-"""Starts the metadata of a phase that reads the block in which a dependency started. A byte with its index follows."""
-
-
-def read_dependency_of(metadata: bytes) -> PhaseIndex | None:
-    """Return the phase whose start block a phase with this metadata reads, or None if it reads its own."""
-    index = metadata[len(READS_AT_MARKER) :][:1]
-    return PhaseIndex(index[0]) if index and metadata.startswith(READS_AT_MARKER) else None
 
 
 def format_round(round: Round) -> str:
