@@ -197,7 +197,7 @@ def execution_page(
             )
             if planned and state.status in OPEN
             else (),
-            gate=Gate(execution, definition, index, (), authored).describe(codes.get(index, ()))
+            gate=Gate(execution, definition, index, names=authored).describe(codes.get(index, ()))
             if definition
             else "",
             transaction=None if state.status in OPEN else transactions.get(index),

@@ -60,7 +60,7 @@ async def explain_execution(
     )
     definition = workflow.definition
     gates = [
-        Gate(execution, definition, PhaseIndex(each), names=names).with_deliveries(delivered_at or {})
+        Gate(execution, definition, PhaseIndex(each), delivered_at or {}, names)
         for each in range(len(definition.phases))
     ]
     try:

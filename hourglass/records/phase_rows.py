@@ -55,9 +55,7 @@ def phase_rows(
     for index, phase in enumerate(definition.phases):
         row = _chain_columns(index, phase, execution, events_by_phase.get(index, ()), now)
         is_undecided = PhaseStatus[row["status"]] in UNDECIDED
-        gate = Gate(execution, definition, PhaseIndex(index), names=authored).with_deliveries(
-            delivered_at or {}
-        )
+        gate = Gate(execution, definition, PhaseIndex(index), delivered_at or {}, authored)
         row |= _story_columns(gate, operator_codes(each for each in snapshots if each["phase"] == index))
         rows.append(row | _aggregator_columns(snapshot_by_phase.get(index), names or {}, is_undecided))
     return rows

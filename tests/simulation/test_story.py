@@ -34,8 +34,8 @@ def guard(is_broken: bool = False) -> Workflow:
         return int(ctx.payload)
 
     @flow.when(price < 97, calls_expire="5m")
-    async def pause(ctx: Context) -> Call:
-        return pool.pause()
+    async def pause(ctx: Context) -> Call | None:
+        return pool.pause() if ctx.result(price) else None
 
     @flow.when(delivered(pause), timeout=20)
     async def confirm(ctx: Context) -> bool:
@@ -97,6 +97,14 @@ async def test_a_handler_that_raises_until_the_skip_is_a_failure_also_if_no_aggr
             assert "'confirm'" in failures(verdict)[0]
         names = replace(CallNames.of_loaded(), contracts={verdict.last_effect.calls[0].to: "Pool"})
         assert with_names(verdict, names).last_effect.result == "Pool.pause()"
+
+
+@on_virtual_time_with_http
+async def test_an_empty_result_does_not_replace_the_last_effect() -> None:
+    async with start(guard()) as network:
+        for price in (b"90", b"0"):
+            await network.ended(await network.execute(price))
+        assert len((await health(network)).last_effect.calls) == 1
 
 
 @pytest.mark.parametrize(

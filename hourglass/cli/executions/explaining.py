@@ -27,7 +27,7 @@ from hourglass.records.node_logs import log_files
 from hourglass.records.verdict import Verdict
 from hourglass.records.verdict_text import VerdictText
 from hourglass.settings.usage_errors import unknown_name_error
-from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
+from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.starting_event import decode_event_payload
 
@@ -57,13 +57,7 @@ async def explain(
         explanation = await explain_execution(
             log, sources, execution_id, index, attempt, story.delivered_at, story.names
         )
-        # Only the operators' responses show whether a skip was a failure.
-        has_skips = any(
-            each.status is PhaseStatus.SKIPPED and each.started for each in story.execution.phases.values()
-        )
-        rows = await story.rows(
-            await sources.fetch_snapshots(execution_id) if has_skips else (), network.names
-        )
+        rows = await story.rows(await sources.fetch_snapshots(execution_id), network.names)
         states = story.deliveries or {}
         departures = await _read_departures(chain, explanation.verdict)
     row = explanation_to_json(_add_delivery_state(explanation, states, index), network.names)
@@ -92,7 +86,11 @@ def _has_failed(status: ExecutionStatus, cause: Reason | None) -> bool:
     """Return True if an execution has failed, has lost a phase, or is failing by its author's fault."""
     if status is ExecutionStatus.RUNNING:
         return cause is not None and cause.fault is Fault.AUTHOR
-    return status is not ExecutionStatus.COMPLETED or cause not in (None, Reason.CONDITION_UNMET)
+    return status is not ExecutionStatus.COMPLETED or cause not in (
+        None,
+        Reason.CONDITION_UNMET,
+        Reason.CONDITION_RULED_OUT,
+    )
 
 
 async def _read_departures(chain: EvmChain, verdict: Verdict | None) -> Departures | None:

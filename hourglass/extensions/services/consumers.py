@@ -77,22 +77,7 @@ class ConsumerReader:
             is_paid = await self._is_covered(self.deliveries)
             receiver = replace(receiver, needs_confirmations=bool(consumer.confirmations), is_paid=is_paid)
         if logs:
-            execution, index = logs[-1].topics[1], PhaseIndex(int.from_bytes(logs[-1].topics[2]))
-            run = next((run for run in self.runs if run.state.execution_id == execution), None)
-            completed = run and run.state.phase(index).completed
-            result = (
-                decode_result(completed.result, run.version.definition.phases[index]).text
-                if run and completed
-                else ""
-            )
-            description = f"delivered to {receiver.address}" + (
-                "" if self._is_source else f" on chain {receiver.chain_id}"
-            )
-            calls = decode_calls(completed.result) if completed and holds_calls(completed.result) else ()
-            at = await self.window.time_of(logs[-1].block)
-            receiver = replace(
-                receiver, last_effect=ServiceEffect(at, description, result, receiver.address, tuple(calls))
-            )
+            receiver = replace(receiver, last_effect=await self._describe_last_effect(receiver, logs))
         delivered = {
             log.topics[1]: log.block for log in logs if int.from_bytes(log.topics[2]) == receiver.phase
         }
@@ -120,6 +105,23 @@ class ConsumerReader:
             default=None,
         )
         return replace(receiver, undelivered=worst)
+
+    async def _describe_last_effect(self, receiver: Receiver, logs: Sequence[ChainLog]) -> ServiceEffect:
+        """Describe the latest delivery. Empty results hide no earlier one among the executions that were read."""
+        runs, effects = {bytes(run.state.execution_id): run for run in self.runs}, []
+        for log in takewhile(lambda log: log.topics[1] in runs, reversed(logs)):
+            run, index = runs[log.topics[1]], PhaseIndex(int.from_bytes(log.topics[2]))
+            if (completed := run.state.phase(index).completed) is not None:
+                effects.append((log, decode_result(completed.result, run.version.definition.phases[index])))
+        log, result = max(effects, key=lambda each: bool(each[1].data), default=(logs[-1], None))
+        where = "" if self._is_source else f" on chain {receiver.chain_id}"
+        return ServiceEffect(
+            await self.window.time_of(log.block),
+            f"delivered to {receiver.address}{where}",
+            "" if result is None else result.text,
+            receiver.address,
+            tuple(decode_calls(result.data)) if result and holds_calls(result.data) else (),
+        )
 
     async def _is_result_forwarder(self, receiver: Receiver) -> bool:
         address = receiver.address

@@ -71,8 +71,10 @@ class Run:
     @property
     def expired_gates(self) -> dict[PhaseIndex, Gate]:
         """The conditions of the phases that were skipped at their deadlines."""
-        gates = (Gate(self.state, self.version.definition, index) for index in self.state.phases)
-        return {gate.index: gate.with_deliveries(self.delivered_at) for gate in gates if gate.has_expired}
+        gates = (
+            Gate(self.state, self.version.definition, index, self.delivered_at) for index in self.state.phases
+        )
+        return {gate.index: gate for gate in gates if gate.has_expired}
 
     def end_of(self, index: PhaseIndex) -> int:
         """Return the time at which a phase got its result or timed out, or else that of the latest event."""

@@ -25,7 +25,7 @@ from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.encoding.abi_json import read_declarations
 from hourglass.workflow.encoding.value_codecs import INT
 from hourglass.workflow.execution.events import PhaseCompleted, PhaseStarted
-from hourglass.workflow.execution.state import ExecutionState, PhaseState, PhaseStatus
+from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus, PhaseState, PhaseStatus
 from hourglass.workflow.phases import PhaseType
 
 ACTIVE, COMPLETED, SKIPPED = PhaseStatus.ACTIVE, PhaseStatus.COMPLETED, PhaseStatus.SKIPPED
@@ -86,6 +86,11 @@ def test_a_condition_is_told_with_the_facts_that_decide_it(told: Gate, text: str
     assert not told.is_missed()
 
 
+def test_a_phase_of_a_cancelled_execution_waits_for_nothing() -> None:
+    told = gate(PAUSED, PhaseState(ACTIVE, STARTED))
+    assert replace(told, execution=replace(told.execution, status=ExecutionStatus.CANCELLED)).describe() == ""
+
+
 def test_an_awaited_event_is_named() -> None:
     names = Names.of(read_declarations("event Opened()"), {OPERATORS[0]: "Pool"})
     told = replace(gate(ChainEvent(OPERATORS[0], tuple(names.events)), done()), names=names)
@@ -95,7 +100,7 @@ def test_an_awaited_event_is_named() -> None:
 @pytest.mark.parametrize(
     ("told", "codes", "is_missed"),
     [
-        (replace(gate(PAUSED, EXPIRED), delivered={1}), [], True),
+        (replace(gate(PAUSED, EXPIRED), delivered_at={1: DEADLINE}), [], True),
         (gate(PAUSED, EXPIRED), ["condition_unmet"], False),
         (gate(TimeThreshold(DEADLINE), EXPIRED), [], True),
         (gate(TimeThreshold(DEADLINE + 1), EXPIRED), ["no_answer"], False),

@@ -12,10 +12,12 @@ from unit.records.test_story import ACTIVE, BELOW, EXPIRED, PAUSED, RULED_OUT, S
 
 from hourglass.cli.common.delivery_states import DECLINED, DeliveryState
 from hourglass.cli.executions import story
+from hourglass.cli.executions.explaining import _has_failed
 from hourglass.cli.executions.phase_tree import build_phase_tree
 from hourglass.cli.executions.story_lines import tell_story
+from hourglass.reasons import Reason
 from hourglass.records.phase_rows import phase_rows
-from hourglass.workflow.execution.state import PhaseState
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseState
 from hourglass.workflow.starting_event import RETRY_INDEX, decode_event_payload, encode_event_payload
 from hourglass.workflow.streams.actions import encode_calls
 
@@ -103,3 +105,8 @@ async def test_outside_a_project_a_list_asks_once_per_workflow_and_names_only_it
         events = await reader.describe_events([first, second, foreign])
     assert list(events.values()) == [*["LargeWithdrawal(amount=5000)"] * 2, f"event of {POOL}: 5,000"]
     assert len(asked) == 2
+
+
+def test_a_false_alarm_gets_no_advice_to_run_its_event_again() -> None:
+    assert not _has_failed(ExecutionStatus.COMPLETED, Reason.CONDITION_RULED_OUT)
+    assert _has_failed(ExecutionStatus.COMPLETED, Reason.HANDLER_FAILED)
