@@ -73,6 +73,10 @@ class DevelopmentChain:
         except RpcRefusedError as error:
             raise ChainError(Reason.TRANSACTION_FAILED, f"{method}: {error}") from error
 
+    async def head_number(self) -> int:
+        """Return the latest block's number."""
+        return int(await self.request("eth_blockNumber"), 16)
+
     async def block_timestamp(self, tag: str = "latest") -> int:
         """Return a block's timestamp. That of the `pending` block is the chain's current time."""
         return int((await self.request("eth_getBlockByNumber", tag, False))["timestamp"], 16)
@@ -159,7 +163,7 @@ class DevelopmentChain:
         """Find the first gap in the recent blocks, and return the reorg depth needed to remove it. Return 0 if there is
         no gap.
         """
-        head = int(await self.request("eth_blockNumber"), 16)
+        head = await self.head_number()
         parent: str | None = None
         for number in range(max(0, head - depth - REORG_MARGIN_BLOCKS), head + 1):
             block = await self.request("eth_getBlockByNumber", hex(number), False)
@@ -205,16 +209,16 @@ async def keep_mining(chain: DevelopmentChain) -> None:
     rehashes its whole state for every block. Mining then switches to batches, with at most twenty blocks per second.
     Nothing is mined while other code has disabled automine.
     """
-    last, quiet = await _head_block_number(chain), 0
+    last, quiet = await chain.head_number(), 0
     while True:
         await asyncio.sleep(MINING_POLL_S)
         with suppress(ChainError):  # a test may have stopped the chain for a while
-            head, changes = await _head_block_number(chain), chain.mode_changes
+            head, changes = await chain.head_number(), chain.mode_changes
             quiet = quiet + 1 if head == last else 0
             is_due = head - last >= BATCH_THRESHOLD_BLOCKS or quiet >= MAX_IDLE_POLLS
             if is_due and await chain.request("anvil_getAutomine") and chain.mode_changes == changes:
                 await (chain.mine() if quiet else _mine_in_batches(chain))
-                head, quiet = await _head_block_number(chain), 0
+                head, quiet = await chain.head_number(), 0
             last = head
 
 
@@ -234,7 +238,3 @@ async def _mine_in_batches(chain: DevelopmentChain) -> None:
     await chain.set_automine(True)
     # Mine transactions that arrived since the last poll, which would otherwise wait for the next transaction.
     await chain.mine()
-
-
-async def _head_block_number(chain: DevelopmentChain) -> int:
-    return int(await chain.request("eth_blockNumber"), 16)

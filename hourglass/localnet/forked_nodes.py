@@ -120,7 +120,8 @@ class ForkedNode:
         asyncio.get_running_loop().remove_reader(descriptor)
         self.returncode = int(os.read(descriptor, 32) or -signal.SIGKILL)
         os.close(descriptor)
-        self._transport.close()
+        # The last output may have become readable together with the exit code.
+        asyncio.get_running_loop().call_soon(self._transport.close)
         self._ended.set()
 
     async def wait(self) -> int | None:

@@ -162,6 +162,11 @@ class LocalNetwork:
         """The URL of the first aggregator's status API."""
         return f"http://127.0.0.1:{self.aggregators[0].process.ready_text}"
 
+    @property
+    def chains(self) -> list[Anvil]:
+        """All chains, beginning with the source chain."""
+        return [self.anvil, *(() if self.second is None else (self.second.anvil,)), *self.read_chains]
+
     def operator_name(self, address: str) -> str:
         """An operator's name by address."""
         return next((node.name for node in self.agents if str(node.account.address) == address), address)
@@ -275,7 +280,7 @@ async def start_local(
         for other in network.read_chains:
             # The copy has the project's mock contracts at the same addresses.
             await other.copy_from(anvil)
-        for other in (*network.read_chains, *(() if network.second is None else (network.second.anvil,))):
+        for other in network.chains[1:]:
             if other.chain_id in plan.declared_chains:
                 stack.callback(asyncio.create_task(follow_clock(other, anvil)).cancel)
         async with asyncio.TaskGroup() as group:

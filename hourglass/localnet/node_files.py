@@ -90,7 +90,7 @@ class OperatorSecrets:
         password_file = folder.write_secret("password", password)
         sets: list[dict[str, Any]] = []
         for number, (operator_set, secret) in enumerate(self.bls.items(), start=1):
-            keystore = folder.write_secret(f"bls-{number}.json", _encrypt_keystore(secret, password))
+            keystore = folder.write_secret(f"bls-{number}.json", encrypt_lightly(secret, password))
             bls_key = {"keystore": keystore, "password_file": password_file}
             sets.append(_operator_set_settings(deployment, operator_set) | {"bls_key": bls_key})
         for number, (operator_set, account) in enumerate(self.ecdsa.items(), start=1):
@@ -110,7 +110,8 @@ def _operator_set_settings(deployment: Deployment, operator_set: OperatorSetRef)
     return {"avs": str(avs), "number": number}
 
 
-def _encrypt_keystore(secret: SecretKey, password: str) -> str:
+def encrypt_lightly(secret: SecretKey, password: str) -> str:
+    """Return a keystore that opens at once, and therefore protects nothing."""
     salt, iv = secrets.token_bytes(32), secrets.token_bytes(16)
     return write_keystore(secret, password, salt, iv, default_backend(), scrypt_n=LIGHT_SCRYPT_N).decode()
 

@@ -38,9 +38,9 @@ class NodeProcess:
     ready_text: str = ""
     """The text that the node printed after `ready`. For an aggregator, this is the API port."""
 
-    async def start(self, environment: Mapping[str, str] | None = None) -> None:
-        """Start the node and wait for its `ready` line. Raises ConfigError with the node's last output on failure."""
-        launch = NodeLaunch(self.arguments, {**_inherited_environment(), **(environment or {})}, os.getcwd())
+    async def _fork(self, environment: Mapping[str, str] | None, folder: Path | None) -> ForkedNode:
+        variables = {**_inherited_environment(), **(environment or {})}
+        launch = NodeLaunch(self.arguments, variables, str(folder or Path.cwd()))
         with self.log.open("ab") as log:
             starting = asyncio.create_task(ForkedNode.start(launch, log))
             try:
@@ -49,7 +49,20 @@ class NodeProcess:
                 # Set before anything can fail, so that the process can always be ended.
                 self.process = await starting
                 raise
-        output = self.process.output
+        return self.process
+
+    async def run(self, environment: Mapping[str, str], folder: Path) -> tuple[int, str]:
+        """Run a command that ends by itself, and return its exit code and output. A cancellation kills it."""
+        try:
+            process = await self._fork(environment, folder)
+            output = await process.output.read()
+            return await process.wait() or 0, output.decode()
+        finally:
+            await self.kill()
+
+    async def start(self, environment: Mapping[str, str] | None = None, folder: Path | None = None) -> None:
+        """Start the node and wait for its `ready` line. Raises ConfigError with the node's last output on failure."""
+        output = (await self._fork(environment, folder)).output
         with suppress(TimeoutError):
             async with asyncio.timeout(READY_TIMEOUT_S):
                 while line := await output.readline():

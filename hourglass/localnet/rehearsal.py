@@ -22,6 +22,8 @@ from hourglass.workflow.identifiers import ADDRESS_BYTES, Address
 
 STRATEGY = Address(keccak(b"hourglass local strategy")[-ADDRESS_BYTES:])
 """A strategy's address. The stand-ins accept any address as a strategy."""
+OPERATOR_STAKE = 100 * 10**18
+"""The shares that every operator has in each strategy."""
 _MORE_KEYS = {
     name: bytes(keccak(f"hourglass local {name}".encode()))
     for name in ("arbiter", "aggregator-2", "author", "payer")
@@ -192,10 +194,12 @@ class Rehearsal:
 
 
 @asynccontextmanager
-async def start_rehearsal(chain_id: int = DEFAULT_CHAIN_ID) -> AsyncIterator[Rehearsal]:
+async def start_rehearsal(
+    chain_id: int = DEFAULT_CHAIN_ID, port: int | None = None
+) -> AsyncIterator[Rehearsal]:
     """Start chains with this ID and the next, and deploy the stand-ins. Raises ConfigError or ChainError."""
     async with (
-        Anvil.start(chain_id=chain_id, extra_arguments=UNLIMITED_HISTORY) as stake,
+        Anvil.start(port, chain_id=chain_id, extra_arguments=UNLIMITED_HISTORY) as stake,
         Anvil.start(chain_id=chain_id + 1, extra_arguments=UNLIMITED_HISTORY) as destination,
     ):
         scripts = [

@@ -7,6 +7,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
+from typer._click.core import ParameterSource
+from typer._click.globals import get_current_context
 
 from hourglass.cli.common.arguments import parse_assignments
 from hourglass.cli.common.duration_options import duration_option
@@ -38,6 +40,9 @@ if TYPE_CHECKING:
     from hourglass.localnet.local_network import NetworkPlan
     from hourglass.operations.project.outlines import Outlines
     from hourglass.workflow.handler.permissions import Permissions
+
+REHEARSAL_OPERATORS = 4
+"""The fewest operators with equal stakes of which one may fail."""
 
 
 def dev(
@@ -170,6 +175,15 @@ def dev(
     fork_block: Annotated[
         int | None, typer.Option(min=0, help="The number of the block to fork. Default: the latest block.")
     ] = None,
+    rehearse: Annotated[
+        bool,
+        typer.Option(
+            "--rehearse",
+            help="Take the project through a real network's rules to its first effect: launch an AVS with fees, deploy "
+            "the contracts, publish a release and run story.py. Exits with an error if the service cannot act. Has 4 "
+            "operators by default, and at most 5.",
+        ),
+    ] = False,
 ) -> None:
     """Run a local network until Ctrl-C: chain, message bus, contracts, operators and aggregator.
 
@@ -186,6 +200,20 @@ def dev(
     ):
         _require_free_port(option, port)
     fork = choose_fork(fork_url, fork_block)
+    if rehearse:
+        if get_current_context().get_parameter_source("operators") is ParameterSource.DEFAULT:
+            operators = REHEARSAL_OPERATORS
+        refusals = {
+            "--workflow, because it publishes the whole project": workflow,
+            "--no-sandbox, because operators confine every release": sandbox is False,
+            "--stake, because its operators have equal stakes": stake,
+            f"--fork-url or {FORK_URL}, because it launches an AVS on new chains": fork,
+            "more than 5 --operators": operators > 5,
+            "more than 2 ports in --streams-port": len(streams_ports) > 2,
+        }
+        if refused := next((text for text, is_given in refusals.items() if is_given), None):
+            raise invalid_config_error(f"--rehearse does not work with {refused}. Omit one of them.")
+        sandbox = True
     preload()
     # Import late, so that the checks above fail fast and the import overlaps with the network's startup.
     import_aiohttp()
@@ -194,14 +222,14 @@ def dev(
     from hourglass.operations.project.dev_settings import DevConfig
     from hourglass.operations.project.outlines import Outlines
     from hourglass.operations.project.resolved import ResolvedProject
-    from hourglass.operations.project.settings import find_project, load_project
+    from hourglass.operations.project.settings import find_project, load_project, require_project
     from hourglass.operations.releases.package_index import find_index
 
     served = tuple(
         str(Path(spec).resolve()) if ".py:" in spec or spec.endswith(".py") else spec
         for spec in workflow or ()
     )
-    folder = find_project()
+    folder = require_project() if rehearse else find_project()
     project = None if folder is None else LocalProject(folder, print_with_time)
     if project is not None:
         served = served or project.specs
@@ -254,7 +282,13 @@ def dev(
         )
         return replace(resolved_plan, ecdsa_sets=tuple(ecdsa_sets or ()), collector=collector, reload=True)
 
-    asyncio.run(run_until_signal(run_dev_network(plan, served, project, fork), SHUTDOWN_GRACE_S))
+    if rehearse and project is not None:
+        from hourglass.cli.local.rehearsal_run import run_rehearsal
+
+        running = run_rehearsal(plan, project, required)
+    else:
+        running = run_dev_network(plan, served, project, fork)
+    asyncio.run(run_until_signal(running, SHUTDOWN_GRACE_S))
 
 
 def _require_free_port(option: str, port: int | None) -> None:

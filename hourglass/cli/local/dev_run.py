@@ -52,7 +52,12 @@ async def run_dev_network(
                 lambda message: err.print(f"  {message}", style="dim"),
                 None if project is None else project.prepare,
             ) as network,
-            supervise(network, warn),
+            supervise(
+                network.chains,
+                network.nats,
+                [node.process for node in (*network.aggregators, *network.agents)],
+                warn,
+            ),
         ):
             with link_network_file(network.network_file):
                 logs = {

@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from hourglass.operations.payer import Payer
     from hourglass.operations.project.call_names import CallNames
     from hourglass.operations.project.outlines import Outlines
+    from hourglass.testing.story import LocalChain
     from hourglass.workflow.authoring.workflow import Workflow
     from hourglass.workflow.identifiers import Address
 
@@ -149,20 +150,24 @@ class LocalProject:
         return replace(names, contracts={**names.contracts, **self.contracts(network)})
 
     async def run_story_hook(self, hook_name: str, network: "LocalNetwork") -> None:
+        """Run a function of `story.py` on a local network, as `run_hook` does."""
+        from hourglass.testing.story import LocalChain
+
+        chain = replace(LocalChain.from_anvil(network.anvil, self.say), feeds=self.feeds, prices=self.prices)
+        await self.run_hook(hook_name, chain, is_fork=network.upstream is not None)
+
+    async def run_hook(self, hook_name: str, chain: "LocalChain", *, is_fork: bool = False) -> None:
         """Run a function of `story.py`, if the script defines it. Raises ConfigError if the function fails.
 
         A fork runs `prepare_fork` and `play_fork` instead, because `prepare` and `play` are written for mocks.
         """
-        from hourglass.testing.story import LocalChain
-
         path = self.folder / STORY_FILE
         story = load_file(path) if path.is_file() else None
-        name = hook_name if network.upstream is None else f"{hook_name}_fork"
+        name = f"{hook_name}_fork" if is_fork else hook_name
         if (hook := getattr(story, name, None)) is None:
             if hasattr(story, hook_name):
                 self.say(f"`{hook_name}` in {STORY_FILE} is written for mocks. A fork runs only `{name}`.")
             return
-        chain = replace(LocalChain.from_anvil(network.anvil, self.say), feeds=self.feeds, prices=self.prices)
         try:
             await hook(chain)
         except HourglassError:

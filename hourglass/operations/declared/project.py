@@ -42,7 +42,8 @@ from hourglass.operations.pay.delivery_gas import explain_unpaid_deliveries
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.feed_settings import decode_payload
 from hourglass.operations.project.funding_settings import Budget, FundingConfig, GasBudget
-from hourglass.operations.project.settings import ProjectConfig, load_project
+from hourglass.operations.project.rehearsed import load_project_on
+from hourglass.operations.project.settings import ProjectConfig
 from hourglass.operations.review.funding_review import FundingReview, forecast_on_network
 from hourglass.operations.safe_mode import is_for_safe, start_later_part
 from hourglass.operations.schedules.account import open_schedule_account
@@ -164,7 +165,8 @@ class Declarations:
     @asynccontextmanager
     async def _open_plan(self) -> AsyncIterator[tuple[Plan, list[DeclaredFeed], dict[int, DeploymentSite]]]:
         """Yield the plan with the connections that its steps use."""
-        payer, project, plan = self.payer, load_project(self.folder), Plan(daily_limits=self._daily_limits)
+        payer, plan = self.payer, Plan(daily_limits=self._daily_limits)
+        project, _ = await load_project_on(self.folder, payer.chain)
         self._check_names(project)
         feeds = [
             feed

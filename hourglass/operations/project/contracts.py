@@ -170,7 +170,8 @@ class _Deployer:
     @property
     def _mocks(self) -> Collection[str]:
         """The names of the entries that may be deployed as mocks."""
-        return self.project.config.stand_ins if self.project.is_local and self.chain is self.source else ()
+        has_mocks = self.project.is_local or self.project.is_rehearsal
+        return self.project.config.stand_ins if has_mocks and self.chain is self.source else ()
 
     async def _read_recorded(self, entries: Collection[str]) -> dict[str, Address]:
         """Return the chain's entries in `addresses.json`. Raises ConfigError if a real contract is missing."""
@@ -186,10 +187,10 @@ class _Deployer:
             recorded = {
                 name: address
                 for name, address in recorded.items()
-                if name not in entries or await chain.has_code(address)
+                if name not in entries or name in self._mocks or await chain.has_code(address)
             }
         for name in project.config.stand_ins if chain is self.source else ():
-            if name not in recorded:
+            if name not in recorded and name not in self._mocks:
                 raise invalid_config_error(
                     f"{name} is only deployed on local networks: write its address on chain {chain.chain_id} into "
                     f"{project.folder / ADDRESSES}. The contract must exist there. To deploy the mock instead, move "
@@ -370,6 +371,11 @@ class _Deployer:
     async def _build_policy(self, name: str, references: References) -> Creation:
         project = self.project
         policy, stated = project.policy(name), project.config.policies[name]
+        if project.is_rehearsal and policy.min_stake is None:
+            policy = policy.model_copy(update={"min_stake": 0})
+            self.sender.progress.note(
+                f"! {name} accepts any stake here. A real network needs a `required_stake`."
+            )
         code = policy_code(policy, references)
         if not project.is_local:
             await require_separate_owner(self.chain, references["owner"], self.sender.account.address)

@@ -20,6 +20,7 @@ from hourglass.operations.project.named_arguments import order_arguments
 from hourglass.operations.project.outlines import Outlines
 from hourglass.operations.project.policy_settings import PolicyConfig
 from hourglass.operations.project.policy_terms import DeployedTerms, complete_policy
+from hourglass.operations.project.rehearsed import load_project_on
 from hourglass.operations.project.settings import (
     CONTRACT_KEY,
     ContractSpec,
@@ -43,6 +44,8 @@ class ResolvedProject:
     config: ProjectConfig
     outlines: Outlines
     is_local: bool = False
+    is_rehearsal: bool = False
+    """True under `hourglass dev --rehearse`, which has a real network's rules but deploys the mocks."""
     deployed: Mapping[str, DeployedTerms] = field(default_factory=dict)
     """The terms of the deployed policies that follow a workflow, by name."""
     uses_ecdsa: Mapping[SetKey, bool] = field(default_factory=dict)
@@ -63,7 +66,10 @@ class ResolvedProject:
         cls, folder: Path, source: EvmChain, target: EvmChain | None = None, outlines: Outlines | None = None
     ) -> "ResolvedProject":
         """Return the project for the source chain, or for `target`. Raises ConfigError or ChainError."""
-        project = replace(cls.offline(folder, outlines), is_local=await is_local_network(source))
+        config, is_rehearsal = await load_project_on(folder, source)
+        project = cls(
+            folder, config, outlines or Outlines(folder), await is_local_network(source), is_rehearsal
+        )
         deployed: dict[str, DeployedTerms] = {}
         target = target or source
         for chain in (source,) if target is source else (source, target):
@@ -209,7 +215,7 @@ class ResolvedProject:
         return ages
 
     async def _read_mock_origins(self, source: EvmChain) -> dict[str, Address | None]:
-        if not (self.is_local and self.config.stand_ins):
+        if not ((self.is_local or self.is_rehearsal) and self.config.stand_ins):
             return dict.fromkeys(self.config.stand_ins)
         listed: dict[str, Address] = {}
         with suppress(DefinitionError):  # a local network overwrites invalid entries

@@ -19,12 +19,9 @@ def fake_network(folder: Path) -> Any:
     )
     (log := folder / "log").write_text("no space left")
     return SimpleNamespace(
-        anvil=source,
-        second=SimpleNamespace(anvil=second),
-        read_chains=[read],
+        chains=[source, second, read],
         nats=SimpleNamespace(process=SimpleNamespace(returncode=None), log=log),
-        aggregators=[],
-        agents=[SimpleNamespace(name="operator-1", process=SimpleNamespace(is_running=True, log=log))],
+        nodes=[SimpleNamespace(name="operator-1", is_running=True, log=log)],
     )
 
 
@@ -32,12 +29,12 @@ def fake_network(folder: Path) -> Any:
 @on_virtual_time
 async def test_a_servers_exit_ends_the_block_with_its_output(server: int, tmp_path: Path) -> None:
     network = fake_network(tmp_path)
-    exited = (network.anvil, network.second.anvil, *network.read_chains, network.nats.process)[server]
+    exited = (*network.chains, network.nats.process)[server]
     exited.exit_code = exited.returncode = 1
     with pytest.raises(
         ChainError, match="no space left" if server == 3 else f"chain {server + 1}.*panic"
     ) as raised:
-        async with supervise(network, print):
+        async with supervise(network.chains, network.nats, network.nodes, print):
             await asyncio.sleep(60)
     assert raised.value.reason is Reason.LOCAL_SERVER_EXITED
 
@@ -50,9 +47,9 @@ async def test_a_clients_error_is_replaced_only_if_a_server_has_exited(
     code: int | None, reason: Reason, tmp_path: Path
 ) -> None:
     network = fake_network(tmp_path)
-    asyncio.get_running_loop().call_later(0.01, setattr, network.anvil, "exit_code", code)
+    asyncio.get_running_loop().call_later(0.01, setattr, network.chains[0], "exit_code", code)
     with pytest.raises(ChainError) as raised:
-        async with supervise(network, print):
+        async with supervise(network.chains, network.nats, network.nodes, print):
             raise ChainError(Reason.CHAIN_UNREACHABLE, "connection reset")
     assert raised.value.reason is reason
 
@@ -60,7 +57,7 @@ async def test_a_clients_error_is_replaced_only_if_a_server_has_exited(
 @on_virtual_time
 async def test_a_nodes_exit_is_reported_once(tmp_path: Path) -> None:
     network, warnings = fake_network(tmp_path), list[str]()
-    async with supervise(network, warnings.append):
-        network.agents[0].process.is_running = False
+    async with supervise(network.chains, network.nats, network.nodes, warnings.append):
+        network.nodes[0].is_running = False
         await asyncio.sleep(60)
     assert [warning.split()[0] for warning in warnings] == ["operator-1"]
