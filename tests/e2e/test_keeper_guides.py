@@ -3,7 +3,6 @@
 import asyncio
 import re
 import shutil
-from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -13,7 +12,6 @@ from support.guides.pages import blocks
 from support.waiting import TIMEOUT_S, eventually_blocking
 
 from hourglass.localnet.anvil import Anvil
-from hourglass.localnet.development_chain import DevelopmentChain
 
 KEEPERS = "docs/developers/keepers.md"
 REHEARSAL = "docs/developers/rehearse-a-release.md"
@@ -37,12 +35,6 @@ contract Counter {
     function increaseCount(uint256 amount) external { require(msg.sender == keeper); count += amount; }
 }
 """
-PRINTED = {
-    "AVS": r"^avs +(0x\w+)",
-    "TARGET": r"Target +│ (0x\w+)",
-    "FORWARDER": r"Forwarder +│ (0x\w+)",
-    "DIGEST": r"^digest +(0x\w+)",
-}
 # The two tests wait for checks at real intervals, which takes several minutes.
 pytestmark = [pytest.mark.network, pytest.mark.soak, pytest.mark.timeout(900)]
 
@@ -95,54 +87,16 @@ async def test_a_keeper_for_an_existing_contract_acts_and_is_published_on_a_fork
         await asyncio.to_thread(follow_fork_steps, tmp_path, real.rpc_url)
 
 
-async def impersonate(rpc_url: str, account: str) -> None:
-    async with DevelopmentChain.connect(rpc_url) as chain:
-        await chain.request("anvil_impersonateAccount", account)
-
-
-def test_a_rehearsed_release_calls_the_copy_of_the_contract(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    project, folder, values = create_keeper(tmp_path), tmp_path / "rehearsal", dict[str, str]()
+def test_a_rehearsal_fails_until_the_copy_of_the_contract_admits_the_forwarder(tmp_path: Path) -> None:
+    project, command = create_keeper(tmp_path), "hourglass dev --rehearse --operators 1"
     Terminal(write_counter(tmp_path / "existing")).run("forge build")
     shutil.copy(tmp_path / "existing" / "out" / "Counter.sol" / "Counter.json", project.folder)
-    scripts = [script.replace("/tmp/rehearsal", str(folder)) for script in blocks(REHEARSAL, "sh")]
-    start, join, start_nodes, deploy, publish = scripts
-    monkeypatch.setenv("HOURGLASS_KEY_LOCKS", str(tmp_path))
+    settings, story = project.folder / "hourglass.yaml", project.folder / "story.py"
+    mock = blocks(REHEARSAL, "yaml")[0]
+    settings.write_text(re.sub(r"stand_ins:.*\n(?: .*\n)+", mock, settings.read_text()))
+    assert "must authorize Forwarder" in project.run(f"{command} || [ $? = 1 ]")
 
-    def follow(terminal: Terminal, script: str) -> str:
-        """Run a block line by line, export the values that it prints, and return its output."""
-        output = ""
-        for line in script.splitlines():
-            command, _, printed = line.partition("   # prints ")
-            if command.startswith("export "):
-                monkeypatch.setenv("HOURGLASS_NETWORK", terminal.run(f"{command}; printf $HOURGLASS_NETWORK"))
-            elif command.endswith("&"):
-                wait_for_output(stack.enter_context(terminal.running(command[:-1])), "ready")
-            else:
-                output += terminal.run(f"{command}\n")
-            for name in re.findall(r"\$(\w+)", printed):
-                (values[name],) = re.findall(PRINTED[name], output, re.MULTILINE)
-                monkeypatch.setenv(name, values[name])
-        return output
-
-    with ExitStack() as stack:
-        owner = Terminal(tmp_path)
-        chains = stack.enter_context(owner.running(start.partition("&")[0]))
-        rpc_url = wait_for_output(chains, r"chain 31337 +(\S+)")[1]
-        monkeypatch.setenv("RPC_URL", rpc_url)
-        monkeypatch.setenv("DESTINATION_URL", wait_for_output(chains, r"chain 31338 +(\S+)")[1])
-        wait_for_output(chains, "The chains are running")
-        joined = follow(owner, join)
-        monkeypatch.setenv("BUS_KEYS", " ".join(re.findall(r"--public-key [\w-]+=\w+", joined)))
-        follow(owner, start_nodes)
-        (project.folder / "hourglass.yaml").write_text(
-            blocks(REHEARSAL, "yaml")[0].replace("$AVS", values["AVS"])
-        )
-        follow(project, deploy)
-        author = Author(rpc_url, re.findall(r"^account +(0x\w+)", joined, re.MULTILINE)[-1])
-        asyncio.run(impersonate(rpc_url, author.account))
-        author.send(values["TARGET"], "setKeeper(address)", values["FORWARDER"])
-        follow(project, publish)
+    story.write_text(f"{story.read_text()}\n\n{blocks(REHEARSAL, 'python')[0]}")
+    with project.running(command) as network:
+        wait_for_output(network, "The rehearsal is running")
         wait_for_action(project, "hourglass status")
-        assert author.read(values["TARGET"], "count()") == 1

@@ -85,7 +85,7 @@ async def run_rehearsal(
             )
             stack.callback(playing.cancel)
             monitor = ServiceMonitor(stack, network, services, names=names)
-            healths = await _await_effects(
+            healths = await await_effects(
                 monitor, playing, PATIENCE_S + PATIENCE_BLOCKS * (resolved.block_s or 0)
             )
             await _report(parties, project, healths, playing)
@@ -165,7 +165,7 @@ def _print_findings(messages: str) -> None:
             out.print(f"            {line}", soft_wrap=True)
 
 
-async def _await_effects(
+async def await_effects(
     monitor: ServiceMonitor, story: asyncio.Task[None], patience_s: float
 ) -> list[ServiceHealth]:
     """Return the verdicts once the story has ended and every service has acted, or the patience has run out."""

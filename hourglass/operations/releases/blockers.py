@@ -68,7 +68,7 @@ async def _rejects_sender(payer: Payer, sender: Address, call: CallContract) -> 
 
     if (error := await read_revert(sender)) is None:
         return False
-    if sender in error or sender.hex().encode() in error:
+    if bytes(sender) in error or sender.hex().encode() in error:
         return True
     owner = await payer.chain.view_or_none(load_contract("Guard"), call.to, "owner")
     return None in [await read_revert(each) for each in {ZERO_ADDRESS, payer.address, owner or ZERO_ADDRESS}]
