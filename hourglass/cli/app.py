@@ -74,6 +74,8 @@ def main() -> None:
         sys.exit(EXIT_INTERRUPTED)
     except Exception as raised:
         error = _unwrap_error(raised)
+        if isinstance(error, typer.Exit):  # from a task group
+            sys.exit(error.exit_code)
         if isinstance(error, HourglassError):
             print_error(str(error))
             for note in getattr(raised, "__notes__", ()):

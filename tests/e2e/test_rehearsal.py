@@ -40,7 +40,7 @@ def test_a_new_guard_pauses_its_pool_under_a_real_networks_rules(tmp_path: Path)
         assert "Pool.pause()" in terminal.run(second_terminal)
         policy = json.loads((terminal.folder / "addresses.json").read_text())["31337"]["Policy"]
         terms = json.loads(terminal.run(f"hourglass policy show {policy} -o json"))
-        assert terms["owner"] != terms["proposer"]
+        assert terms["policy owner"] != terms["proposer"]
     assert network.returncode == 0
     assert {path: path.read_bytes() for path in written} == written
     assert not (terminal.folder / ".hourglass").exists()

@@ -263,7 +263,10 @@ def dev(
         for name in sorted(
             {name for permissions in declared for name in permissions.secrets} - secrets.keys()
         ):
-            warn(f"Operators lack the secret {name}: pass --secret {name}=VALUE.")
+            problem = f"Operators lack the secret {name}: pass --secret {name}=VALUE."
+            if rehearse:  # they would never be ready for the release
+                raise invalid_config_error(problem)
+            warn(problem)
         if settings.sandbox if sandbox is None else sandbox:
             resolved_plan = await with_sandbox(resolved_plan, folder, warn)
         if resolved_plan.sandbox is None:

@@ -18,7 +18,7 @@ from rich.markup import escape
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.log_setup import set_up_lazy_logs
 from hourglass.cli.common.network import load_network
-from hourglass.cli.common.screen import out, parse_markup, print_note
+from hourglass.cli.common.screen import out, print_note
 from hourglass.cli.local.dev_output import print_handler_text, print_with_time, warn
 from hourglass.cli.local.event_messages import print_events
 from hourglass.cli.local.examples import serve_example_prices
@@ -74,34 +74,25 @@ async def run_rehearsal(
             group.create_task(print_handler_output(logs, print_handler_text))
             stack.enter_context(link_network_file(parties.network_file))
             deposits_wei = await _publish(parties, project)
-            if resolved.block_s:
+            if block_s := resolved.block_s or 0:
                 mining.cancel()
-                group.create_task(rehearsal.keep_running(print_note, resolved.block_s))
+                group.create_task(rehearsal.keep_running(print_note, block_s))
             services = list_declared_services(project.folder, network)
             names = CallNames.of_loaded(project.folder, source.chain_id)
             group.create_task(print_events(network, [each.name for each in services], names, print_with_time))
-            playing = asyncio.create_task(
-                project.run_hook("play", replace(story, block_s=ceil(resolved.block_s or 0)))
-            )
+            playing = asyncio.create_task(project.run_hook("play", replace(story, block_s=ceil(block_s))))
             stack.callback(playing.cancel)
             monitor = ServiceMonitor(stack, network, services, names=names)
-            healths = await await_effects(
-                monitor, playing, PATIENCE_S + PATIENCE_BLOCKS * (resolved.block_s or 0)
-            )
+            healths = await await_effects(monitor, playing, PATIENCE_S + PATIENCE_BLOCKS * block_s)
             await _report(parties, project, healths, playing)
             await _print_cost(source, first_block, story.accounts, healths, deposits_wei)
-            out.print(
-                parse_markup(
-                    "\n[bold green]The rehearsal is running.[/bold green] Press Ctrl-C to stop it.\n"
-                )
-            )
+            out.print("\nThe rehearsal is running. Press Ctrl-C to stop it.\n", style="bold green")
             out.print(f"  chain            {source.rpc_url} (id {source.chain_id})")
             out.print(f"  console          {network.aggregators[0]}/console/")
-            out.print(f"  settings, logs   {folder}, a folder and a log for each party")
-            out.print(f"  policies' owner  --key {folder / OWNER_KEY}")
-            out.print(
-                "\nIn another terminal, from this folder:\n  hourglass status\n  hourglass release publish"
-            )
+            out.print(f"  settings, logs   {folder}, a folder and a log for each party", soft_wrap=True)
+            out.print(f"  policies' owner  --key {folder / OWNER_KEY}", soft_wrap=True)
+            out.print("\nIn another terminal, from this folder:")
+            out.print("  hourglass status\n  hourglass release publish")
 
 
 async def _deploy(parties: Parties, project: LocalProject) -> LocalChain:
@@ -137,15 +128,14 @@ async def _publish(parties: Parties, project: LocalProject) -> int:
 
     outcome, messages = await publish(Exit.FINE, Exit.PENDING)
     _print_findings(messages)
+    key = quote(str(parties.folder / OWNER_KEY))
     for blocker in outcome["blockers"]:
         print_with_time(escape(blocker["detail"]))
         if not blocker["commands"]:
             warn("The rehearsal has failed, because the service cannot act.")
             raise typer.Exit(Exit.FAILED)
         for command in blocker["commands"]:
-            words = command.removeprefix("hourglass ").replace(
-                "OWNER_KEY", quote(str(parties.folder / OWNER_KEY))
-            )
+            words = command.removeprefix("hourglass ").replace("OWNER_KEY", key)
             await parties.run("multisig", words, project.folder)
     if outcome["blockers"]:
         await publish(Exit.FINE)
@@ -169,19 +159,16 @@ async def await_effects(
     monitor: ServiceMonitor, story: asyncio.Task[None], patience_s: float
 ) -> list[ServiceHealth]:
     """Return the verdicts once the story has ended and every service has acted, or the patience has run out."""
-    clock, working_at, ended_at = asyncio.get_running_loop().time, inf, inf
+    clock, blocked_at, ended_at = asyncio.get_running_loop().time, inf, inf
     while True:
         await asyncio.sleep(POLL_S)
         has_ended, healths = story.done(), await monitor.read()
         is_blocked = any(each.state is ServiceState.UNHEALTHY for each in healths)
-        working_at = min(working_at, clock()) if is_blocked else inf
+        blocked_at = min(blocked_at, clock()) if is_blocked else inf
         ended_at = min(ended_at, clock()) if has_ended else inf
-        has_acted = not is_blocked and all(
-            each.last_effect or each.state is ServiceState.IDLE for each in healths
-        )
-        if (has_ended and (has_acted or story.exception())) or clock() > min(
-            working_at, ended_at
-        ) + patience_s:
+        has_acted = all(each.last_effect or each.state is ServiceState.IDLE for each in healths)
+        is_decided = has_ended and ((has_acted and not is_blocked) or story.exception())
+        if is_decided or clock() > min(blocked_at, ended_at) + patience_s:
             return healths
 
 
@@ -205,7 +192,9 @@ async def _report(
     advice = " ".join(problem.advice for each in healths for problem in each.problems)
     for line in dict.fromkeys(re.findall(r"`hourglass (why 0x\w+)`", advice)):
         out.print((await parties.run("author", line, project.folder, tuple(Exit)))[0], soft_wrap=True)
-    warn(f"The rehearsal has failed. {failure or f'{blocked[0].name} cannot act.'}")
+    warn(
+        f"The rehearsal has failed. {failure or f'{blocked[0].name} is {describe_state(blocked[0].state)}.'}"
+    )
     raise typer.Exit(Exit.FAILED)
 
 
