@@ -32,7 +32,7 @@ from hourglass.workflow.handler.chain_reads import ContractError
 from hourglass.workflow.identifiers import Address
 
 POLL_S = 0.1
-WAIT_TIMEOUT_S = 120.0
+WAIT_TIMEOUT_S, WAIT_BLOCKS = 120.0, 20
 COMPLETED_TOPIC = "0x" + keccak(b"WorkflowCompleted(bytes32)").hex()
 EXTRA_GAS = 200_000
 """The gas that a transaction gets beyond twice its estimate. A lending market, for example, accrues interest only if
@@ -163,7 +163,7 @@ class LocalChain:
             The first truthy return value.
 
         Raises:
-            TimeoutError: No truthy value was returned within 120 seconds.
+            TimeoutError: No truthy value was returned within 120 seconds and 20 blocks.
             ContractError: The call reverted.
         """
         if isinstance(to, Call) and to.function is None:
@@ -172,7 +172,7 @@ class LocalChain:
             )
         declared = (await self._to_call(to, function, arguments)).function
         kinds = [parse_type(name) for name in (declared and declared.output_types) or ()]
-        async with asyncio.timeout(WAIT_TIMEOUT_S):
+        async with asyncio.timeout(WAIT_TIMEOUT_S + WAIT_BLOCKS * self.block_s):
             while not _is_truthy_result(kinds, returned := await self.call(to, function, *arguments)):
                 await asyncio.sleep(POLL_S)
         await asyncio.sleep(PUBLISH_S)
@@ -185,10 +185,10 @@ class LocalChain:
             count: The number of executions, of any workflow, since the network started.
 
         Raises:
-            TimeoutError: Fewer executions completed within 120 seconds.
+            TimeoutError: Fewer executions completed within 120 seconds and 20 blocks.
         """
         query = {"fromBlock": "earliest", "topics": [COMPLETED_TOPIC]}
-        async with asyncio.timeout(WAIT_TIMEOUT_S):
+        async with asyncio.timeout(WAIT_TIMEOUT_S + WAIT_BLOCKS * self.block_s):
             while len(await self.rpc.request("eth_getLogs", query)) < count:
                 await asyncio.sleep(POLL_S)
 
