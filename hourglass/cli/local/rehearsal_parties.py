@@ -128,7 +128,9 @@ class Parties:
         )
         for operator in plan.operators:
             releases = self._accept_releases(operator)
-            self._add_node(operator.name, "agent", {"releases": releases, "chains": read})
+            # Another rehearsal on this machine has the same operators' addresses, but its own chain and signing keys.
+            locks = str(self.folder / operator.name)
+            self._add_node(operator.name, "agent", {"releases": releases, "chains": read, "key_locks": locks})
         for number in range(plan.aggregators):
             streams = {"public_streams": {"port": plan.streams_ports[number]}} if plan.streams_ports else {}
             self._add_node(f"aggregator-{number + 1}", "aggregator", streams)
