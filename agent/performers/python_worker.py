@@ -196,9 +196,7 @@ def _as_handler_error(code: Any, context: Context | TaskContext | None = None) -
         if context is None or not isinstance(first_leaf(error), PermanentError):
             raise _code_error(Reason.HANDLER_FAILED, error, code) from error
         if isinstance(context, Context):
-            _reraise_failed_chain_read(
-                context
-            )  # a retry may help if the handler only caught an endpoint's failure
+            _reraise_failed_chain_read(context)  # a retry may cure an endpoint's failure
         raise _code_error(Reason.PERMANENT_ERROR, error, code) from error
 
 

@@ -86,9 +86,8 @@ class ResponseCollector(SlotResponses):
         excused = self.given_up_operators if is_backing_off else set()
         if not excused:
             self._asked_all_at = now
-        answered = excused.union(
-            self.observations if self.has_observation_step else self.tally.counted_signers
-        )
+        counted = self.observations.keys() if self.has_observation_step else self.tally.counted_signers
+        answered = counted | excused
         missing = tuple(o.address for o in self.terms.table.operators if o.address not in answered)
         effects: Effects = ()
         # Send the request even with all observations present: after a restart, it recovers earlier attestations.

@@ -18,7 +18,7 @@ from hourglass.workflow.execution.events import (
     WorkflowFailed,
     WorkflowRegistered,
 )
-from hourglass.workflow.execution.state import ExecutionState, apply_event
+from hourglass.workflow.execution.state import ExecutionState, PhaseStatus, apply_event
 from hourglass.workflow.identifiers import ChainTime, ExecutionId, InputsHash, PhaseIndex
 
 
@@ -93,7 +93,6 @@ def reconstruct_attempts(events: Iterable[E]) -> list[AttemptEvents[E]]:
     executions: dict[ExecutionId, ExecutionState] = {}
     running: dict[ExecutionId, dict[PhaseIndex, AttemptEvents[E]]] = {}
     ended: list[AttemptEvents[E]] = []
-    latest_missed_deadline = ChainTime(0)
     for entry in events:
         event = entry.event
         if isinstance(event, WorkflowRegistered):
@@ -109,19 +108,14 @@ def reconstruct_attempts(events: Iterable[E]) -> list[AttemptEvents[E]]:
                 open_attempts[index] = replace(open_attempts[index], started=started, execution=execution)
             case PhaseCompleted() | PhaseTimedOut() | PhaseSkipped() | PhaseFailed() as end_event:
                 is_overdue = isinstance(end_event, PhaseTimedOut)
-                if isinstance(end_event, PhaseTimedOut):
-                    latest_missed_deadline = max(latest_missed_deadline, end_event.deadline)
                 attempt = open_attempts.pop(
                     end_event.phase_index, None
                 )  # A phase can be skipped without ever starting.
                 if attempt is not None:
                     ended.append(replace(attempt, execution=execution, last=entry, is_overdue=is_overdue))
             case WorkflowCompleted() | WorkflowFailed() | WorkflowCancelled():
-                # The first timeout may fail the whole execution. Concurrent phases then get no timeout event of their
-                # own.
-                is_failed = isinstance(event, WorkflowFailed)
-                for attempt in running.pop(event.execution_id).values():
-                    is_overdue = is_failed and attempt.started.deadline <= latest_missed_deadline
+                for index, attempt in running.pop(event.execution_id).items():
+                    is_overdue = execution.status_of(index, ChainTime(0)) is PhaseStatus.TIMED_OUT
                     ended.append(replace(attempt, execution=execution, last=entry, is_overdue=is_overdue))
             case _:
                 pass

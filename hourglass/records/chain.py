@@ -71,9 +71,7 @@ async def read_attempt(log: EventLog, events: LoggedAttempt) -> PhaseAttempt:
         events.inputs(phase),
         await log.block_timestamp(events.first.block),
         started.deadline,
-        PhaseStatus.TIMED_OUT
-        if events.is_overdue
-        else events.execution.status_of(started.phase_index, log.now),
+        events.execution.status_of(started.phase_index, log.now),
         log.now,
         started.waiting,
         reported_at,

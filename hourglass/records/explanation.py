@@ -116,14 +116,8 @@ async def _explain_phase(
             sentence = explanation.sentence + _describe_earlier_causes(earlier_verdicts, explanation.cause)
             if (verdict := explanation.verdict) and Reason.PERMANENT_ERROR.code in verdict.misses_by_code:
                 view = await log.chain.execution(execution.execution_id)
-                limit = None if view is None else view.deadline
-                sentence += (
-                    f" {describe_permanent_errors(verdict, definition, execution.phase(index), limit)}"
-                )
-            if (
-                attempts[-1].status is PhaseStatus.INTERRUPTED
-                and execution.status is ExecutionStatus.CANCELLED
-            ):
+                sentence += " " + describe_permanent_errors(verdict, gate, view.deadline if view else None)
+            if latest.status is PhaseStatus.INTERRUPTED and execution.status is ExecutionStatus.CANCELLED:
                 explanation = replace(explanation, cause=Reason.EXECUTION_CANCELLED)
             return replace(explanation, sentence=sentence)
     not_started = _explain_unstarted_phase([logged.event for logged in log.events], gate)

@@ -57,7 +57,8 @@ def phase_rows(
         is_undecided = PhaseStatus[row["status"]] in UNDECIDED
         gate = Gate(execution, definition, PhaseIndex(index), delivered_at or {}, authored)
         row |= _story_columns(gate, operator_codes(each for each in snapshots if each["phase"] == index))
-        rows.append(row | _aggregator_columns(snapshot_by_phase.get(index), names or {}, is_undecided))
+        snapshot = None if row["status"] == PhaseStatus.INTERRUPTED.name else snapshot_by_phase.get(index)
+        rows.append(row | _aggregator_columns(snapshot, names or {}, is_undecided))
     return rows
 
 

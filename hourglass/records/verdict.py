@@ -246,6 +246,8 @@ def _operator_problem(
             detail = f"It signed only in {format_round(other.round)}."
             return Problem(Reason.NO_ANSWER.code, Source.SIGNATURE, detail)
         return Problem(Reason.NO_ANSWER.code, Source.AGGREGATOR) if answers.is_complete else None
+    if attempt.status is PhaseStatus.INTERRUPTED and reported.reason is Reason.STILL_WORKING:
+        return replace(reported, code=Reason.PHASE_NOT_OPEN.code, detail="the execution ended first")
     if reported.code in ENDPOINT_LAG_CODES:
         return replace(reported, code=Reason.ENDPOINT_LAGS.code)
     if attempt.slot.tick and reported.code == Reason.TICK_MISSED.code:

@@ -13,10 +13,22 @@ from support.waiting import eventually
 
 from agent.reading.abandoned_phases import CHECK_INTERVAL_S
 from aggregator.attempt.collection import GIVEN_UP_BACKOFF
-from hourglass import ChainReadError, Context, PermanentError, Workflow, at_time, stake_weighted_median
+from hourglass import (
+    ChainReadError,
+    Context,
+    PermanentError,
+    Workflow,
+    at_time,
+    delivered,
+    stake_weighted_median,
+)
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
+from hourglass.records.event_log import EventLog
+from hourglass.records.explanation import explain_execution
+from hourglass.records.sources import Sources
 from hourglass.records.verdict_text import format_time_of_day
+from hourglass.testing.fakes.bus import MemoryBus
 from hourglass.testing.handlers import context_for
 from hourglass.testing.network import MemoryNetwork, memory_network
 from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
@@ -115,6 +127,29 @@ async def test_why_names_the_stake_the_message_the_wait_and_what_follows(
         end = format_time_of_day(answer.verdict.attempt.started_at + wait_s)
         for part in ("(100.0 %) gave up", "PermanentError: unknown\\x1b account", f"{end} UTC", outcome):
             assert part in answer.sentence
+
+
+@on_virtual_time_with_http
+async def test_why_predicts_the_skip_of_a_phase_whose_delivery_the_contract_does_not_see() -> None:
+    workflow, target = Workflow("confirmed"), "0x" + "70" * 20
+
+    @workflow.immediate(**COMMON, deliver_to=target)
+    async def pay(ctx: Context) -> int:
+        return 1
+
+    @workflow.when(delivered(pay), **COMMON)
+    async def confirm(ctx: Context) -> int:
+        raise PermanentError
+
+    async with memory_network(workflow, weights=(1,), consumers={target: lambda *_: None}) as network:
+        execution = await network.execute()
+        await eventually(lambda: "permanent_error" in network.refusals(execution))
+        await (log := EventLog(network.chain)).read()
+        sources, delivered_at = Sources(bus=MemoryBus(network.hub)), {0: network.ledger.head.timestamp}
+        answer = await explain_execution(log, sources, execution, delivered_at=delivered_at)
+        assert "the phase is skipped" in answer.sentence
+        network.ledger.advance(HOUR + 1)
+        await network.reached(execution, confirm, "SKIPPED")
 
 
 @on_virtual_time_with_http
@@ -265,6 +300,9 @@ async def test_cancellation_stops_handlers_and_then_all_reads(
     async with memory_network(handler.workflow, weights=(1, 1)) as network:
         execution = await network.execute()
         await eventually(lambda: handler.running == 2)
+        await asyncio.sleep(
+            1
+        )  # the aggregator repeats its request, and learns that the operators are working
         await network.cancel(execution)
         await asyncio.sleep(CHECK_INTERVAL_S + 0.1)
         assert handler.running == 0
@@ -277,6 +315,7 @@ async def test_cancellation_stops_handlers_and_then_all_reads(
         assert answer.verdict is not None
         assert answer.verdict.attempt.status is PhaseStatus.INTERRUPTED
         assert answer.cause is Reason.EXECUTION_CANCELLED
+        assert "still_working" not in answer.verdict.misses_by_code
 
 
 @pytest.mark.parametrize(("passed_s", "status"), [(61, PhaseStatus.INTERRUPTED), (HOUR + 1, None)])

@@ -162,9 +162,10 @@ class ExecutionState:
         if self.status is ExecutionStatus.RUNNING or phase.status not in OPEN or phase.started is None:
             return status_at(phase, now)
         # The first timeout may fail the execution, so that equally late phases get no event of their own.
-        late = (other.started for other in self.phases.values() if other.status is PhaseStatus.TIMED_OUT)
-        was_overdue = any(started and started.deadline >= phase.started.deadline for started in late)
-        return PhaseStatus.TIMED_OUT if was_overdue else PhaseStatus.INTERRUPTED
+        failed = (PhaseStatus.TIMED_OUT, PhaseStatus.FAILED) if self.status is ExecutionStatus.FAILED else ()
+        missed = (each.started for each in self.phases.values() if each.status in failed)
+        is_overdue = any(started and started.deadline >= phase.started.deadline for started in missed)
+        return PhaseStatus.TIMED_OUT if is_overdue else PhaseStatus.INTERRUPTED
 
     def is_resolved(self, index: PhaseIndex) -> bool:
         """Return True if the phases that depend on this phase may start.

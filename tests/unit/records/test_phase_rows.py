@@ -70,6 +70,7 @@ def test_cancelled_execution_has_no_open_phase_and_none_that_times_out_later(
     cancelled = apply_event(begun, WorkflowCancelled(EXECUTION, OPERATORS[0]))
     (row,) = phase_rows(cancelled, [], DEFINITION, now, [CERTIFIED])
     assert (row["status"], row["seconds left"], row["progress"]) == ("INTERRUPTED", "", "")
+    assert (row["stake signed"], row["not counted"]) == ("", "")
 
 
 @pytest.mark.parametrize(("deadline", "status"), [(DEADLINE, "TIMED_OUT"), (DEADLINE + 600, "INTERRUPTED")])
