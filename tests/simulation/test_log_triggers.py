@@ -8,8 +8,10 @@ from simulation.keeper_network import POOL, QUORUM, Run, simulate
 from simulation.watch_network import read_verdict, trust_schedule
 
 from hourglass import Context, Workflow
-from hourglass.extensions.schedules.contracts.calls import build_create_for_events_call
-from hourglass.extensions.schedules.contracts.port import SpendingLimits
+from hourglass.chain.calls import CallContract
+from hourglass.chain.executions.retries import as_retry_of
+from hourglass.extensions.schedules.contracts.calls import build_create_for_events_call, encode_start
+from hourglass.extensions.schedules.contracts.port import Occurrence, SpendingLimits
 from hourglass.extensions.services.runs import MAX_RUNS
 from hourglass.testing.contract_answers import build_mock_contracts
 from hourglass.testing.fakes.chain.schedule_state import SCHEDULES
@@ -94,3 +96,44 @@ def test_later_successes_do_not_hide_a_lost_event_from_the_status(failing: int |
 
     simulate(upkeep, 0, script)
     assert verdicts == [("healthy",) if failing is None else ("unhealthy", "quorum_not_reached")]
+
+
+def test_a_retry_pays_once_and_clears_the_status_for_good() -> None:
+    claims, verdicts, is_fixed = Workflow("claims"), [], []
+
+    @claims.immediate(**QUORUM, timeout="1m")
+    async def assess(ctx: Context) -> bytes:
+        return b"wet"
+
+    @claims.immediate(**QUORUM, timeout="1m", after=[assess])
+    async def pay(ctx: Context) -> bytes:
+        if ctx.payload and not any(ctx.event.topics[1]) and not is_fixed:
+            raise ValueError("this claim cannot be paid")
+        return ctx.event.transaction_hash if ctx.payload else b""
+
+    async def script(run: Run) -> None:
+        ledger, admin = run.network.ledger, run.network.admin
+        terms = claims.on_event(POOL, PLACED), SpendingLimits(2**63, 2**63), 2**63
+        ledger.send(build_create_for_events_call(SCHEDULES, admin.address, claims.name, *terms), admin)
+        await asyncio.sleep(13)
+        trust_schedule(run)
+        await asyncio.sleep(50)
+        ledger.emit_log(POOL, logged(POOL, PLACED, 0).topics)
+        await asyncio.sleep(150)
+        verdicts.append(await read_verdict(run, claims.name))
+        is_fixed.append(True)
+        failed = run.executions[-1]
+        event = decode_event_payload(failed.payload)
+        retry = Occurrence(failed.initiator, 0, as_retry_of(failed.execution_id, event))
+        ledger.send(CallContract(failed.initiator, encode_start(retry)), admin)
+        await asyncio.sleep(60)
+        verdicts.append(await read_verdict(run, claims.name))
+        for order in range(MAX_RUNS):
+            ledger.emit_log(POOL, logged(POOL, PLACED, 1 + order).topics)
+        await asyncio.sleep(80)
+        verdicts.append(await read_verdict(run, claims.name))
+        payouts = [each.phase(pay.index).completed for each in run.executions]
+        verdicts.append([each.result for each in payouts if each].count(event.transaction_hash))
+
+    simulate(claims, 0, script)
+    assert verdicts == [("unhealthy", "quorum_not_reached"), ("healthy",), ("healthy",), 1]

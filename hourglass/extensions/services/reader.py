@@ -36,6 +36,7 @@ from hourglass.extensions.services.runs import (
     find_failed_events,
     find_starts,
     find_trusted_starters,
+    without_retried,
 )
 from hourglass.extensions.services.sources import ServiceSources, Window
 from hourglass.extensions.services.triggers import is_budget_exposed, read_schedules, read_trigger
@@ -151,6 +152,7 @@ class _Survey:
         )
         if (deliveries := sources.deliveries) is not None:
             runs = tuple([await add_awaited_deliveries(window, deliveries.address, run) for run in runs])
+        runs = without_retried(runs, self.starts)
         self.payloads = separate_payloads(schedules, runs, window.head.timestamp)
         is_paused = bool(await window.view(MACHINE, chain.state_machine, "paused"))
         self.facts = replace(self.facts, now=window.head.timestamp, runs=runs, is_paused=is_paused)

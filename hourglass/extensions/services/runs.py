@@ -102,13 +102,27 @@ async def recent_events(window: Window, starts: Iterable[Start]) -> list[Start]:
 
 
 async def find_failed_events(window: Window, starts: Sequence[Start]) -> list[Start]:
-    """Return the recent events whose executions failed, however many have succeeded since. Raises ChainError."""
+    """Return the recent events whose executions failed or are retries, however many followed. Raises ChainError."""
     if len(starts) <= MAX_RUNS or not any(decode_event_payload(start.payload) for start in starts):
         return []
     failed = {
         log.topics[1] for log in await window.logs(MACHINE, window.chain.state_machine, "WorkflowFailed")
     }
-    return await recent_events(window, (start for start in starts if start.execution in failed))
+    return await recent_events(
+        window, (start for start in starts if start.execution in failed or _retried_by(start.payload))
+    )
+
+
+def without_retried(runs: Sequence[Run], starts: Iterable[Start]) -> tuple[Run, ...]:
+    """Omit the executions that a retry has replaced. Anyone can start a retry, so only one with a result counts."""
+    retried = {_retried_by(run.state.payload) for run in runs if run.completions}
+    payloads = {start.payload for start in starts if start.execution in retried}
+    return tuple(run for run in runs if run.state.payload not in payloads)
+
+
+def _retried_by(payload: bytes) -> bytes | None:
+    event = decode_event_payload(payload)
+    return event.transaction_hash if event and event.is_retry else None
 
 
 async def check_cause(window: Window, run: Run) -> Run:
