@@ -367,15 +367,15 @@ def _releases_settings(
 def _build_aggregator(network: LocalNetwork, plan: NetworkPlan, number: int, account: Account) -> LocalNode:
     name = f"aggregator-{number + 1}"
     folder = NodeFolder.make(network.folder, name)
+    console: dict[str, object] = {"names": {str(node.account.address): node.name for node in network.agents}}
+    if code_folders := _code_folders(plan):  # Earlier releases reject the setting, even if it is empty.
+        console["projects"] = {str(network.deployment.admin.address): code_folders[0]}
     settings = {
         "chain": _chain_settings(network),
         "bus": bus_settings(network.nats, aggregator_consumer_name(account.address)),
         "key": {"file": folder.write_secret("account.key", account.secret.hex())},
         "api": {"port": plan.api_port if number == 0 else 0},
-        "console": {
-            "names": {str(node.account.address): node.name for node in network.agents},
-            "projects": {str(network.deployment.admin.address): path for path in _code_folders(plan)[:1]},
-        },
+        "console": console,
         "pace": dict(plan.pace),
         # Local ether has no value, so do not limit spending on executions that third parties start.
         "strangers_ether_per_day": None,
