@@ -102,7 +102,7 @@ class BranchPhases(ConditionalPhases):
         """Add the alternative of a branch, as `else` or `elif` would. It has the defaults of `when`.
 
         The alternative runs if the branch's condition is false. If the branch is skipped with an earlier phase, or that
-        phase gives it nothing to compare, neither runs.
+        phase gives it nothing to compare, neither runs, even with `run_if_skipped`.
 
         Args:
             branch: A phase that `when`, or `otherwise` with `when`, has returned.

@@ -13,7 +13,12 @@ from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring.authored_phase import Branch, FixedCondition, Phase
 from hourglass.workflow.authoring.result_uses import results_used_by
 from hourglass.workflow.authoring.triggers import NonEmptyResult
-from hourglass.workflow.conditions.exclusion import conjuncts, exclude_each_other, implied_by
+from hourglass.workflow.conditions.exclusion import (
+    are_contradictory,
+    conjuncts,
+    exclude_each_other,
+    implied_by,
+)
 from hourglass.workflow.conditions.trigger_conditions import (
     AllOf,
     Always,
@@ -37,32 +42,35 @@ Phases = Sequence[Phase[Any]]
 
 def add_gates(phase: Phase[Any], earlier: Phases) -> Phase[Any]:
     """Return a branch, or a phase that follows one, with the condition that its gates are taken."""
-    if len(earlier) >= MAX_PHASES or not any(other._branch for other in (*earlier, phase)):
+    if len(earlier) >= MAX_PHASES or not (
+        phase._branch or (_can_be_skipped(phase) and _branch_before(phase, earlier))
+    ):
         return phase
-    follows_branch = _can_be_skipped(phase) and any(gate._branch for gate in ignored_gates(phase, earlier))
-    if phase._branch is None and not follows_branch:
-        return phase
-    branch = phase._branch or Branch()
-    read, checked = results_used_by(phase, earlier)
+    branch, conditions = phase._branch or Branch(), [_condition_for_exclusion(other) for other in earlier]
     whole = [*branch.path, *conjuncts(stored_condition(phase))]
-    # The gates of the previous alternative are in the path. Its test holds without a value if it is negated.
     negated = _tested_phases(phase, whole)[1]
-    phase = with_dependencies(
-        phase, [each for each in earlier if each in read - checked or each.index in negated]
-    )
+    read, checked = results_used_by(phase, earlier)
+    needed = [each for each in earlier if each in read - checked or each.index in negated]
+    # A handler that checks for one alternative and else reads another needs either.
+    needed += [each for each in earlier if each in checked and _alternatives(each, needed, conditions)]
+    phase = with_dependencies(phase, needed)
     gates = ignored_gates(
         replace(phase, trigger_condition=_encode_terms(phase, whole), _branch=None), earlier
     )
-    conditions = [_condition_for_exclusion(other) for other in earlier]
     terms: list[Condition] = []
     for gate in gates:
         # After `when` and `otherwise`, one of the alternatives is enough.
         either = [
             HasResult(other.index) if other.index in negated else _taken(other, earlier)
             for other in gates
-            if other is gate or exclude_each_other(gate.index, other.index, conditions)
+            if other is gate or other in _alternatives(gate, gates, conditions)
         ]
         terms += [AnyOf(tuple(either))] if len(either) > 1 else conjuncts(either[0])
+    if are_contradictory([*terms, *whole], conditions):
+        raise DefinitionError(
+            f"phase {phase.name!r} could never run, because its condition contradicts itself or the branches that it "
+            "follows. An alternative must not list its own branch in `after`, or read that branch's result."
+        )
     tested = set.union(*_tested_phases(phase, terms))
     inherited = resolve_phases(branch.previous.settings.after, earlier) if branch.previous else []
     awaited = [each for each in earlier if each in (*gates, *checked, *inherited) or each.index in tested]
@@ -73,6 +81,19 @@ def add_gates(phase: Phase[Any], earlier: Phases) -> Phase[Any]:
         skip_if_unmet=True,
         _branch=replace(branch, path=(*branch.path, *terms)),
     )
+
+
+def _branch_before(phase: Phase[Any], phases: Phases) -> Phase[Any] | None:
+    """Return a branch that the phase follows, directly or through any other phases without `run_if_skipped`."""
+    reached = [phase] if any(other._branch for other in phases) else []
+    for current in reached:  # the list grows
+        listed = () if current.settings.run_if_skipped else current.settings.after
+        reached += [other for other in resolve_phases(listed, phases) if other not in reached]
+    return next((other for other in reached[1:] if other._branch), None)
+
+
+def _alternatives(phase: Phase[Any], others: Phases, conditions: Sequence[Condition | None]) -> Phases:
+    return [other for other in others if exclude_each_other(phase.index, other.index, conditions)]
 
 
 def _taken(gate: Phase[Any], phases: Phases) -> Condition:
@@ -124,25 +145,34 @@ def ignored_gates(phase: Phase[Any], phases: Phases) -> list[Phase[Any]]:
             gates |= ignored_by(other)
             if _may_be_skipped(other, phases) or (other.index in negated and _may_fail(other, phases)):
                 gates.add(other)
+        # A phase that fails on its condition and continues does not stop the phases after it.
+        is_barrier = current is phase or not _may_fail(current, phases)
         implied = implied_by(terms, conditions)
         return frozenset(
             gate
             for gate in gates
-            if gate.index not in tested - negated and HasResult(gate.index) not in implied
+            if (not is_barrier if HasResult(gate.index) in implied else gate.index not in tested - negated)
         )
 
     return sorted(ignored_by(phase), key=lambda gate: gate.index)
 
 
 def check_gates(phases: Phases) -> None:
-    """Raise DefinitionError if a phase would deliver its result after a skipped branch."""
-    for phase in phases if any(phase._branch for phase in phases) else ():
-        gate = next((gate for gate in ignored_gates(phase, phases) if gate._branch), None)
-        if gate is not None and (phase.settings.consumer or phase.settings.remote_consumers):
-            raise DefinitionError(
-                f"phase {phase.name!r}: it would deliver its result even if {gate.name!r} is skipped. Deliver from an "
-                f"`immediate` or `when` phase that is defined after {gate.name!r}, or add `run_if_skipped=True`."
-            )
+    """Raise DefinitionError if a phase that cannot be skipped with its branch would deliver, or wait in vain."""
+    for phase in phases:
+        if phase._branch or (branch := _branch_before(phase, phases)) is None:
+            continue
+        settings = phase.settings
+        if phase.trigger_condition and not phase.skip_if_unmet and settings.on_failure == "fail":
+            outcome = "fail the execution"
+        elif (settings.consumer or settings.remote_consumers) and ignored_gates(phase, phases):
+            outcome = "deliver its result"
+        else:
+            continue
+        raise DefinitionError(
+            f"phase {phase.name!r}: it can {outcome} even if {branch.name!r} is skipped. Make it an `immediate` or "
+            f"`when` phase that is defined after {branch.name!r}, or add `run_if_skipped=True`."
+        )
 
 
 def stored_condition(phase: Phase[Any]) -> Condition | None:
@@ -180,7 +210,8 @@ def _may_be_skipped(phase: Phase[Any], phases: Phases) -> bool:
 
 
 def _may_fail(phase: Phase[Any], phases: Phases) -> bool:
-    return _with_fallbacks(phase, phases)[-1].settings.on_failure == "continue"
+    """Return True if the phase may continue without a result, as one may whose fallback is not defined yet."""
+    return _with_fallbacks(phase, phases)[-1].settings.on_failure != "fail"
 
 
 def _condition_for_exclusion(phase: Phase[Any]) -> Condition | None:

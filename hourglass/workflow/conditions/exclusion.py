@@ -44,7 +44,12 @@ def exclude_each_other(first: PhaseIndex, second: PhaseIndex, conditions: Sequen
     `conditions` has each phase's decoded condition, or None. Give None for a phase whose false condition starts a
     fallback.
     """
-    implied = implied_by([HasResult(first), HasResult(second)], conditions)
+    return are_contradictory([HasResult(first), HasResult(second)], conditions)
+
+
+def are_contradictory(terms: Sequence[Condition], conditions: Sequence[Condition | None]) -> bool:
+    """Return True if the terms cannot all hold in one execution of phases with these conditions."""
+    implied = implied_by(terms, conditions)
     if any(set(conjuncts(opposite(term))) <= implied for term in implied):
         return True
     comparisons = [term for term in implied if isinstance(term, ResultCompare)]

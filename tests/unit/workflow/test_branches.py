@@ -145,7 +145,7 @@ def test_a_delivery_that_cannot_be_skipped_with_its_gate_is_refused(kind):
     elif kind == "waiting":
         flow.conditional(when=at_time(1), **options)(number)
     with pytest.raises(
-        DefinitionError, match=r"'payout': it would deliver .* 'gate' is skipped.*run_if_skipped"
+        DefinitionError, match=r"'payout': it can (deliver|fail) .* 'gate' is skipped.*run_if_skipped"
     ):
         flow.compile()
 
@@ -223,14 +223,16 @@ def test_calls_that_could_expire_before_their_branch_starts_are_refused(delay):
 @pytest.mark.parametrize("seed", range(5))
 def test_nested_branches_run_as_the_same_ifs_do(seed):
     chance = random.Random(seed)
-    flow, first = new_flow()
-    second = flow.immediate(timeout="1m", name="second")(number)
+    flow, _ = new_flow()
     tests = [
-        (lambda: first < 1, lambda a, b: a < 1),
-        (lambda: second >= 1, lambda a, b: b >= 1),
-        (lambda: result_equals(first, 1), lambda a, b: a == 1),
-        (lambda: all_of(first > 0, second <= 1), lambda a, b: a > 0 and b <= 1),
-        (lambda: any_of(first > 1, second > 1), lambda a, b: a > 1 or b > 1),
+        (lambda a, b: a < 1, lambda a, b: a < 1),
+        (lambda a, b: b >= 1, lambda a, b: b >= 1),
+        (lambda a, b: result_equals(a, 1), lambda a, b: a == 1),
+        (lambda a, b: all_of(a > 0, b <= 1), lambda a, b: a > 0 and b <= 1),
+        (lambda a, b: any_of(a > 1, b > 1), lambda a, b: a > 1 or b > 1),
+    ]
+    inputs = [
+        [flow.immediate(timeout="1m", name=f"{name}{depth}")(number) for name in "ab"] for depth in (0, 1)
     ]
 
     def add_if(after, depth):
@@ -238,30 +240,84 @@ def test_nested_branches_run_as_the_same_ifs_do(seed):
         arms, previous = [], None
         for condition, holds in [
             *chance.sample(tests, chance.randint(1, 2)),
-            (lambda: None, lambda a, b: True),
+            (lambda a, b: None, lambda a, b: True),
         ]:
-            name = f"arm{len(flow.phases)}"
+            name, test = f"arm{len(flow.phases)}", condition(*inputs[depth])
             if previous is None:
-                previous = flow.when(condition(), after=after, name=name)(text)
+                previous = flow.when(test, after=after, name=name)(text)
             else:
-                previous = flow.otherwise(previous, when=condition(), name=name)(text)
+                previous = flow.otherwise(previous, when=test, name=name)(text)
             step = plain(flow, f"{name}_step", previous)
-            inner = add_if([step], depth - 1) if depth and chance.random() < 0.5 else []
+            inner = add_if([step], 1) if not depth and chance.random() < 0.5 else []
             arms.append((holds, [name, step.name], inner))
         return arms
 
     def taken(arms, a, b):
-        return next((names + taken(inner, a, b) for holds, names, inner in arms if holds(a, b)), [])
+        return next((names + taken(inner, b, a) for holds, names, inner in arms if holds(a, b)), [])
 
-    arms, together = add_if([], 1), set()
+    arms, together = add_if([], 0), set()
     for a, b in product(range(3), repeat=2):
-        ran = run(flow, price=a, second=b)[1:]
+        ran = run(flow, a0=a, b0=b, a1=b, b1=a)[4:]
         assert ran == taken(arms, a, b)
         together |= set(combinations([phase.index for phase in flow.phases if phase.name in ran], 2))
     conditions = conditions_of(flow)
     assert not any(exclude_each_other(*pair, conditions) for pair in together)
     outer = [phase.index for phase in flow.phases if phase.name in (names[1] for _, names, _ in arms)]
     assert all(exclude_each_other(*pair, conditions) for pair in combinations(outer, 2))
+
+
+LINKS = {
+    "immediate": lambda flow, **options: flow.immediate(**options),
+    "coordination": lambda flow, **options: flow.coordination(reduce=median, **options),
+    "when": lambda flow, after, **options: flow.when(after[0] > 0, **options),
+    "negated": lambda flow, after, **options: flow.when(not_(after[0] < 0), **options),
+    "skipping": lambda flow, after, **options: flow.conditional(
+        when=after[0] > 0, skip_if_unmet=True, **options
+    ),
+    "strict": lambda flow, after, **options: flow.conditional(when=after[0] > 0, **options),
+}
+
+
+@pytest.mark.parametrize("first", LINKS)
+def test_a_payout_follows_its_gate_through_any_two_phases(first):
+    for second, *policies in product(LINKS, ("fail", "continue"), ("fail", "continue")):
+        flow, price = new_flow()
+        last = flow.when(price < 97, name="gate")(number)
+        links = list(zip((first, second), policies, strict=True))
+        for index, (kind, policy) in enumerate(links):
+            last = LINKS[kind](flow, after=[last], timeout="1m", on_failure=policy, name=f"link{index}")(
+                number
+            )
+        plain(flow, "payout", last, deliver_to=SINK)
+        if ("strict", "fail") in links:
+            with pytest.raises(DefinitionError, match="can fail the execution even if"):
+                flow.compile()
+            continue
+        values = {"gate": 1, "link0": 1, "link1": 1}
+        assert "payout" not in run(flow, price=100, **values), links
+        assert "payout" in run(flow, price=90, **values), links
+        if policies[1] == "continue":
+            assert "payout" in run(flow, price=90, **values | {"link1": None}), links
+
+
+def test_a_handler_that_reads_either_alternative_runs_after_either():
+    flow, price = new_flow()
+    high = flow.when(price > 50, name="high")(number)
+    low = flow.otherwise(high, name="low")(number)
+
+    @flow.when(price > 0)
+    async def payout(ctx: Context) -> int:
+        return ctx.result(high) if ctx.has_result(high) else ctx.result(low)
+
+    assert [run(flow, price=price) for price in (10, 80)] == [["low", "payout"], ["high", "payout"]]
+
+
+def test_no_alternative_runs_if_a_fallback_that_is_defined_later_fails_too():
+    flow, _ = new_flow()
+    rain = flow.immediate(timeout="1m", on_failure="backup", name="rain")(number)
+    flow.otherwise(flow.when(rain > 50, name="pay")(text), name="reject")(text)
+    flow.immediate(timeout="1m", on_failure="continue", name="backup")(number)
+    assert run(flow, rain=None, backup=None) == []
 
 
 def test_a_branch_runs_after_the_phases_that_its_code_names():
@@ -330,6 +386,11 @@ def test_a_phase_with_decimals_is_compared_in_its_own_unit():
         (lambda flow, price: flow.when(at_time(1))(text), "give it a `timeout`"),
         (lambda flow, price: flow.when(price < 97, after=["later"])(text), "not an earlier phase"),
         (lambda flow, price: flow.when(price < 97, run_if_skipped="no")(text), "True or False"),
+        (lambda flow, price: flow.when(all_of(price < 90, price > 97))(text), "could never run"),
+        (
+            lambda flow, price: flow.otherwise(pay := flow.when(price < 9)(text), after=[pay])(number),
+            "could never run",
+        ),
         (lambda flow, price: flow.otherwise(price), "a phase that `when` has added"),
         (lambda flow, price: flow.otherwise("price"), "a phase that `when` has added"),
         (
