@@ -14,8 +14,7 @@ abstract contract PhaseConditions is WorkflowRecords, ITriggerConditionsTypes {
     /// @dev Bitmask of the condition types that dependency results can decide.
     uint256 private constant RESULT_DECIDABLE_TYPES = (1 << uint256(TriggerConditionType.NONE))
         | (1 << uint256(TriggerConditionType.RESULT_COMPARE)) | (1 << uint256(TriggerConditionType.ALL))
-        | (1 << uint256(TriggerConditionType.ANY)) | (1 << uint256(TriggerConditionType.NOT))
-        | (1 << uint256(TriggerConditionType.CHAIN_EVENT));
+        | (1 << uint256(TriggerConditionType.ANY)) | (1 << uint256(TriggerConditionType.NOT));
 
     ITriggerConditions internal immutable TRIGGER_CONDITIONS;
     /// @dev True if the TriggerConditions contract implements `decide`. Releases up to 0.3.0 do not, and then every
@@ -39,8 +38,16 @@ abstract contract PhaseConditions is WorkflowRecords, ITriggerConditionsTypes {
         returns (Decision)
     {
         if (config.phaseType != PhaseType.CONDITIONAL || !SUPPORTS_DECIDE) return Decision.UNDECIDED;
-        if (RESULT_DECIDABLE_TYPES >> _conditionType(config) & 1 == 0) return Decision.UNDECIDED;
+        uint256 decidable = RESULT_DECIDABLE_TYPES;
+        if (_isSkippable(config)) decidable |= 1 << uint256(TriggerConditionType.CHAIN_EVENT);
+        if (decidable >> _conditionType(config) & 1 == 0) return Decision.UNDECIDED;
         return TRIGGER_CONDITIONS.decide(config.triggerCondition, _facts(workflow, execution, config));
+    }
+
+    /// @dev Only such a phase is decided by a missing delivery. Any other would fail its execution at once, and so
+    /// interrupt the phases that complete during its wait.
+    function _isSkippable(PhaseConfig storage config) private view returns (bool) {
+        return config.flags & FLAG_SKIP_IF_UNMET != 0;
     }
 
     /// @dev Reads only the first word of the stored condition, which holds its type. A condition is always longer than
@@ -69,7 +76,8 @@ abstract contract PhaseConditions is WorkflowRecords, ITriggerConditionsTypes {
             Phase storage source = _resultSource(workflow, execution, facts.dependencies[i]);
             bool hasResult = source.status == PhaseStatus.COMPLETED;
             facts.present[i] = hasResult && source.lengthOf() == WORD;
-            facts.results[i] = facts.present[i] ? source.read() : abi.encodePacked(hasResult);
+            if (facts.present[i]) facts.results[i] = source.read();
+            else if (_isSkippable(config)) facts.results[i] = abi.encodePacked(hasResult);
         }
     }
 }

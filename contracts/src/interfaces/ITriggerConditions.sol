@@ -58,8 +58,8 @@ interface ITriggerConditionsTypes {
     /// @param approvalDigest The EIP-712 digest that MULTI_SIG signers sign to approve this attempt.
     /// @param dependencies The indices of the conditional phase's dependencies.
     /// @param results The result of each dependency, in the same order. Only 32-byte results can be compared. In
-    /// place of any other outcome there is one byte: 1 for a result of another length, and 0 for none. State machines
-    /// before 0.9.0 leave that entry empty.
+    /// place of any other outcome there is one byte: 1 for a result of another length, and 0 for none. That entry is
+    /// empty for a phase without `skipIfUnmet`, and in state machines before 0.9.0.
     /// @param present True for each dependency that has a 32-byte result.
     struct Facts {
         uint64 timestamp;

@@ -260,7 +260,7 @@ async def test_a_condition_reads_the_results_of_the_phases_it_depends_on(world: 
 
 @pytest.mark.parametrize(
     ("price_of_gate", "result", "expected"),
-    [(5, None, "SSSAS"), (6, b"", "AAASA"), (6, price(0) * 129, "AAASA")],
+    [(5, None, "SSSASAA"), (6, b"", "AAASAAA"), (6, price(0) * 129, "AAASAAA")],
     ids=["skipped", "empty result", "long result"],
 )
 async def test_what_follows_a_skipped_phase_is_decided_in_the_same_transaction(
@@ -273,6 +273,11 @@ async def test_what_follows_a_skipped_phase_is_decided_in_the_same_transaction(
     tests = [HasResult(SECOND), delivered(1), delivered(1, chain=8_453), not_(HasResult(SECOND))]
     tests.append(all_of(HasResult(SECOND), DynamicCondition()))
     followers = [branch(f"follower{index}", test, 1) for index, test in enumerate(tests)]
+    # A phase that may not be skipped waits, because its failure would interrupt the others.
+    for index, test in enumerate((delivered(1), all_of(delivered(1), always()))):
+        followers.append(
+            build_phase_definition(f"strict{index}", 1, kind=PhaseType.CONDITIONAL, condition=encode(test))
+        )
     phases = build_phase_definition("a"), branch("gate", result_above(0, 5), 0), *followers
     execution = await world.register_and_execute(WorkflowDefinition("w", phases))
     await world.send(await world.build_result_submission(execution, FIRST, price(price_of_gate)))

@@ -213,7 +213,10 @@ class CallState:
         if not phase.trigger_condition:
             return None
         condition = decode(phase.trigger_condition, phase.dependencies)
-        return evaluate_from_results(condition, execution.results(phase.dependencies))
+        results = execution.results(phase.dependencies)
+        # A missing delivery decides only a phase that may be skipped.
+        known = [each for each in results if each[1] is not None or phase.options.skip_if_unmet]
+        return evaluate_from_results(condition, known)
 
     def start_or_resolve_phase(self, execution_id: ExecutionId, index: PhaseIndex) -> None:
         """Open the phase's next attempt, skip the phase, or apply its failure policy."""
