@@ -124,7 +124,7 @@ def test_the_library_keeps_every_released_declaration(projects: Projects) -> Non
     """The snapshot of ABIs misses internal functions, modifiers, constants and structs."""
     sources: dict[str, str] = {}
     for release in releases_since(FIRST_LIBRARY):
-        sources |= sources_in(projects[release]["blank"] / LIBRARY / "src", release)
+        sources |= sources_in(projects[release]["price-oracle"] / LIBRARY / "src", release)
     found: dict[str, set[str]] = {}
     for name, source in compile_with_library(sources, {"*": {"": ["ast"]}})["sources"].items():
         release, _, path = name.partition("/")

@@ -75,6 +75,7 @@ def test_an_update_replaces_the_library_but_no_other_folder(tmp_path: Path) -> N
 @pytest.mark.timeout(600)
 def test_every_file_of_the_library_compiles_without_other_packages(tmp_path: Path) -> None:
     write_project(tmp_path / "project", "blank")
+    install_library(tmp_path / "project")
     build(tmp_path / "project", str(LIBRARY))
     assert "StreamFeed" in bytecodes(tmp_path / "project")
 

@@ -28,6 +28,7 @@ from hourglass.operations.project.outlines import Outlines
 from hourglass.operations.project.policies import policy_code, with_project_references
 from hourglass.operations.project.resolved import ResolvedProject
 from hourglass.operations.project.settings import load_project
+from hourglass.operations.project.solidity import install_library
 from hourglass.operations.project.templates import NAME_PLACEHOLDER, TEMPLATES, templates, write_project
 from hourglass.operations.review.forecast import ASSUMED_BASE_FEE_WEI, forecast
 from hourglass.project.contract_addresses import LOCAL_CHAIN, placeholder_address
@@ -200,6 +201,24 @@ def test_the_keeper_fits_in_25_lines_and_is_the_one_in_the_chainlink_guide() -> 
     code = (TEMPLATES / "keeper" / "workflow.py").read_text("utf-8")
     assert len(code.splitlines()) <= 25
     assert code.replace(NAME_PLACEHOLDER, "upkeep") in blocks("docs/from-chainlink.md", "python")
+
+
+@pytest.mark.parametrize("template", templates())
+def test_only_a_project_whose_contracts_import_the_library_has_it(template: str, tmp_path: Path) -> None:
+    write_project(folder := tmp_path / "my-service", template)
+    assert (folder / "lib").exists() == (template not in ("blank", "depeg-guard", "keeper"))
+
+
+def test_an_unbuilt_contract_that_imports_the_missing_library_gets_the_command(tmp_path: Path) -> None:
+    write_project(folder := tmp_path / "my-service", "keeper")
+    with pytest.raises(ConfigError, match="has no Till: compile it"):
+        compiled_contract(folder, "Till")
+    (folder / "contracts" / "Till.sol").write_text('import {A} from "hourglass/consumers/A.sol";', "utf-8")
+    with pytest.raises(ConfigError, match="hourglass solidity"):
+        compiled_contract(folder, "Till")
+    install_library(folder)
+    with pytest.raises(ConfigError, match="has no Till: compile it"):
+        compiled_contract(folder, "Till")
 
 
 def test_a_new_project_is_a_uv_project_that_never_looks_for_hourglass_in_an_index(tmp_path: Path) -> None:

@@ -23,7 +23,7 @@ def new(
         ),
     ] = "price-oracle",
 ) -> None:
-    """Create a project with a workflow, contracts, tests, and a schedule or trigger.
+    """Create a project with a workflow, tests, and a schedule or trigger.
 
     The new folder is yours to edit. Run `hourglass dev` in it to start the project on a local network.
     """

@@ -18,6 +18,7 @@ from hourglass.operations.project.contracts import creation_code
 from hourglass.operations.project.mocks import constructing_at
 from hourglass.operations.project.outlines import Outlines
 from hourglass.operations.project.policies import policy_code, with_project_references
+from hourglass.operations.project.solidity import lacks_library
 from hourglass.project.contract_addresses import ADDRESSES, LOCAL_CHAIN, placeholder_address, read_addresses
 from hourglass.project.foundry_output import foundry_output
 from hourglass.settings.usage_errors import invalid_config_error
@@ -38,7 +39,10 @@ def compile_if_changed(folder: Path) -> None:
         return
     build = subprocess.run([forge, "build"], cwd=out.parent, capture_output=True, text=True, check=False)
     if build.returncode:
-        raise invalid_config_error(f"`forge build` failed in {out.parent}:\n{build.stdout}{build.stderr}")
+        remedy = ". Install its imports with `hourglass solidity`" if lacks_library(folder) else ""
+        raise invalid_config_error(
+            f"`forge build` failed in {out.parent}{remedy}:\n{build.stdout}{build.stderr}"
+        )
 
 
 async def deploy_at_known_addresses(folder: Path, anvil: Anvil, deployment: Deployment) -> dict[str, Address]:

@@ -7,6 +7,7 @@ from pathlib import Path, PurePosixPath
 
 from hourglass.chain.contracts.create2 import compute_create2_address
 from hourglass.chain.encoding.codec import Contract, load_contract
+from hourglass.operations.project.solidity import lacks_library
 from hourglass.project.artifact_formats import Artifact, read_artifacts
 from hourglass.project.foundry_output import foundry_output
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
@@ -67,8 +68,9 @@ def compiled_contract(folder: Path, name: str) -> CompiledContract:
         try:
             return CompiledContract(load_contract(name), is_bundled=True)
         except FileNotFoundError as error:
+            first = "install its imports with `hourglass solidity`, and " if lacks_library(folder) else ""
             raise unknown_name_error(
-                f"{out} has no {name}: compile it with `forge build`, or give the path of its JSON artifact."
+                f"{out} has no {name}: {first}compile it with `forge build`, or give the path of its JSON artifact."
             ) from error
     usable = _require_bytecode(artifacts)
     # Prefer the project's sources, because tests and dependencies may define a contract with the same name.

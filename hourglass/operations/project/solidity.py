@@ -7,6 +7,7 @@ from collections.abc import Collection
 from pathlib import Path
 
 from hourglass import __version__
+from hourglass.project.foundry_output import foundry_output
 from hourglass.settings.usage_errors import invalid_config_error
 
 SOURCES = Path(__file__).resolve().parents[2] / "solidity"
@@ -38,6 +39,14 @@ def install_library(project: Path) -> int:
     except OSError as error:
         raise invalid_config_error(f"{target} cannot be written: {error.strerror}.") from error
     return len(files)
+
+
+def lacks_library(project: Path) -> bool:
+    """Return True if a project's own sources import the library, which is not installed. Raises ConfigError."""
+    _, sources = foundry_output(project)
+    texts = (path.read_text("utf-8", "replace") for path in (project / sources).rglob("*.sol"))
+    imports = (match[2] for text in texts for match in IMPORT.finditer(text))
+    return not (project / LIBRARY).exists() and any(name.startswith("hourglass/") for name in imports)
 
 
 def library_files() -> list[str]:

@@ -4,7 +4,7 @@ import re
 import shutil
 from pathlib import Path
 
-from hourglass.operations.project.solidity import editable_source, install_library
+from hourglass.operations.project.solidity import editable_source, install_library, lacks_library
 from hourglass.project.contract_addresses import PROJECT
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 
@@ -68,7 +68,7 @@ def write_project(folder: Path, template: str) -> None:
 
 
 def _add_contracts(folder: Path) -> None:
-    """Install the Solidity library, and copy the sources and Foundry artifacts of the project's contracts."""
+    """Copy the sources and Foundry artifacts of the project's contracts, and the Solidity library if they need it."""
     # Import lazily, so that `hourglass demo` can start its network before pydantic is loaded.
     from hourglass.operations.project.settings import contract_name, is_forwarder, load_project
 
@@ -81,7 +81,6 @@ def _add_contracts(folder: Path) -> None:
         for path in ARTIFACTS.rglob("*.json")
         if path.stem in names
     }
-    install_library(folder)
     for source, artifact in artifacts.items():
         for path, text in (
             (folder / "contracts" / source, editable_source(source, artifacts)),
@@ -89,3 +88,5 @@ def _add_contracts(folder: Path) -> None:
         ):
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(text, "utf-8")
+    if lacks_library(folder):
+        install_library(folder)

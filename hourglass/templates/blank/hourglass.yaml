@@ -1,11 +1,11 @@
 policies:
   Policy: {workflow: service-name, delay: 2d} # `delay` is the time in which the guardian can veto a new version
 
-# Name each contract's constructor arguments. Look up its address with `contract_address("Till")`.
+# A forwarder makes the calls that phases return, and no others. List the real Pool in addresses.json.
 # contracts:
-#   Till:
-#     contract: Till
-#     subscription: {max_result_age: 1h}
+#   Forwarder:
+#     calls:
+#       - $Pool.pause()
 
 # On a real network, uncomment `funding`. `hourglass release publish` pays the deposit once.
 # funding:
