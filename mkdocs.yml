@@ -85,6 +85,7 @@ nav:
           - developers/alarms.md
           - developers/read-the-chain.md
       - Phases:
+          - developers/depeg-guard.md
           - developers/configure-phases.md
           - developers/conditions.md
           - developers/combine-observations.md
@@ -92,7 +93,6 @@ nav:
           - developers/http-and-secrets.md
       - Projects:
           - developers/start-a-project.md
-          - developers/write-a-service.md
           - developers/libraries.md
           - developers/pay-for-gas.md
           - developers/replay.md

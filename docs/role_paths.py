@@ -86,6 +86,17 @@ PATHS = (
         4_000,
         ("../README.md", "tutorial.md", "developers/keepers.md", "developers/rehearse-a-release.md"),
     ),
+    RolePath(
+        "Workflow of several phases, to a rehearsal",
+        2_000,
+        (
+            "../README.md#A workflow of several phases",
+            INSTALLATION,
+            "developers/depeg-guard.md",
+            "../hourglass/templates/depeg-guard/README.md",
+            "../hourglass/templates/README.md",
+        ),
+    ),
     RolePath("First keeper on Sepolia", 1_000, (INSTALLATION, "developers/sepolia.md")),
     RolePath("Threat model and guarantees", 4_000, ("security.md", "guarantees.md")),
 )

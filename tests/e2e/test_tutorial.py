@@ -1,6 +1,5 @@
 """Runs the tutorial and the guides that build on it, with the files and commands taken from the pages."""
 
-import json
 import os
 import re
 import shutil
@@ -12,9 +11,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-import yaml
 from forked import search_path
-from support.chain.foundry import COMPILER, Author, forge
+from support.chain.foundry import COMPILER, forge
 from support.folders import ROOT
 from support.guides.pages import BLOCK, blocks
 from support.waiting import TIMEOUT_S, eventually_blocking
@@ -23,7 +21,6 @@ from hourglass.runtime.process_group import child_process_group
 
 TUTORIAL = "docs/tutorial.md"
 PRODUCTION = "docs/developers/run-a-service.md"
-OWN_CONTRACT = "docs/developers/write-a-service.md"
 CHAINLINK = "docs/from-chainlink.md"
 FILE_NAME = re.compile(r"(?:#|//) ([\w/]+\.\w+)\n")
 pytestmark = [pytest.mark.network, pytest.mark.timeout(600)]
@@ -90,21 +87,6 @@ def wait_for_output(process: subprocess.Popen[str], pattern: str) -> re.Match[st
     pytest.fail(f"the process ended without printing {pattern!r}:\n{output}")
 
 
-def test_an_authors_own_guarded_consumer_receives_a_price(tmp_path: Path) -> None:
-    (tmp_path / "hourglass-workflow").symlink_to(ROOT)
-    terminal = Terminal(tmp_path)
-    create, prepare, build, test, serve, inspect = blocks(OWN_CONTRACT, "sh")
-    terminal.run(create)
-    terminal.run(prepare)
-    terminal.save_files(OWN_CONTRACT)
-    terminal.run(build)
-    assert "2 passed" in terminal.run(test)
-    with terminal.running(f"{serve.strip()} --operators 1") as network:
-        expected = re.sub(r"\d+", r"(\\d+)", blocks(OWN_CONTRACT, "text")[-1].strip())
-        assert 400_000 < int(wait_for_output(network, expected)[1]) < 600_000
-        eventually_blocking(lambda: "COMPLETED" in terminal.run(inspect), "a completed execution")
-
-
 def follow_production_guide(terminal: Terminal) -> None:
     """Run the guide's commands, with the running local network in the place of a real one."""
     select, publish, monitor = blocks(PRODUCTION, "sh")
@@ -128,21 +110,11 @@ def test_the_tutorials_keeper_acts_and_is_published(tmp_path: Path) -> None:
 
 
 def test_the_chainlink_functions_port_fulfills_a_request(tmp_path: Path) -> None:
-    (tmp_path / "hourglass-workflow").symlink_to(ROOT)
     terminal = Terminal(tmp_path)
-    for script in blocks(OWN_CONTRACT, "sh")[:2]:
-        terminal.run(script)
+    create, start, _ = blocks(CHAINLINK, "sh")
+    terminal.run(create)
     terminal.save_files(CHAINLINK)
-    project = terminal.folder
-    start, _ = blocks(CHAINLINK, "sh")
     build, serve = start.splitlines()
     terminal.run(build)
-
     with terminal.running(f"{serve} --operators 1") as network:
-        wait_for_output(network, "The local network is running")
-        settings = yaml.safe_load((project / ".hourglass" / "network.yaml").read_text("utf-8"))
-        author = Author(settings["chain"]["rpc_url"])
-        quotes = json.loads((project / "addresses.json").read_text("utf-8"))["31337"]["Quotes"]
-        author.send(quotes, "request()")
-        cents = eventually_blocking(lambda: author.read(quotes, "cents(uint256)", 1), "the response")
-        assert 400_000 < cents < 600_000
+        assert 400_000 < int(wait_for_output(network, r"The response is (\d+) cents")[1]) < 600_000

@@ -50,7 +50,7 @@ contract Chores {
 }
 
 contract Pool {
-    event LargeWithdrawal();
+    event LargeWithdrawal(uint256 amount);
     event Acted();
 
     error EnforcedPause();
@@ -61,7 +61,7 @@ contract Pool {
     function withdraw(uint256 times) external {
         if (paused) revert EnforcedPause();
         for (uint256 i = 0; i < times; ++i) {
-            emit LargeWithdrawal();
+            emit LargeWithdrawal(5_000);
         }
     }
 

@@ -23,18 +23,18 @@ class Market:
     cents: int = 100
 
     async def respond(self, _: web.Request) -> web.Response:
-        return web.json_response({"cents": self.cents})
+        return web.json_response({"price": self.cents / 100})
 
 
 async def test_a_pause_acts_once_per_depeg_and_every_payout_waits_for_its_target(tmp_path: Path) -> None:
     market = Market()
     async with (
-        listening(web.get("/usdx", market.respond)) as url,
-        open_world(tmp_path, {"api.example.com": url}) as world,
+        listening(web.get("/USDX-USD", market.respond)) as url,
+        open_world(tmp_path, {"a.prices.example": url}) as world,
     ):
         bill = await Bill.open(world)
-        (code,) = (block for block in blocks("README.md", "python") if "depeg-guard" in block)
-        guard = await create_responder(world, "depeg-guard", code, "Pool", "pause()")
+        _, code = blocks("README.md", "python")
+        guard = await create_responder(world, "my-guard", code, "Pool", "pause()")
         payouts = await create_payouts(world)
         await guard.launch()
         await payouts.launch()
