@@ -39,6 +39,8 @@ from messages.fields import MAX_SPECULATIVE_CERTIFICATES
 
 CONTESTED_HOOK_DELAY_S = 1.0
 """The time for a backup's simulation to find the leader's result in the mempool. A second delivery would revert."""
+MAX_HOOK_TURNS = 2
+"""The most aggregators for which a delivery waits in this way, so that it still reaches the next block."""
 MIN_BLOCK_TIME_S = 2.0
 """Minimum block time for speculation. With faster blocks it saves no time."""
 BATCH_WINDOW_FRACTION = 0.5
@@ -152,7 +154,10 @@ class SpeculativeExecutor:
                 )
             position = [*speculative.certified].index(call.phase_index)
             placed = replace(call, is_contested=batch.is_contested, place=position)
-            return await self._send_with_hooks(placed, CONTESTED_HOOK_DELAY_S * call.is_contested)
+            # After a wait for confirmations, aggregators submit at the same moment, so their deliveries take turns.
+            turn = min(len(self.source.turns.predecessors(call.execution_id)), MAX_HOOK_TURNS)
+            delay_s = CONTESTED_HOOK_DELAY_S * (call.is_contested + turn * batch.is_contested)
+            return await self._send_with_hooks(placed, delay_s)
         finally:
             if speculative.certified.get(call.phase_index) is call:
                 del speculative.certified[call.phase_index]
