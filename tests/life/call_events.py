@@ -246,6 +246,17 @@ async def aggregators_are_down_when_work_is_due(world, random):
     await settle(world)
 
 
+async def operators_are_down_when_work_is_due(world, random):
+    """They cannot sign the first attempt of a phase that they could have signed speculatively before."""
+    for operator in world.operators:
+        await operator.stop()
+    await need(world, random)
+    await world.sleep(3 * MINUTE)
+    for operator in world.operators:
+        operator.start()
+    await settle(world)
+
+
 async def aggregators_run_out_of_ether(world, random):
     with world.having(oracle.AGGREGATORS_BROKE), changed(world.chain.ledger, balance_wei=0):
         await world.watch(7 * MINUTE)

@@ -139,7 +139,7 @@ class Guard(Responder):
 class DepegGuard(Guard):
     """The price recovers after a pause, and then the owner reopens the pool."""
 
-    calling_phase, is_api_down = 1, False
+    calling_phase, is_api_down, _emitted_at = 1, False, 0
     RECOVERY_S, REOPENING_S = 10 * MINUTE, 12 * MINUTE
 
     def load_project(self):
@@ -162,7 +162,10 @@ class DepegGuard(Guard):
             super().demand(random)
 
     def emit(self, amount, is_orphaned=False):
-        self.events += 1
+        # A stated limit: two aggregators may each deliver the pause of one of a block's events, and one is void.
+        # Their duplicate results count against the same allowance.
+        self.world.races += [now()] * 3 * (now() < self._emitted_at + BLOCK_S)
+        self.events, self._emitted_at = self.events + 1, now()
         self.chain.emit(self.code.pool, self.code.pool.LargeWithdrawal, amount, is_orphaned=is_orphaned)
 
     def describe(self, result):

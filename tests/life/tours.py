@@ -79,7 +79,13 @@ TOURS = {
         shows=("passed", "held up"),
     ),
     "depeg-guard": Tour(
-        (calls.alarm_is_false, calls.withdrawals_go_on_until_the_pause, calls.api_fails_during_a_depeg),
+        (
+            calls.alarm_is_false,
+            calls.withdrawals_go_on_until_the_pause,
+            calls.api_fails_during_a_depeg,
+            calls.operators_are_down_when_work_is_due,
+            *[calls.serve] * 3,  # In one of these, both aggregators submit the pause.
+        ),
         shows=("held up",),
     ),
     "timer": Tour(
