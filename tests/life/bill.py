@@ -205,7 +205,9 @@ class Books:
         gaps = sorted(self.chain.dropped_slots)
         # A backup's turn has begun when a condition comes true or an alarm is certified, so both may send that result.
         late_results = len(state.executions) * (len(world.service.project.workflow.phases) > 1)
-        for block, sent, _ in (each for each in self.sent if is_wasted(*each[1:])):
+        # Deliveries come first, because only the spans can excuse them.
+        wasted = [each for each in self.sent if is_wasted(*each[1:])]
+        for block, sent, _ in sorted(wasted, key=lambda each: type(each[1].call).__name__ != "DeliverResult"):
             time, kind = self.chain.time_of(block), type(sent.call).__name__
             if span := next((span for span in +spare if span[0] <= time <= span[1]), None):
                 spare[span] -= 1

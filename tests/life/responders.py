@@ -163,8 +163,7 @@ class DepegGuard(Guard):
 
     def emit(self, amount, is_orphaned=False):
         # A stated limit: two aggregators may each deliver the pause of one of a block's events, and one is void.
-        # Their duplicate results count against the same allowance.
-        self.world.races += [now()] * 3 * (now() < self._emitted_at + BLOCK_S)
+        self.world.races += [now()] * (now() < self._emitted_at + BLOCK_S)
         self.events, self._emitted_at = self.events + 1, now()
         self.chain.emit(self.code.pool, self.code.pool.LargeWithdrawal, amount, is_orphaned=is_orphaned)
 
