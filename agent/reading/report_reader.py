@@ -14,6 +14,7 @@ from hourglass.certificate.report_expiry import signable_reports
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.encoding.decoding import format_contract_error
 from hourglass.chain.executions.report_finality import is_completed_by_block, last_final_block
+from hourglass.chain.executions.retries import completed_phases, find_retried
 from hourglass.chain.port import Chain, PhaseView
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
@@ -23,7 +24,7 @@ from messages.types import ReportRequest
 
 CONSUMER, CERTIFIED = 1, 3
 """Field positions in the contract's `Report`."""
-CONFIRMATIONS, PHASE_STARTED_AT, PAYLOAD, RESULT = 3, 9, 10, 11
+NAMED_AT, CONFIRMATIONS, PHASE_STARTED_AT, PAYLOAD, RESULT = 2, 3, 9, 10, 11
 """Field positions in the contract's `Consumer` and `CertifiedResult` structs."""
 
 
@@ -48,6 +49,9 @@ class ReportReader:
         if isinstance(found, Rejection):
             return found
         report, fields = found
+        if await self._repeats_delivery(request, fields[CERTIFIED][PAYLOAD]):
+            detail = f"It retries an execution whose result has had a consumer on chain {request.chain_id}."
+            return Rejection(Reason.START_UNAUTHORIZED, detail)
         required = fields[CONSUMER][CONFIRMATIONS]
         if required or self.confirmations:
             if rejection := await self._check_finality(request, view, required):
@@ -64,6 +68,17 @@ class ReportReader:
             fields[CERTIFIED][PAYLOAD],
             (view.block, view.as_of),
         )
+
+    async def _repeats_delivery(self, request: ReportRequest, payload: bytes) -> bool:
+        """Apply the rule for retries to the report's chain, which an operator does not know when it signs a phase."""
+        contract = load_contract("Reports")
+        for failed in await find_retried(self.chain, payload):
+            for index in await completed_phases(self.chain, failed):
+                data = contract.encode_call("consumerOf", failed.workflow_id, index, request.chain_id)
+                response = await self.chain.call_latest(request.slot.state_machine, data)
+                if contract.decode_result("consumerOf", response)[0][NAMED_AT]:
+                    return True
+        return False
 
     async def _fetch_report(self, request: ReportRequest) -> tuple[bytes, Sequence[Any]] | Rejection:
         """Return the report at the latest block, encoded and decoded. Raises ChainError."""

@@ -147,9 +147,7 @@ class Authorization:
                 return None
             machine = self.chain.for_state_machine(event.emitter)
             if await repeats_result(machine, upstream, PhaseIndex(int.from_bytes(event.topics[2]))):
-                return UnauthorizedUpstream(
-                    upstream, "is a retry, and repeats an earlier result of this phase"
-                )
+                return UnauthorizedUpstream(upstream, "is a retry, and may repeat an earlier result")
             found = await find_starting_event(machine, starting_event)
             if found is None:
                 return UnauthorizedUpstream(upstream)

@@ -25,7 +25,7 @@ def is_stale(phase: PhaseView, index: PhaseIndex, execution: ExecutionView) -> b
 
 
 async def read_final_phases(chain: Chain, ended: ExecutionView) -> dict[PhaseIndex, PhaseView]:
-    """Return the phases of an execution that has ended. Raises ChainError."""
+    """Return an execution's phases, none of them older than its view. Raises ChainError."""
     phases = {}
     for index in map(PhaseIndex, range(ended.phase_count)):
         phase = await chain.phase(ended.execution_id, index)

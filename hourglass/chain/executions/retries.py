@@ -52,9 +52,9 @@ async def trace_retries(chain: Chain, event: StartingEvent) -> tuple[StartingEve
     return event, retried
 
 
-async def completed_phases(chain: Chain, ended: ExecutionView) -> dict[PhaseIndex, PhaseView]:
+async def completed_phases(chain: Chain, execution: ExecutionView) -> dict[PhaseIndex, PhaseView]:
     """Return the phases that have a result. Raises ChainError."""
-    phases = await read_final_phases(chain, ended)
+    phases = await read_final_phases(chain, execution)
     return {index: phase for index, phase in phases.items() if phase.status is PhaseStatus.COMPLETED}
 
 
@@ -79,16 +79,22 @@ async def objection_to_retry(chain: Chain, execution: ExecutionView, has_had_con
     return "" if has_failed else "has completed, and no phase failed"
 
 
-async def repeats_result(chain: Chain, execution: ExecutionView, index: PhaseIndex) -> bool:
-    """Return True if the execution is a retry, and an earlier one had a result for this phase. Raises ChainError.
+async def find_retried(chain: Chain, payload: bytes) -> list[ExecutionView]:
+    """Return the executions that a payload retries. Raises ChainError."""
+    event = decode_event_payload(payload)
+    return [] if event is None else (await trace_retries(chain, event))[1]
 
-    A phase is identified by its name. A new name may stand for any completed phase whose name is gone.
+
+async def repeats_result(chain: Chain, execution: ExecutionView, index: PhaseIndex) -> bool:
+    """Return True if a retry's result must not start a workflow, as an earlier result may have. Raises ChainError.
+
+    The result counts only if one execution could have produced it beside all earlier results: other phases of the retry
+    must have reproduced those. This excludes the same phase, a renamed one, a fallback and another branch.
     """
-    event = decode_event_payload(execution.payload)
-    for earlier in [] if event is None else (await trace_retries(chain, event))[1]:
+    for earlier in await find_retried(chain, execution.payload):
         names, old_names = await _phase_names(chain, execution), await _phase_names(chain, earlier)
-        completed = {old_names[each] for each in await completed_phases(chain, earlier)}
-        if names[index] in completed or (names[index] not in old_names and completed - set(names)):
+        others = {names[each] for each in await completed_phases(chain, execution) if each != index}
+        if not others.issuperset(old_names[each] for each in await completed_phases(chain, earlier)):
             return True
     return False
 

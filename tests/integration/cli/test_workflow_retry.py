@@ -27,6 +27,8 @@ from support.chain.safe_commands import SafeUser
 from support.chain.shared_chain import SharedChain, evm
 from typer.testing import CliRunner, Result
 
+from agent.reading.report_reader import ReportReader
+from hourglass.certificate.slots import report_slot
 from hourglass.chain.calls import Account, CallContract
 from hourglass.chain.contracts.create2 import compute_create2_address, deploy_if_missing
 from hourglass.chain.contracts.initiators import EvmInitiators
@@ -40,9 +42,10 @@ from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import THIRD_PARTY, open_anvil_chain
 from hourglass.workflow.conditions.trigger_conditions import ChainEvent
-from hourglass.workflow.identifiers import Address, ExecutionId
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId
 from hourglass.workflow.schedules.terms import build_schedule
 from hourglass.workflow.starting_event import MAX_EVENT_AGE_S, MAX_RETRY_AGE_S, encode_event_payload
+from messages.types import ReportRequest
 
 
 @dataclass
@@ -141,10 +144,25 @@ async def test_a_consumer_on_a_destination_chain_rules_out_a_retry(author: Autho
     code = reports.encode_creation_code(str(chain.state_machine), str(insurer.deliveries))
     await deploy_if_missing(chain, TransactionSender(chain, insurer.world.admin), code)
     author.settings["reports"] = str(address := compute_create2_address(code))
-    data = reports.encode_call("setConsumer", insurer.version, RAIN, 8_453, str(CONSUMER), 100_000, 0)
-    await insurer.world.send(CallContract(address, data))
-    failed = await insurer.fail(await insurer.start(await insurer.emit()), RAINFALL)
+
+    async def set_consumer(phase: int, chain_id: int, consumer: Address) -> None:
+        data = reports.encode_call("setConsumer", insurer.version, phase, chain_id, str(consumer), 100_000, 0)
+        await insurer.world.send(CallContract(address, data))
+
+    await set_consumer(RAIN, 8_453, CONSUMER)
+    event = await insurer.emit()
+    failed = await insurer.fail(await insurer.start(event), RAINFALL)
+    await set_consumer(RAIN, 8_453, ZERO_ADDRESS)
     assert "phase 'rain'" in await author.refusal(failed)
+
+    # The owner's key bypasses the command, so operators must refuse the report.
+    await insurer.complete(retry := await insurer.retry(failed, event), RAINFALL, b"paid")
+    view = await insurer.world.view(retry, PAY)
+    slot = report_slot(chain.chain_id, address, bytes(32), view.reference_timestamp)
+    for chain_id, expected in ((8_453, Reason.START_UNAUTHORIZED), (10, None)):
+        await set_consumer(PAY, chain_id, CONSUMER)
+        request = ReportRequest(slot, view.operator_set, chain_id, retry, PAY, 2, b"paid", (), CONSUMER)
+        assert getattr(await ReportReader(chain, 0).read(request), "reason", None) is expected
 
 
 async def test_an_execution_that_no_schedule_can_repeat_gets_another_remedy(author: Author) -> None:

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 from support.chain.retries import AUDIT, PAY, PAYOUT, RAIN, RAINFALL, UNLISTED, Insurer, cover
 
-from hourglass import at_time
+from hourglass import at_time, not_, result_above
 from hourglass.chain.executions.authorization import Authorization
 from hourglass.chain.executions.retries import MAX_RETRIES, as_retry_of
 from hourglass.errors import RevertedError
@@ -26,6 +26,8 @@ from hourglass.workflow.starting_event import (
     StartingEvent,
     encode_event_payload,
 )
+
+FLOODED = result_above(RAIN, 50)
 
 
 @pytest.fixture
@@ -185,26 +187,50 @@ async def test_the_retries_of_an_event_are_limited(insurer: Insurer) -> None:
     [
         (("rain", "pay", "audit"), [False, True, True]),
         (("region", "rain", "payout"), [True, False, True]),
-        (("rainfall", "pay", "audit"), [False, True, True]),
+        (("rainfall", "pay", "audit"), [False, False, False]),
     ],
     ids=["unchanged", "moved", "renamed"],
 )
 async def test_a_repeated_result_does_not_start_another_workflow_again(
     insurer: Insurer, names: tuple[str, ...], starts_downstream: list[bool]
 ) -> None:
-    chain, event = insurer.world.chain, await insurer.emit()
+    event = await insurer.emit()
     failed = await insurer.fail(await insurer.start(event), RAINFALL)
     await insurer.register(cover(*names))
-    retry, found = await insurer.retry(failed, event), []
-    await insurer.complete(retry, RAINFALL, RAINFALL, RAINFALL)
-    for phase in range(3):
-        topics = (
-            PHASE_COMPLETED_TOPIC,
-            retry,
-            phase.to_bytes(32),
-            insurer.world.admin.address.rjust(32, b"\0"),
+    await insurer.complete(retry := await insurer.retry(failed, event), RAINFALL, RAINFALL, RAINFALL)
+    assert [await is_upstream(insurer, retry, phase) for phase in range(3)] == starts_downstream
+
+
+async def test_a_phase_does_not_repeat_its_fallbacks_result(insurer: Insurer) -> None:
+    primary = build_phase_definition("assess", on_failure=FailurePolicy.FALLBACK, fallback_phase=1)
+    await insurer.register(WorkflowDefinition("cover", (primary, build_phase_definition("backup"))))
+    world, event = insurer.world, await insurer.emit()
+    first = await insurer.fail(await insurer.start(event))
+    await world.send(await world.build_result_submission(first, 1, RAINFALL))
+    await insurer.complete(retry := await insurer.retry(first, event), RAINFALL)
+    assert (await is_upstream(insurer, first, 1), await is_upstream(insurer, retry, 0)) == (True, False)
+
+
+async def test_a_retry_that_takes_the_other_branch_starts_no_workflow(insurer: Insurer) -> None:
+    branches = (
+        build_phase_definition(
+            name, RAIN, kind=PhaseType.CONDITIONAL, condition=encode(gate), skip_if_unmet=True
         )
-        result = StartingEvent(chain.state_machine, bytes(32), 0, (*topics, bytes(32), bytes(32)), b"")
-        checks = Authorization(chain, insurer.accounts)
-        found.append(await checks.find_unauthorized_upstream(insurer.world.admin.address, result) is None)
-    assert found == starts_downstream
+        for name, gate in (("approve", FLOODED), ("reject", not_(FLOODED)))
+    )
+    phases = build_phase_definition("rain"), *branches, build_phase_definition("audit", 1, 2)
+    await insurer.register(WorkflowDefinition("cover", phases))
+    world, event = insurer.world, await insurer.emit()
+    await insurer.complete(first := await insurer.start(event), RAINFALL, b"approved")
+    await insurer.call("cancel", first)
+    await insurer.complete(retry := await insurer.retry(first, event), bytes(32))
+    await world.send(await world.build_result_submission(retry, 2, b"rejected"))
+    assert (await is_upstream(insurer, first, 1), await is_upstream(insurer, retry, 2)) == (True, False)
+
+
+async def is_upstream(insurer: Insurer, execution: ExecutionId, phase: int) -> bool:
+    """Return True if the phase's result may start another workflow."""
+    chain, me = insurer.world.chain, insurer.world.admin.address
+    topics = PHASE_COMPLETED_TOPIC, execution, phase.to_bytes(32), me.rjust(32, b"\0"), bytes(32), bytes(32)
+    result = StartingEvent(chain.state_machine, bytes(32), 0, topics, b"")
+    return await Authorization(chain, insurer.accounts).find_unauthorized_upstream(me, result) is None
