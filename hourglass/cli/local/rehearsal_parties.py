@@ -32,6 +32,8 @@ from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address
 
 MAX_STRATEGIES = 32
+FAST_POLL_S = 0.25
+"""The nodes' poll interval on fast blocks. With the default, finding a new schedule would take many blocks."""
 AUTHOR = "hourglass-author"
 """The author's folder. Commands trust a link to a network file only in a private folder with this prefix."""
 
@@ -56,7 +58,7 @@ class Parties:
     ) -> tuple[str, str]:
         """Show and run a party's command, in `project` if it is the author's. Return its output and its messages.
 
-        If the exit code is not one of `codes`, print both, and exit with that code.
+        If the exit code is not one of `codes`, print the messages, and exit with that code.
         """
         command = self._announce(party, line)
         network = self.folder / "network.yaml" if project is None else self.network_file
@@ -65,7 +67,7 @@ class Parties:
         )
         messages = command.log.read_text("utf-8", errors="replace")
         if code not in codes:
-            err.print(f"{output}{messages}".rstrip(), soft_wrap=True)
+            err.print(messages.rstrip() or output, soft_wrap=True)
             raise typer.Exit(code if code > 0 else Exit.FAILED)
         return output, messages
 
@@ -197,6 +199,8 @@ class Parties:
     def _add_node(self, name: str, kind: str, additions: Mapping[str, Any]) -> None:
         file = self.folder / name / f"{kind}.yaml"
         settings = yaml.safe_load(file.read_text("utf-8")) | additions
+        if (self.plan.block_s or 0) <= 1:
+            settings["chain"]["poll_interval_s"] = FAST_POLL_S
         if self.plan.collector is not None:
             settings["tracing"] = {"endpoint": self.plan.collector, "service_name": name}
         file.write_text(yaml.safe_dump(settings, sort_keys=False), "utf-8")

@@ -165,7 +165,11 @@ async def await_effects(
         has_ended, healths = story.done(), await monitor.read()
         is_blocked = any(each.state is ServiceState.UNHEALTHY for each in healths)
         blocked_at = min(blocked_at, clock()) if is_blocked else inf
-        ended_at = min(ended_at, clock()) if has_ended else inf
+        # A failing first phase counts as a problem only after a while, and its timeout bounds this wait.
+        is_starting = any(
+            f.kind == "locked" for each in healths if not each.last_check for f in each.funds or ()
+        )
+        ended_at = min(ended_at, clock()) if has_ended and not is_starting else inf
         has_acted = all(each.last_effect or each.state is ServiceState.IDLE for each in healths)
         is_decided = has_ended and ((has_acted and not is_blocked) or story.exception())
         if is_decided or clock() > min(blocked_at, ended_at) + patience_s:

@@ -48,9 +48,7 @@ async def find_unauthorized(
                     payer, addresses[name], CallContract(target, prefix + ZERO_ARGUMENTS)
                 ):
                     call = CallNames.of_loaded(folder, payer.chain.chain_id).describe_allowed(target, prefix)
-                    yield Blocker(
-                        f"The owner of {call} must authorize {name}, {addresses[name]}, to call it."
-                    )
+                    yield Blocker(f"{call} rejects {addresses[name]}. Its owner must authorize {name}.")
 
 
 async def _rejects_sender(payer: Payer, sender: Address, call: CallContract) -> bool:

@@ -1,6 +1,7 @@
 """The rehearsals' checks and waits, without a network."""
 
 import asyncio
+from dataclasses import replace
 from itertools import chain, repeat
 from unittest.mock import AsyncMock, Mock
 
@@ -12,7 +13,8 @@ from hourglass.cli.app import app
 from hourglass.cli.avs.rehearse import rehearse
 from hourglass.cli.local.rehearsal_run import await_effects
 from hourglass.errors import ConfigError
-from hourglass.extensions.services.health import ServiceEffect, ServiceHealth, ServiceState
+from hourglass.extensions.services.health import ServiceEffect, ServiceFunds, ServiceHealth, ServiceState
+from hourglass.workflow.identifiers import ZERO_ADDRESS
 
 
 def test_the_bls_library_is_installed_before_the_chains_start(tmp_path, monkeypatch):
@@ -47,6 +49,7 @@ def health(state: ServiceState, *, has_acted: bool = False) -> ServiceHealth:
 
 
 HEALTHY, BLOCKED = health(ServiceState.HEALTHY), health(ServiceState.UNHEALTHY)
+STARTING = replace(HEALTHY, funds=(ServiceFunds(1, "locked", ZERO_ADDRESS, 1),))
 ACTED = health(ServiceState.HEALTHY, has_acted=True)
 
 
@@ -58,6 +61,7 @@ ACTED = health(ServiceState.HEALTHY, has_acted=True)
             [BLOCKED] * 10 + [HEALTHY] + [BLOCKED] * 10 + [ACTED], 0, 34, id="no effect after the story"
         ),
         pytest.param([BLOCKED] * 10 + [HEALTHY] + [BLOCKED] * 10 + [ACTED], 43, 44, id="passing problems"),
+        pytest.param([STARTING] * 40 + [BLOCKED], 0, 114, id="a first phase without a result"),
         pytest.param([BLOCKED], 999, 34, id="a lasting problem ends the story"),
     ],
 )
