@@ -2,6 +2,7 @@
 
 import asyncio
 
+import pytest
 from simulation.test_timed_calls import FORWARDER, POOL, QUORUM, Target, mined, pass_time
 from support.waiting import on_virtual_time
 
@@ -59,10 +60,13 @@ async def test_one_branch_expires_while_the_other_stays_owed():
     assert await serve_both_branches("never", 86_400) == ["pause"]
 
 
+@pytest.mark.parametrize("is_pinned", [True, False])
 @on_virtual_time
-async def test_two_steps_of_one_execution_both_act_although_neither_saw_the_other():
+async def test_two_steps_of_one_execution_both_act_although_neither_saw_the_other(is_pinned):
     workflow = Workflow("steps", **QUORUM)
     workflow.every("1m")
+    if not is_pinned:
+        workflow.every("2m", payload=b"another")
 
     @workflow.immediate(**TERMS)
     async def pause(ctx: Context) -> Call:
@@ -70,7 +74,7 @@ async def test_two_steps_of_one_execution_both_act_although_neither_saw_the_othe
 
     @workflow.immediate(after=[pause], **TERMS)
     async def pay(ctx: Context) -> Call:
-        return POOL.pay(1)
+        return POOL.pay(1) if is_pinned else POOL.pause()
 
     async with memory_network(workflow, consumers={FORWARDER: (target := Target())}) as network:
         await network.completed(await network.execute(), pay)

@@ -89,13 +89,13 @@ contract ResultForwarder is GuardedConsumer, AllowedCalls {
         _forward(calls, ALL_GAS);
     }
 
-    function _acceptsPhase(uint32 index) internal view override returns (bool) {
+    function _acceptsPhase(uint32 index) internal view virtual override returns (bool) {
         if (phaseIndex < SHARED) return index == phaseIndex;
         return (phaseIndex % SEPARATE_NEEDS) >> index & 1 == 1;
     }
 
     /// @dev `_isReplaced` decides instead, because no later execution may displace calls that are owed.
-    function _takesOldResults() internal pure override returns (bool) {
+    function _takesOldResults() internal view virtual override returns (bool) {
         return true;
     }
 
@@ -136,7 +136,7 @@ contract ResultForwarder is GuardedConsumer, AllowedCalls {
             terms.isDecision = payloadHash != 0 && result.length != 0 && isBrief;
         }
         if (terms.isDecision && payloadHash == 0) terms.need = keccak256(calls);
-        else if (_hasSeparateNeeds()) terms.need = bytes32(uint256(phase));
+        if (_hasSeparateNeeds()) terms.need = keccak256(abi.encode(phase, terms.need));
     }
 
     /// @dev Only a destination chain's deliveries contract has `homeChain`.

@@ -346,6 +346,17 @@ contract MockDeliveries {
     }
 }
 
+/// @dev Compiles only while subclasses can override the hooks that release 0.8.0 left open.
+abstract contract ForwarderWithHooks is ResultForwarder {
+    function _acceptsPhase(uint32 index) internal view override returns (bool) {
+        return index >= phaseIndex;
+    }
+
+    function _takesOldResults() internal view override returns (bool) {
+        return payloadHash == 0;
+    }
+}
+
 contract ResultForwarderTest is Forwarding {
     uint32 private constant BRANCHES = 1 << 31 | 1 << 1 | 1 << 2;
     uint32 private constant STEPS = BRANCHES | 1 << 30;
@@ -523,6 +534,19 @@ contract ResultForwarderTest is Forwarding {
         skip(12);
         _rejects(forwarder, overtaken, ResultConsumer.OldResult.selector);
         vm.assertEq(worker.calls(), 2, "each step once");
+    }
+
+    function test_equalCalls_serveOneNeedInBranches_andOneInEachStep() external {
+        bytes memory calls = _stated(300, 0, "same");
+        address branches = _share(BRANCHES, 0);
+        deliveries.deliver(branches, _of(1, 1, calls));
+        _rejects(branches, _of(2, 2, calls), ResultForwarder.CallVoid.selector);
+        address steps = _share(STEPS, 0);
+        deliveries.deliver(steps, _of(1, 1, calls));
+        deliveries.deliver(steps, _of(2, 1, calls));
+        _rejects(steps, _of(2, 2, calls), ResultForwarder.CallVoid.selector);
+        deliveries.deliver(steps, _of(2, 3, _stated(300, 0, "other")));
+        vm.assertEq(worker.calls(), 4, "one branch, both steps, and the other call");
     }
 
     function test_callsThatAreOwed_outlastAnotherPhasesDecisions_whichStillExpire() external {

@@ -23,10 +23,8 @@ def apply_call_rule(
     is_decision = _is_decision(limits, certified.result)
     start = state.attempt_starts[certified.execution_id, certified.phase_index]
     phase = bytes([certified.phase_index]) if limits.has_separate_needs else b""
-    observed_at, need = (
-        (terms and terms.read_at) or start.at,
-        (forwarder, phase if limits.is_pinned else calls),
-    )
+    observed_at = (terms and terms.read_at) or start.at
+    need = forwarder, phase if limits.is_pinned else phase + calls
     # A test's clock may stand still, so blocks decide between equal times.
     acted = state.served_needs.get(need) if is_decision else None
     if acted is not None and (observed_at, start.block) <= (acted.at, acted.block):
