@@ -431,7 +431,8 @@ async def deliver(
         typer.Option(
             min=1,
             max=MAX_CONSUMER_GAS,
-            help="First set the consumer's gas limit for this phase and version. Only the creator can.",
+            help="First set the consumer's gas limit for this phase and version, if the result is undelivered. "
+            "Only the creator can.",
         ),
     ] = None,
     output: Output = Format.table,
@@ -442,13 +443,7 @@ async def deliver(
     Delivery is permissionless, and the consumer acts on each result only once. The call is simulated first, so a revert
     costs nothing. Exits with 1 if the consumer rejects the result.
     """
-    from hourglass.cli.workflow.deliver import deliver_cross_chain, deliver_result
-    from hourglass.operations.delivering import set_gas_limit
+    from hourglass.cli.workflow.deliver import deliver_result
 
-    phase_key = parse_execution_id(execution), phase
-    if gas_limit is not None:
-        await set_gas_limit(await context.payer(), *phase_key, on_chain, gas_limit)
-    if on_chain is None:
-        show_record(output, await deliver_result(context, *phase_key))
-    else:
-        show_record(output, await deliver_cross_chain(context, *phase_key, on_chain))
+    execution_id = parse_execution_id(execution)
+    show_record(output, await deliver_result(context, execution_id, phase, on_chain, gas_limit))
