@@ -53,7 +53,7 @@ from hourglass.extensions.delivery.contracts.forwarder import (
     read_forwarder,
     update_gas_limit,
 )
-from hourglass.extensions.delivery.contracts.gas_needs import explain_action_gas
+from hourglass.extensions.delivery.contracts.gas_needs import GasDiagnoses, explain_action_gas
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, LoggedDeliveryEvent
 from hourglass.extensions.delivery.contracts.reimbursement import (
     FORWARDING_GAS,
@@ -113,6 +113,7 @@ class StreamFeedWork(Work[TrackedFeed]):
     tables: StreamTables = field(default_factory=StreamTables)
     feeds: BoundedCache[StreamKey, TrackedFeed] = field(default_factory=lambda: BoundedCache(MAX_STREAMS))
     _reservations: GasReservations = field(default_factory=GasReservations)
+    _diagnoses: GasDiagnoses = field(default_factory=GasDiagnoses)
 
     def on_value_certified(self, key: StreamKey, value: ProvenStreamValue) -> None:
         """Record a stream's new certified value, and wake the job if an update may be due."""
@@ -397,10 +398,11 @@ class StreamFeedWork(Work[TrackedFeed]):
         try:
             proof, gas = await fit_update(self.chain, self.sender, feed.account, proof, due, wanted)
         except RevertedError as error:
-            is_call = value.sends_calls and error.data.startswith(CALL_REVERTED)
-            if is_call and (text := await explain_action_gas(self.chain, decode_action(proof.signed.value))):
+            if value.sends_calls and error.data.startswith(CALL_REVERTED):
+                run = partial(explain_action_gas, self.chain, decode_action(proof.signed.value))
                 # As a revert string, the cause reaches every reader of this node's reports, of any release.
-                error.data = ERROR_SELECTOR + encode(["string"], [text])
+                if text := await self._diagnoses.explain(feed, error.data, run):
+                    error.data = ERROR_SELECTOR + encode(["string"], [text])
             raise
         if gas > limit:
             detail = (

@@ -17,7 +17,7 @@ from hourglass.extensions.delivery.contracts.execution_numbers import (
     find_execution_number,
     read_execution_count,
 )
-from hourglass.extensions.delivery.contracts.gas_needs import explain_result_gas
+from hourglass.extensions.delivery.contracts.gas_needs import GasDiagnoses, explain_result_gas
 from hourglass.extensions.delivery.contracts.payment import DeliveryPayments
 from hourglass.extensions.delivery.contracts.port import (
     ConsumerSet,
@@ -59,6 +59,7 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
     The contract then blocks outdated results, and results of executions that third parties started.
     """
     _payments: DeliveryPayments = field(init=False)
+    _diagnoses: GasDiagnoses = field(default_factory=GasDiagnoses, init=False)
 
     def __post_init__(self) -> None:
         self._payments = DeliveryPayments(self.chain)
@@ -172,7 +173,9 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
         )
         found = await estimate_delivery_gas(self.chain, self.address, data, sender, after_pool)
         if isinstance(found, DeliveryRefusal):
-            return found if after_pool else await self._explain_gas(found, arguments)
+            return (
+                await self._explain_gas(found, arguments) if found.may_lack_gas and not after_pool else found
+            )
         delivery_call = DeliverResult(self.address, data, min_gas=found)
         if not self.protects_cre_consumers:
             checked = await self._check_cre_initiator(arguments, delivery_call)
@@ -185,8 +188,6 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
 
     async def _explain_gas(self, refusal: DeliveryRefusal, arguments: DeliveryArguments) -> DeliveryRefusal:
         """Replace the error's text if the consumer would accept the result with more gas."""
-        if not refusal.may_lack_gas:
-            return refusal
         execution_id, index = arguments.execution_id, arguments.phase_index
         execution = await self.chain.execution(execution_id)
         phase = await self.chain.phase(execution_id, index)
@@ -197,7 +198,10 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
         version = workflow.workflow_id, workflow.creator, workflow.definition.name, workflow.version
         start = execution.initiator, execution.started_at, index, phase.started_at, execution.payload
         certified = execution_id, arguments.number, *version, *start, arguments.result
-        text = await explain_result_gas(self.chain, self.address, consumer, certified)
+        run = partial(explain_result_gas, self.chain, self.address, consumer, certified)
+        text = await self._diagnoses.explain(
+            (version[0], index, consumer), (execution_id, refusal.error), run
+        )
         return replace(refusal, error=text or refusal.error)
 
     async def _check_cre_initiator(

@@ -4,8 +4,9 @@ The error does not show the difference, because a contract can catch a nested ca
 reason of its own. Each function returns "" if more gas does not help, or if the endpoint cannot simulate that.
 """
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Hashable, Sequence
 from contextlib import suppress
+from dataclasses import dataclass, field
 from hashlib import sha256
 from math import isqrt
 from typing import TYPE_CHECKING, Any
@@ -14,7 +15,9 @@ from hourglass.chain.encoding.codec import SELECTOR_BYTES, load_contract
 from hourglass.chain.encoding.evm_code import op, when
 from hourglass.chain.endpoints.rpc import RpcRefusedError, isolated
 from hourglass.chain.gas_limits import GAS_CAP, GAS_MARGIN_PERCENT
+from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Chain
+from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.receivers import CRE_RECEIVER_INTERFACE_ID, is_cre_receiver
 from hourglass.workflow.definition import MAX_CONSUMER_GAS, Consumer
@@ -28,6 +31,26 @@ if TYPE_CHECKING:
 
 SEARCH_STEPS = 6
 """The simulations that narrow a range of 500,000 to 10 million gas down to 5 %."""
+WINDOW_S, MAX_DIAGNOSES, MAX_CONSUMERS = 300.0, 4, 4_096
+
+
+@dataclass(slots=True)
+class GasDiagnoses:
+    """Rations the simulations, which take more gas than a consumer's limit, and would recur with every retry."""
+
+    _windows: BoundedCache[Hashable, tuple[float, dict[Hashable, str]]] = field(
+        default_factory=lambda: BoundedCache(MAX_CONSUMERS)
+    )
+
+    async def explain(self, consumer: Hashable, failure: Hashable, run: Callable[[], Awaitable[str]]) -> str:
+        """Return the failure's diagnosis, or "" if the consumer has had `MAX_DIAGNOSES` others in this window."""
+        ends_at, texts = self._windows.get(consumer, (0.0, {}))
+        if loop_time() >= ends_at:
+            self._windows.put_most_recent(consumer, (loop_time() + WINDOW_S, texts := {}))
+        if failure not in texts and len(texts) < MAX_DIAGNOSES:
+            texts[failure] = ""  # Concurrent and cancelled runs count too.
+            texts[failure] = await run()
+        return texts.get(failure, "")
 
 
 async def explain_result_gas(

@@ -15,7 +15,7 @@ from hourglass.chain.endpoints.advice import ErrorAdviceRpc, with_error_advice
 from hourglass.chain.endpoints.opening import open_endpoints
 from hourglass.chain.tables.acceptance import TableChecker, TableId
 from hourglass.errors import ChainError, RevertedError
-from hourglass.extensions.delivery.contracts.gas_needs import explain_result_gas
+from hourglass.extensions.delivery.contracts.gas_needs import GasDiagnoses, explain_result_gas
 from hourglass.extensions.delivery.contracts.guards import read_guard_address
 from hourglass.extensions.delivery.contracts.port import TRUST_REASONS, DeliveryRefusal
 from hourglass.extensions.delivery.contracts.reports_port import (
@@ -52,6 +52,7 @@ class EvmRemoteDeliveries(DeployedContract):
     contract: Contract = field(default_factory=partial(load_contract, "RemoteDeliveries"), init=False)
     _terms: RemoteDeliveriesConfig | None = field(default=None, init=False)
     _recent: ViewCache = field(default_factory=ViewCache, init=False)
+    _diagnoses: GasDiagnoses = field(default_factory=GasDiagnoses, init=False)
     _tables: TableChecker = field(default_factory=TableChecker, init=False)
 
     @property
@@ -135,15 +136,15 @@ class EvmRemoteDeliveries(DeployedContract):
                 # The consumer is not at fault (for example, the table was replaced or disabled), so the delivery must
                 # not be abandoned.
                 raise ChainError(found.reason, found.error)
-        if isinstance(found, DeliveryRefusal) and found.may_lack_gas:
-            ((_, consumer, _, certified),) = load_contract("Reports").decode_result("reportOf", report)
-            text = await explain_result_gas(
-                self.chain, self.address, Consumer(*consumer[:2]), certified, report
-            )
-            return replace(found, error=text or found.error)
-        if isinstance(found, DeliveryRefusal):
+        if not isinstance(found, DeliveryRefusal):
+            return DeliverReport(self.address, data, min_gas=found, execution_id=execution_id)
+        if not found.may_lack_gas:
             return found
-        return DeliverReport(self.address, data, min_gas=found, execution_id=execution_id)
+        ((_, named, _, certified),) = load_contract("Reports").decode_result("reportOf", report)
+        consumer, (_, _, workflow_id, _, _, _, _, _, index, *_) = Consumer(*named[:2]), certified
+        run = partial(explain_result_gas, self.chain, self.address, consumer, certified, report)
+        text = await self._diagnoses.explain((workflow_id, index, consumer), (execution_id, found.error), run)
+        return replace(found, error=text or found.error)
 
     @contextmanager
     def _label_errors_with_chain(self) -> Iterator[None]:

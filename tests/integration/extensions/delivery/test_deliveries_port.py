@@ -4,6 +4,7 @@ import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
+from unittest.mock import patch
 
 import pytest
 from support.chain.consumer_contracts import GAS_LIMIT, deploy, deploy_burner, deploy_receiver, set_consumer
@@ -241,6 +242,8 @@ async def test_a_rejection_says_why_and_whether_it_may_pass(scene: Scene) -> Non
     if isinstance(scene.world.chain, EvmChain):
         assert f"its `gas_limit` is {TOO_LITTLE_GAS:,}" in starved.error
         assert "needs about" not in burnt.error
+        with patch(f"{EvmDeliveries.__module__}.explain_result_gas", side_effect=AssertionError):
+            assert await scene.refusal(scene.first) == starved
         await scene.name(feed, int(re.search(r"--gas-limit (\d+)", starved.error)[1]))
         await scene.ready(scene.first)
     await scene.name(feed)

@@ -263,7 +263,10 @@ def test_a_reverting_call_is_sent_once_the_target_accepts_it() -> None:
 
 
 def test_calls_that_more_gas_would_help_are_reported_with_their_need(monkeypatch) -> None:
+    simulated = []
+
     async def simulate_at(_chain, request, _block):
+        simulated.append(request)
         return [CallOutcome(request.gas < 1_000_000, b"")]
 
     async def story(scene: Scene) -> None:
@@ -273,6 +276,7 @@ def test_calls_that_more_gas_would_help_are_reported_with_their_need(monkeypatch
 
     monkeypatch.setattr(DistantChain, "simulate_at", simulate_at)
     assert play([24], story).sent == []
+    assert len(simulated) == 8 * len(ORDER), "each aggregator searches once, however often it retries"
 
 
 @pytest.mark.parametrize("every", [12, 60, 3_600])
