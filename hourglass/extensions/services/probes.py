@@ -52,20 +52,17 @@ async def probe_delivery(
     subject = f"{receiver.address} on chain {receiver.chain_id} rejects what the schedule {schedule.schedule} starts"
     if receiver.feed is not None:
         return await _probe_stream(window, version, receiver, schedule.schedule, payload, subject)
+    initiator, errors = schedule.schedule, dict[str, Reason | None](DELIVERY_ERRORS)
+    if not receiver.is_on_source and not (
+        (policy := await window.view("GuardedFixedCall", receiver.address, "policy"))
+        and await window.view("TrustPolicy", policy, "listsStarters")
+    ):
+        # `RemoteDeliveries` confirms a starter only during a delivery. The trigger's rule checks the source chain.
+        initiator, errors["InitiatorNotTrusted"] = version.creator, None
     workflow = version.workflow_id, version.creator, version.definition.name, version.version
-    result = (
-        bytes(WORD_BYTES),
-        LATEST_NUMBER,
-        *workflow,
-        schedule.schedule,
-        now,
-        receiver.phase,
-        now,
-        payload,
-        b"",
-    )
+    result = bytes(WORD_BYTES), LATEST_NUMBER, *workflow, initiator, now, receiver.phase, now, payload, b""
     call = CallContract(receiver.address, load_contract("GuardedFixedCall").encode_call("onResult", result))
-    return await _explain_revert(window.chain.estimate_gas(call, deliveries), DELIVERY_ERRORS, subject)
+    return await _explain_revert(window.chain.estimate_gas(call, deliveries), errors, subject)
 
 
 async def _probe_stream(

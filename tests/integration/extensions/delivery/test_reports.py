@@ -2,8 +2,9 @@
 
 import re
 from collections.abc import AsyncIterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
+from unittest.mock import AsyncMock, Mock, patch
 
 import pytest
 from support.chain.consumer_contracts import deploy
@@ -23,10 +24,17 @@ from hourglass.chain.quorum_limits import DEFAULT_TABLE_AGE_S
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.checks.node.destination_chains import check_remote_deliveries
 from hourglass.errors import ChainError
+from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.port import DeliveryRefusal, RefusalOutcome
 from hourglass.extensions.delivery.contracts.remote_deliveries import EvmRemoteDeliveries
 from hourglass.extensions.delivery.contracts.reports import EvmReports
 from hourglass.extensions.delivery.contracts.reports_port import DeliverReport, is_delivery_complete
+from hourglass.extensions.services.facts import Receiver
+from hourglass.extensions.services.probes import probe_delivery
+from hourglass.extensions.services.recent_logs import RecentLogs
+from hourglass.extensions.services.sources import Window
+from hourglass.operations.delivering import Delivery, deliver_on_destination
+from hourglass.operations.progress import Progress
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (
     FIRST,
@@ -155,7 +163,56 @@ async def test_a_consumer_that_runs_out_of_gas_gets_the_report_with_the_advised_
     advised = re.search(
         rf"--chain {scene.chain.chain_id} --gas-limit (\d+)", (await prepare_with(20_000)).error
     )
+    with patch(f"{EvmRemoteDeliveries.__module__}.explain_result_gas", side_effect=AssertionError):
+        assert advised[0] in (await prepare_with(20_000)).error
     assert isinstance(await prepare_with(int(advised[1])), DeliverReport)
+
+
+async def test_a_schedule_is_no_obstacle_on_a_destination_that_lists_no_starters(scene: Scene) -> None:
+    window = Window(RecentLogs(scene.chain), await scene.chain.head(), 0, 0)
+    version, timer = (
+        await scene.chain.workflow(scene.workflow),
+        Mock(schedule=THIRD_PARTY.address, usage=None),
+    )
+
+    async def probe(is_on_source: bool, deliveries: Address = scene.remote.address) -> Reason | None:
+        receiver = Receiver(scene.chain.chain_id, scene.feed, FIRST, is_on_source=is_on_source)
+        obstacle = await probe_delivery(window, deliveries, version, receiver, timer)
+        return obstacle and obstacle.reason
+
+    assert await probe(False) is None
+    assert await probe(True) is Reason.START_UNAUTHORIZED
+    assert await probe(False, scene.reports.address) is Reason.CONSUMER_FAILED
+    with patch.object(Window, "view", AsyncMock(side_effect=[scene.standby, True])):
+        assert await probe(False) is Reason.START_UNAUTHORIZED, "a policy's list can be checked"
+
+
+async def test_a_gas_limit_is_set_only_for_a_report_that_is_undelivered(scene: Scene) -> None:
+    sender, sent = TransactionSender(scene.chain, scene.world.admin), []
+
+    async def send(call):
+        sent.append(call.to)
+        return await sender.send(call)
+
+    async def fetch_report(_arguments) -> tuple[bytes, bytes]:
+        report = await scene.report()
+        return report, (await scene.signed(report, 1, 2, 3, 4)).encode()
+
+    async def deliver(gas_limit: int) -> Delivery:
+        shared = {"address": scene.world.admin.address, "send": send, "progress": Progress()}
+        payer = Mock(chain=replace(scene.chain, state_machine=scene.remote.address), **shared)
+        source = Mock(chain=scene.chain, **shared)
+        return await deliver_on_destination(payer, source, scene.execution, "only", fetch_report, gas_limit)
+
+    (address,) = await scene.chain.view(load_contract("Reports"), scene.reports.address, "deliveries")
+    with patch.multiple(
+        deliver_on_destination.__module__,
+        require_deliveries=AsyncMock(return_value=EvmDeliveries(scene.chain, address)),
+        open_reports=AsyncMock(return_value=scene.reports),
+    ):
+        assert (await deliver(400_000)).has_new_limit
+        assert (await deliver(500_000)).was_delivered
+    assert sent == [scene.reports.address, scene.remote.address]
 
 
 async def test_revert_is_reported_by_its_error_name(scene: Scene) -> None:
