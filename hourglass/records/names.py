@@ -7,7 +7,7 @@ import re
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import islice
 from typing import Self
 
@@ -48,6 +48,8 @@ class Names:
     errors: Mapping[bytes, FunctionSignature] = field(default_factory=dict)
     contracts: Mapping[Address, str] = field(default_factory=dict)
     events: Mapping[bytes, EventSignature] = field(default_factory=dict)
+    booleans: frozenset[str] = frozenset()
+    """The names of the phases that return `bool`."""
 
     @classmethod
     def of(cls, declarations: Iterable[Declaration], contracts: Mapping[Address, str]) -> Self:
@@ -63,10 +65,12 @@ class Names:
 
     @classmethod
     def from_json(cls, record: object) -> Self:
-        """Read `{"abi": [entry], "contracts": {chain ID: {address: name}}}`, and drop whatever is invalid."""
-        declarations, contracts = list[Declaration](), dict[Address, str]()
+        """Read `{"abi": [entry], "contracts": {chain ID: {address: name}}, "booleans": [name]}`. Drop invalid parts."""
+        declarations, contracts, booleans = list[Declaration](), dict[Address, str](), frozenset[str]()
         match record:
-            case {"abi": list(entries), "contracts": dict(chains)}:
+            case {"abi": list(entries), "contracts": dict(chains), **rest}:
+                if isinstance(listed := rest.get("booleans"), list):
+                    booleans = frozenset(each for each in listed[:MAX_ENTRIES] if isinstance(each, str))
                 for entry in entries[:MAX_ENTRIES]:
                     with suppress(ValueError):
                         declarations += read_declarations(entry) if isinstance(entry, dict) else ()
@@ -74,7 +78,7 @@ class Names:
                 for address, name in islice(pairs, MAX_ENTRIES):
                     with suppress(ValueError):
                         contracts |= {Address.parse(address): name} if isinstance(name, str) else {}
-        return cls.of(declarations, contracts)
+        return replace(cls.of(declarations, contracts), booleans=booleans)
 
     def extended_by(self, other: "Names") -> Self:
         """Return these names, and those of `other` for whatever has none here."""
@@ -83,6 +87,7 @@ class Names:
             {**other.errors, **self.errors},
             {**other.contracts, **self.contracts},
             {**other.events, **self.events},
+            self.booleans | other.booleans,
         )
 
     def label(self, address: Address) -> str:
@@ -130,12 +135,9 @@ class Names:
         return f"{self.contracts.get(call.to, call.to)}.{name}"
 
     def _name_function(self, match: re.Match[str]) -> str:
-        function = self.functions.get(bytes.fromhex(match[1][2:]))
-        return (
-            match[0]
-            if function is None
-            else f"{truncate(function.signature, MAX_VALUES_CHARS)} to {match[2]}"
-        )
+        if (function := self.functions.get(bytes.fromhex(match[1][2:]))) is None:
+            return match[0]
+        return f"{truncate(function.signature, MAX_VALUES_CHARS)} to {match[2]}"
 
     def _name_error(self, match: re.Match[str]) -> str:
         data = bytes.fromhex(match[0][2:])

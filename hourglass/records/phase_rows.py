@@ -69,6 +69,7 @@ def _story_columns(gate: Gate, codes: Sequence[str]) -> dict[str, Any]:
     result = b"" if completed is None else completed.result
     calls = decode_calls(result) if holds_calls(result) else []
     addresses = [*([event.emitter] if event else []), *(call.to for call in calls)]
+    text = decode_result(result, phase, names=names).text if completed else ""
     # Of all CONTINUOUS phases, only an idle stream with `until` has a result of one word.
     is_idle = phase.phase_type is PhaseType.CONTINUOUS and len(result) == WORD_BYTES
     return {
@@ -77,11 +78,7 @@ def _story_columns(gate: Gate, codes: Sequence[str]) -> dict[str, Any]:
         "retry of": f"0x{event.transaction_hash.hex()}" if event and event.is_retry else "",
         "condition": gate.describe(codes),
         "missed": gate.is_missed(codes),
-        "result text": "no alarm"
-        if is_idle
-        else decode_result(result, phase, names=names).text
-        if completed
-        else "",
+        "result text": "no alarm" if is_idle else text,
         "calls": list(map(names.describe_call, calls)),
         "contracts": {str(each): names.contracts[each] for each in addresses if each in names.contracts},
     }

@@ -23,6 +23,7 @@ from hourglass.workflow.streams.series import keyed_plan_of, sends_calls
 
 ABI_VALUES = "ABI values, with inferred types"
 CALLS = "calls"
+BOOLEANS = {INT.encode(0): "false", INT.encode(1): "true"}
 
 
 def decode_result(
@@ -58,6 +59,8 @@ def _decode_value(phase: PhaseDefinition | None, names: Names, data: bytes) -> D
     if phase is not None and sends_calls(phase):
         with suppress(ValueError):
             return _describe_calls(data, decode_action(data).calls, names)
+    if phase is not None and phase.name in names.booleans and data in BOOLEANS:
+        return DecodedResult(data, "bool", BOOLEANS[data])
     if phase is not None and len(data) == WORD_BYTES:
         if keyed_plan_of(phase) is not None:
             return DecodedResult(data, "Merkle root of the keys' values", f"root 0x{data.hex()}")

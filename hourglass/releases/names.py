@@ -24,6 +24,7 @@ from hourglass.workflow.encoding.contract_abi import ContractAbi
 
 MAX_ADDRESSES_BYTES, MAX_ABI_BYTES = 16 * 1024, 64 * 1024
 """The most JSON that is returned: about 250 addresses and 400 declarations."""
+MAX_BOOLEANS, MAX_NAME_CHARS = 256, 64
 MAX_CPU_S, MAX_MEMORY_BYTES, NICENESS = 5, 256 * 2**20, 10
 """The process shares the 1 GiB to which deployments limit an aggregator."""
 UNREADABLE = (ValueError, TypeError, AttributeError, SyntaxError, RecursionError, MemoryError)
@@ -50,7 +51,21 @@ def extract_names(files: Mapping[str, bytes]) -> dict[str, Any]:
         if (size := len(json.dumps(entry)) + len(", ")) <= room:
             abi.append(entry)
             room -= size
-    return {"contracts": contracts, "abi": abi}
+    booleans = find_booleans(files)
+    return {"contracts": contracts, "abi": abi} | ({"booleans": booleans} if booleans else {})
+
+
+def find_booleans(files: Mapping[str, bytes]) -> list[str]:
+    """Return the names that only handlers of `bool` have. A definition states no types."""
+    is_bool: dict[str, bool] = {}
+    for path, content in files.items():
+        with suppress(*UNREADABLE):
+            for node in ast.walk(ast.parse(content)) if path.endswith(".py") and b"async" in content else ():
+                if isinstance(node, ast.AsyncFunctionDef) and len(node.name) <= MAX_NAME_CHARS:
+                    is_bool[node.name] = (
+                        is_bool.get(node.name, True) and getattr(node.returns, "id", 0) == "bool"
+                    )
+    return list(filter(is_bool.get, is_bool))[:MAX_BOOLEANS]
 
 
 def _find_sources(path: str, content: bytes) -> Iterator[object]:

@@ -86,11 +86,8 @@ def _has_failed(status: ExecutionStatus, cause: Reason | None) -> bool:
     """Return True if an execution has failed, has lost a phase, or is failing by its author's fault."""
     if status is ExecutionStatus.RUNNING:
         return cause is not None and cause.fault is Fault.AUTHOR
-    return status is not ExecutionStatus.COMPLETED or cause not in (
-        None,
-        Reason.CONDITION_UNMET,
-        Reason.CONDITION_RULED_OUT,
-    )
+    harmless = None, Reason.CONDITION_UNMET, Reason.CONDITION_RULED_OUT
+    return status is not ExecutionStatus.COMPLETED or cause not in harmless
 
 
 async def _read_departures(chain: EvmChain, verdict: Verdict | None) -> Departures | None:

@@ -99,9 +99,8 @@ def _format_details(row: Mapping[str, Any]) -> list[Text]:
     if row["ticks"]:
         lines.append(Text(f"ticks {row['ticks']}"))
     for line in problems:
-        lines.append(
-            Text(line, style="red" if has_failed or not any(each in line for each in ROUTINE) else "dim")
-        )
+        is_routine = not has_failed and any(each in line for each in ROUTINE)
+        lines.append(Text(line, style="dim" if is_routine else "red"))
     if row["result text"]:
         lines.append(Text(f"result {describe_result(row)}"))
     for delivery in row.get("deliveries", ()):

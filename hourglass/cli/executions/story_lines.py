@@ -29,40 +29,28 @@ def describe_contracts(rows: Sequence[Row]) -> str:
 
 def describe_result(row: Row) -> str:
     """Return a phase's result on one line. A call is never cut off, because `Names` has already shortened it."""
-    return printable(
-        row["result text"] if row.get("calls") else truncate(row["result text"], MAX_RESULT_CHARS)
-    )
+    text = row["result text"]
+    return printable(text if row.get("calls") else truncate(text, MAX_RESULT_CHARS))
 
 
 def describe_delivery(delivery: Row) -> str:
     """Return the state of a delivery, with its transaction."""
-    return (
-        f"{delivery['text']} in transaction {delivery['transaction']}"
-        if delivery["transaction"]
-        else delivery["text"]
-    )
+    text, transaction = str(delivery["text"]), delivery["transaction"]
+    return f"{text} in transaction {transaction}" if transaction else text
 
 
 def tell_story(rows: Sequence[Row]) -> list[str]:
     """Return a line for the event, for each phase and for each delivery."""
     lines = [describe_start(rows)]
     for row in rows:
-        status = (
-            "failed, and was skipped at its deadline"
-            if row["missed"]
-            else row["status"].lower().replace("_", " ")
-        )
+        name, status = printable(row["name"]), row["status"].lower().replace("_", " ")
         if row["status"] == "COMPLETED":
             status = f"returned {describe_result(row)}"
-        parts = (
-            [row["condition"]]
-            if row["condition"].startswith(("skipped", "waits"))
-            else [row["condition"], status]
-        )
+        elif row["missed"]:
+            status = "failed, and was skipped at its deadline"
+        parts = row["condition"], "" if row["condition"].startswith(("skipped", "waits")) else status
         where = f" in transaction {row['transactions'][-1]['transaction']}" if row["transactions"] else ""
         has_ended = row["status"] in ("COMPLETED", "SKIPPED", "FAILED")
-        lines.append(f"{printable(row['name'])}: {'; '.join(filter(None, parts))}{where * has_ended}")
-        lines += [
-            f"{printable(row['name'])}: {describe_delivery(each)}" for each in row.get("deliveries", ())
-        ]
+        lines.append(f"{name}: {'; '.join(filter(None, parts))}{where * has_ended}")
+        lines += [f"{name}: {describe_delivery(each)}" for each in row.get("deliveries", ())]
     return list(filter(None, (*lines, describe_contracts(rows))))

@@ -158,11 +158,8 @@ class _Survey:
         self.facts = replace(self.facts, now=window.head.timestamp, runs=runs, is_paused=is_paused)
         # Between two executions of a `watch`, aggregators keep its record under the one that has ended.
         asked = [run.state.execution_id for run in runs if run.state.open_phases or run in runs[:2]]
-        asked += [
-            run.state.execution_id
-            for run in runs
-            if run.expired_gates and run.state.execution_id not in asked
-        ]
+        expired = (run.state.execution_id for run in runs if run.expired_gates)
+        asked += [execution for execution in expired if execution not in asked]
         reports = tuple(await sources.read_progress(asked[:MAX_PROGRESS_EXECUTIONS]))
         triggers = tuple([await read_trigger(sources, window, latest, each, runs) for each in schedules])
         is_exposed = await is_budget_exposed(sources, schedules)

@@ -13,6 +13,7 @@ from hourglass.operations.project.settings import find_project, load_project
 from hourglass.project.contract_addresses import read_addresses
 from hourglass.project.contract_objects import loaded_declarations
 from hourglass.records.names import Names
+from hourglass.releases.names import find_booleans
 from hourglass.workflow.encoding.abi import encode
 from hourglass.workflow.encoding.abi_declarations import Declaration
 from hourglass.workflow.encoding.abi_signatures import SELECTOR_BYTES, FunctionSignature, format_value
@@ -28,8 +29,8 @@ class CallNames(Names):
     @classmethod
     def of_loaded(cls, folder: Path | None = None, chain_id: int | None = None) -> "CallNames":
         """Return what `contract` has read in this process, and the `calls` and addresses in a project's files."""
-        declarations, contracts = list[Declaration](), {}
-        with suppress(HourglassError):  # A broken project only yields fewer names.
+        declarations, contracts, booleans = list[Declaration](), {}, []
+        with suppress(HourglassError, OSError):  # A broken project only yields fewer names.
             if folder is not None:
                 project = load_project(folder)
                 for spec in (*project.contracts.values(), *project.destination_contracts.values()):
@@ -37,8 +38,9 @@ class CallNames(Names):
                     declarations += [replace(function.declaration, kind="function") for function in listed]
             if folder is not None and chain_id is not None:
                 contracts = {address: name for name, address in read_addresses(folder, chain_id).items()}
+                booleans = find_booleans({path.name: path.read_bytes() for path in folder.glob("*.py")})
         declarations += [replace(each, kind=kind) for (kind, _), each in loaded_declarations.items()]
-        return cls.of(declarations, contracts)
+        return replace(cls.of(declarations, contracts), booleans=frozenset(booleans))
 
     @classmethod
     def of_project(cls, chain_id: int | None = None) -> "CallNames":

@@ -116,12 +116,8 @@ def _find_missing_entries(
             )
             section = "contracts" if chain_id is None else "destination_contracts"
             lines = "".join(f"\n      - {call}" for call in calls or [EXAMPLE])
-            where = (
-                f" these lines under `{section}`:"
-                if getattr(project, section)
-                else f" these lines:\n{section}:"
-            )
-            text = f"{PROJECT} lacks the forwarder {name}, with the calls that it may make. Add{where}"
+            where = f" under `{section}`:" if getattr(project, section) else f":\n{section}:"
+            text = f"{PROJECT} lacks the forwarder {name}, with the calls that it may make. Add these lines{where}"
             yield phases[0].index, f"{text}\n  {name}:\n    {CALLS_KEY}:{lines}\n"
 
 

@@ -163,12 +163,10 @@ class _Review:
     def _find_sharing_phases(self) -> list[int]:
         if entry := self._find_entry():
             return [phase.index for phase in phases_delivering_to(entry.name, self.workflow, entry.folder)]
-        account = self.consumer.account
-        return [
-            phase.index
-            for phase in self.workflow.phases
-            if account in (each.account for each in consumers_of(phase))
-        ]
+        named = {
+            phase.index: {each.account for each in consumers_of(phase)} for phase in self.workflow.phases
+        }
+        return [index for index, own in named.items() if self.consumer.account in own]
 
     async def _policy_admits_quorum(self) -> bool:
         phase = self.workflow.compile().phases[self.phase.index]

@@ -115,6 +115,37 @@ async def test_a_rejection_names_the_consumers_error_and_costs_nothing(scene: Sc
     assert await scene.chain.next_nonce(scene.world.admin.address) == before
 
 
+async def test_a_gas_limit_is_set_only_for_an_undelivered_result_and_is_reported(scene: Scene) -> None:
+    await scene.name_feed()
+    done, rejected = await scene.completed(PRICE), await scene.completed(b"no price")
+    running = "0x" + (await scene.world.execute(scene.workflow)).hex()
+    await scene.run("workflow", "deliver", done, "only")
+    before, limit = await scene.chain.next_nonce(scene.world.admin.address), ("--gas-limit", "900000")
+    with pytest.raises(ConfigError, match="has not completed"):
+        await scene.run("workflow", "deliver", running, "only", *limit)
+    with pytest.raises(ConfigError, match="no chain 8453"):
+        await scene.run("workflow", "deliver", rejected, "only", *limit, "--chain", "8453")
+    await scene.run("workflow", "deliver", done, "only", *limit)
+    assert "Nothing was sent." in scene.said[0]
+    assert await scene.chain.next_nonce(scene.world.admin.address) == before
+
+    source = "--chain", str(scene.chain.chain_id)
+    said = await scene.run("workflow", "deliver", rejected, "only", *limit, *source, code=1)
+    assert ("The gas limit was changed." in said, "Nothing was sent" in said) == (True, False)
+    assert "Nothing was sent." in await scene.run("workflow", "deliver", rejected, "only", *limit, code=1)
+    assert await scene.chain.next_nonce(scene.world.admin.address) == before + 1
+
+
+async def test_a_bool_result_is_told_as_true_in_its_project(scene: Scene, monkeypatch) -> None:
+    execution, folder = await scene.completed((1).to_bytes(32)), scene.network.parent
+    (folder / "hourglass.yaml").write_text("workflows: []")
+    (folder / "handlers.py").write_text("async def only(ctx) -> bool: ...")
+    assert (await scene.run("status", execution))[0]["result text"] == "1"
+    monkeypatch.chdir(folder)
+    assert (await scene.run("status", execution))[0]["result text"] == "true"
+    assert (await scene.run("why", execution))["story"][0].startswith("only: returned true")
+
+
 async def test_undeliverable_result_is_reported(scene: Scene) -> None:
     done = await scene.completed(PRICE)
     with pytest.raises(ConfigError, match="has no consumer"):

@@ -92,6 +92,8 @@ def test_an_unfit_name_of_a_parameter_is_not_shown(name: str) -> None:
         None,
         [],
         {"abi": 1, "contracts": {}},
+        {"abi": [], "contracts": {}, "booleans": 1},
+        {"abi": [], "contracts": {}, "booleans": [[]]},
         {"abi": [1, "x(", {}, {"abi": [{}]}], "contracts": {"1": {"x": "A"}, "2": 3}},
     ],
 )

@@ -114,3 +114,9 @@ def test_a_skip_at_the_deadline_is_a_failure_if_the_condition_held_or_operators_
     told: Gate, codes: list[str], is_missed: bool
 ) -> None:
     assert told.is_missed(codes) is is_missed
+
+
+@pytest.mark.parametrize(("value", "text"), [(0, "`price` is false"), (1, "`price` is true")])
+def test_a_condition_on_a_bool_states_true_or_false(value: int, text: str) -> None:
+    told = gate(ResultCompare(0, Comparison.EQUAL, 1), done() if value else RULED_OUT, value)
+    assert replace(told, names=Names(booleans=frozenset({"price"}))).describe() == text

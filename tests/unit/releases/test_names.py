@@ -3,7 +3,10 @@
 import json
 
 import pytest
+from support.samples import phase
 
+from hourglass.records.names import Names
+from hourglass.records.typed_results import decode_result
 from hourglass.releases.names import MAX_ABI_BYTES, MAX_ADDRESSES_BYTES, extract_names
 from hourglass.workflow.encoding.abi_json import read_declarations
 
@@ -68,3 +71,14 @@ def test_the_names_are_bounded_and_those_of_the_code_come_first() -> None:
     assert len(json.dumps(names["contracts"])) <= MAX_ADDRESSES_BYTES
     assert MAX_ABI_BYTES / 2 < len(json.dumps(names["abi"])) <= MAX_ABI_BYTES
     assert names["abi"][0] == PAUSE
+
+
+def test_a_handler_is_a_bool_unless_its_name_also_has_another_type() -> None:
+    first = (
+        b"async def confirm(ctx) -> bool: ...\nasync def check(ctx) -> bool: ...\nasync def bare(ctx): ..."
+    )
+    files = {"a.py": first, "b.py": b"async def check(ctx) -> int: ...", "c.py": b"async def ("}
+    names = Names.from_json(extract_names(files))
+    results = [("confirm", 1), ("confirm", 0), ("confirm", 2), ("check", 1), ("bare", 0)]
+    shown = [decode_result(value.to_bytes(32), phase(name=name), names=names).text for name, value in results]
+    assert shown == ["true", "false", "2", "1", "0"]
