@@ -168,3 +168,11 @@ async def test_hostile_names_stay_text(monkeypatch: pytest.MonkeyPatch, name: st
         assert not re.search("<img|\N{RIGHT-TO-LEFT OVERRIDE}|P{600}", page)
         assert not re.search(re.escape(name) + "[.=]", text_of(page))
     assert all(str(POOL) in text_of(page) for page in pages[:2])
+
+
+async def test_a_bool_result_is_shown_as_true(monkeypatch: pytest.MonkeyPatch) -> None:
+    files = project() | {"handlers.py": "async def confirm(ctx) -> bool: ..."}
+    async with open_console(monkeypatch, files) as console:
+        execution = await console.network.execute_on(pool, pool.LargeWithdrawal, 9_000)
+        page = await console.page(execution, "Completed")
+    assert "decided true" in section(page, confirm.index)
