@@ -575,7 +575,7 @@ async def test_a_switch_announces_its_restarts_and_keeps_acting_executions_and_t
         sender = payer.sender.for_network(payer.chain, payer.network, other, payer.progress)
         theirs = await start_guard(replace(payer, sender=sender), b"theirs", payer.address)
         said = await author.run("release", "rollback", "--force")
-        assert said.index(f"Cancel and restart 0x{waiting.hex()}") < said.index("registerWorkflow")
+        assert said.index(f"Cancel and restart 0x{waiting.hex()}") < said.index("register the workflow")
         for kept in (acting, theirs):
             assert f"0x{kept.hex()} continues on its own version" in said
         assert await running_guards(payer) == [
