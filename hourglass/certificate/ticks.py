@@ -1,7 +1,6 @@
 """Quorum certificates for the ticks of a CONTINUOUS phase, which make each value of a series verifiable.
 
-Ticks are certified off-chain. Anyone with the operator table can verify a tick, and `certificate` converts it to the
-on-chain verifier's format.
+Ticks are certified off-chain. Anyone with the operator table can verify a tick.
 """
 
 from collections.abc import Sequence
@@ -9,11 +8,10 @@ from dataclasses import dataclass
 
 from hourglass.bls.curve import Backend, G1Point, G2Point
 from hourglass.bls.signatures import COEFFICIENT_BYTES, verify_all
-from hourglass.certificate.certificates import Certificate, NonSignerWitness
-from hourglass.certificate.certification import AnyCertificate, AnyTable
+from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.digests import phase_message_hash
 from hourglass.certificate.ecdsa import SIGNATURE_BYTES, recover_signers
-from hourglass.certificate.ecdsa_table import EcdsaCertificate, EcdsaOperatorTable
+from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.workflow.encoding import abi
@@ -174,26 +172,3 @@ def _has_valid_ecdsa_signatures(tick: CertifiedTick, scope: TickScope, table: Ec
     keys = sorted(table.operators[index].key for index in indices)
     signers = recover_signers(scope.digest(tick), tick.signature)
     return all(signer == key for signer, key in zip(signers, keys, strict=True))
-
-
-def tick_to_certificate(tick: CertifiedTick, scope: TickScope, backend: Backend) -> AnyCertificate:
-    """Convert a tick to an on-chain certificate. Raises ValueError for an invalid bitmap or point."""
-    table = scope.table
-    indices = decode_bitmap(tick.signers, len(table.operators))
-    if not indices:
-        raise ValueError("the tick has no signers")
-    message_hash = scope.message_hash(tick)
-    if isinstance(table, EcdsaOperatorTable):
-        return EcdsaCertificate(table.reference_timestamp, message_hash, tick.signature)
-    signers = set(indices)
-    return Certificate(
-        reference_timestamp=table.reference_timestamp,
-        message_hash=message_hash,
-        signature=G1Point.from_bytes(tick.signature),
-        apk=backend.g2_sum([table.operators[index].pubkey_g2 for index in indices]),
-        non_signer_witnesses=tuple(
-            NonSignerWitness(index, table.proof(index), operator.info)
-            for index, operator in enumerate(table.operators)
-            if index not in signers
-        ),
-    )

@@ -310,25 +310,6 @@ async def republish_operator_table(
     await script.run()
 
 
-async def replace_key(
-    chain: DevelopmentChain,
-    deployment: Deployment,
-    operator_set: OperatorSetId,
-    operator: Address,
-    key: SecretKey,
-) -> None:
-    """Register another BLS key for an operator, with a weight of 1, and publish the set's table."""
-    script, operator_set_ref = (
-        await DeploymentScript.for_account(chain, deployment.admin),
-        _as_tuple(operator_set),
-    )
-    table = deployment.operator_table
-    script.call(TABLE, table, SETUP_GAS, "deregisterOperator", operator_set_ref, str(operator))
-    _register_operator(script, table, operator, key, operator_set, (1,))
-    script.call(TABLE, table, SETUP_GAS, "publishTable", operator_set_ref)
-    await script.run()
-
-
 async def emit_log(chain: DevelopmentChain, topics: Sequence[bytes], data: bytes) -> Address:
     """Deploy a contract that emits one log, and return the contract's address. `data` is limited to 255 bytes."""
     words = [data[start : start + WORD_BYTES] for start in range(0, len(data), WORD_BYTES)]

@@ -14,6 +14,7 @@ import pytest
 import pytest_asyncio
 import yaml
 from support import commands
+from support.chain.key_changes import replace_key
 from support.nodes.local_network_driver import WORKFLOWS, LocalNetworkDriver
 from support.servers.faulty_endpoint import FaultyEndpoint, faulty_endpoint
 from support.servers.served_signer import move_keys_out
@@ -28,7 +29,7 @@ from hourglass.checks.results import CheckStatus, compute_grade
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.settings_models import load_settings_model
 from hourglass.localnet.anvil import Anvil
-from hourglass.localnet.deployment import DeploymentScript, replace_key
+from hourglass.localnet.deployment import DeploymentScript
 from hourglass.localnet.local_network import (
     LocalNetwork,
     LocalNode,

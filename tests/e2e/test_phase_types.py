@@ -5,6 +5,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
+from support.chain.tick_certificates import tick_to_certificate
 from support.nodes import bn254
 from support.nodes.local_network_driver import (
     ONE_OPERATOR,
@@ -16,7 +17,7 @@ from support.nodes.local_network_driver import (
 
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
-from hourglass.certificate.ticks import TickScope, tick_to_certificate
+from hourglass.certificate.ticks import TickScope
 from hourglass.chain.calls import Trigger
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.transactions.sender import TransactionSender

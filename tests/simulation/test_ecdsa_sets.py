@@ -3,13 +3,14 @@
 from dataclasses import replace
 
 from simulation.virtual_http import on_virtual_time_with_http
+from support.chain.tick_certificates import tick_to_certificate
 from support.waiting import eventually, on_virtual_time
 
 from hourglass import Context, Series, Workflow, median
 from hourglass.certificate.certification import verify_certificate_for_curve
 from hourglass.certificate.ecdsa_table import EcdsaCertificate, EcdsaOperatorTable
 from hourglass.certificate.operator_table import OperatorTable
-from hourglass.certificate.ticks import TickScope, has_quorum, tick_to_certificate, verify_tick_signatures
+from hourglass.certificate.ticks import TickScope, has_quorum, verify_tick_signatures
 from hourglass.testing.network import MemoryNetwork, memory_network
 from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex, Tick

@@ -101,7 +101,7 @@ MUTANTS: tuple[Mutant, ...] = (
     Mutant(
         "live: a tick's certificate has the wrong reference timestamp",
         "the on-chain verifier rejects every tick",
-        "hourglass/certificate/ticks.py",
+        "tests/support/chain/tick_certificates.py",
         "        reference_timestamp=table.reference_timestamp,\n",
         "        reference_timestamp=table.reference_timestamp + 1,\n",
         test="tests/unit/certificate/test_ticks.py::test_the_on_chain_verifiers_rules_accept_a_ticks_certificate",

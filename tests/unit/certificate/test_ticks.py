@@ -6,6 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from support import samples
+from support.chain.tick_certificates import tick_to_certificate
 from support.nodes import bn254
 
 from hourglass.bls.signatures import COEFFICIENT_BYTES
@@ -15,7 +16,6 @@ from hourglass.certificate.ticks import (
     decode_bitmap,
     encode_bitmap,
     has_quorum,
-    tick_to_certificate,
     verify_tick_signatures,
 )
 from hourglass.workflow.identifiers import BasisPoints, Round, Tick
