@@ -2,8 +2,8 @@
 
 from collections.abc import AsyncIterator, Collection
 
-from hourglass.certificate.digests import workflow_id
 from hourglass.chain.client import EvmChain
+from hourglass.chain.executions.execution_workflow import versions_back_from
 from hourglass.operations.progress import Progress
 from hourglass.operations.releases.history import events_since
 from hourglass.workflow.definition import RegisteredWorkflow
@@ -17,7 +17,7 @@ MAX_VERSIONS = 64
 
 async def recent_versions(chain: EvmChain, latest: RegisteredWorkflow) -> list[RegisteredWorkflow]:
     """Return up to `MAX_VERSIONS` versions of a workflow, ending with `latest`."""
-    return [version async for version in _going_back(chain, latest)][::-1]
+    return [version async for version in versions_back_from(chain, latest, MAX_VERSIONS)][::-1]
 
 
 async def versions_newest_first(
@@ -25,15 +25,7 @@ async def versions_newest_first(
 ) -> AsyncIterator[RegisteredWorkflow]:
     """Yield the same versions as `recent_versions`, and read each only when it is needed."""
     if (latest := await chain.latest_workflow(creator, name)) is not None:
-        async for version in _going_back(chain, latest):
-            yield version
-
-
-async def _going_back(chain: EvmChain, latest: RegisteredWorkflow) -> AsyncIterator[RegisteredWorkflow]:
-    yield latest
-    identity = chain.chain_id, chain.state_machine, latest.creator, latest.definition.name
-    for number in range(latest.version - 1, max(0, latest.version - MAX_VERSIONS), -1):
-        if version := await chain.workflow(workflow_id(*identity, number)):
+        async for version in versions_back_from(chain, latest, MAX_VERSIONS):
             yield version
 
 

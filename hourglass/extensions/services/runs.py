@@ -6,8 +6,8 @@ from functools import partial
 from itertools import islice
 from typing import NamedTuple
 
-from hourglass.certificate.digests import workflow_id
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
+from hourglass.chain.executions.execution_workflow import versions_back_from
 from hourglass.chain.executions.starting_event import find_starting_event
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
@@ -72,11 +72,8 @@ def thin_out(starts: Sequence[Start]) -> list[Start]:
 async def find_starts(window: Window, latest: RegisteredWorkflow, starters: set[Address]) -> list[Start]:
     """Return the executions that these accounts started in the window, latest first. Raises ChainError."""
     chain, starts, throttle = window.chain, list[Start](), LoopThrottle()
-    identity = chain.chain_id, chain.state_machine, latest.creator, latest.definition.name
     registered = await window.logs(MACHINE, chain.state_machine, "WorkflowRegistered", None, latest.creator)
-    for number in range(latest.version, max(0, latest.version - MAX_VERSIONS), -1):
-        if (version := await chain.workflow(workflow_id(*identity, number))) is None:
-            continue
+    async for version in versions_back_from(chain, latest, MAX_VERSIONS):
         find = partial(
             window.logs, MACHINE, chain.state_machine, "WorkflowExecutionStarted", None, version.workflow_id
         )

@@ -3,10 +3,10 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from hourglass.certificate.digests import workflow_id
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.account_code import is_contract_account
 from hourglass.chain.contracts.create2 import SALT, compute_create2_address
+from hourglass.chain.executions.execution_workflow import versions_back_from
 from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.guards import read_guard_address
 from hourglass.extensions.delivery.contracts.trust_policy import (
@@ -156,11 +156,8 @@ async def _version_with_release(
     Anybody with the creator's key can register other phases under the same digest, so a conflict is not guessed at.
     """
     name, found = latest.definition.name, dict[bytes, RegisteredWorkflow]()
-    for version in range(latest.version, max(0, latest.version - MAX_SEARCHED_VERSIONS), -1):
-        each = await chain.workflow(
-            workflow_id(chain.chain_id, chain.state_machine, latest.creator, name, version)
-        )
-        if each is not None and release_of(each.definition) == digest:
+    async for each in versions_back_from(chain, latest, MAX_SEARCHED_VERSIONS):
+        if release_of(each.definition) == digest:
             found.setdefault(each.definition_hash, each)
     if not found:
         raise unknown_name_error(
