@@ -14,12 +14,12 @@ from hourglass.certificate.report_expiry import signable_reports
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.encoding.decoding import format_contract_error
 from hourglass.chain.executions.report_finality import is_completed_by_block, last_final_block
-from hourglass.chain.executions.retries import completed_phases, find_retried
+from hourglass.chain.executions.retries import find_retried, objection_to_retry
 from hourglass.chain.port import Chain, PhaseView
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import BlockNumber, ReferenceTimestamp
+from hourglass.workflow.identifiers import BlockNumber, PhaseIndex, ReferenceTimestamp, WorkflowId
 from messages.types import ReportRequest
 
 CONSUMER, CERTIFIED = 1, 3
@@ -49,9 +49,8 @@ class ReportReader:
         if isinstance(found, Rejection):
             return found
         report, fields = found
-        if await self._repeats_delivery(request, fields[CERTIFIED][PAYLOAD]):
-            detail = f"It retries an execution whose result has had a consumer on chain {request.chain_id}."
-            return Rejection(Reason.START_UNAUTHORIZED, detail)
+        if rejection := await self._check_retry(request, fields[CERTIFIED][PAYLOAD]):
+            return rejection
         required = fields[CONSUMER][CONFIRMATIONS]
         if required or self.confirmations:
             if rejection := await self._check_finality(request, view, required):
@@ -69,16 +68,20 @@ class ReportReader:
             (view.block, view.as_of),
         )
 
-    async def _repeats_delivery(self, request: ReportRequest, payload: bytes) -> bool:
+    async def _check_retry(self, request: ReportRequest, payload: bytes) -> Rejection | None:
         """Apply the rule for retries to the report's chain, which an operator does not know when it signs a phase."""
         contract = load_contract("Reports")
+
+        async def has_had_consumer(workflow_id: WorkflowId, index: PhaseIndex) -> bool:
+            data = contract.encode_call("consumerOf", workflow_id, index, request.chain_id)
+            response = await self.chain.call_latest(request.slot.state_machine, data)
+            return bool(contract.decode_result("consumerOf", response)[0][NAMED_AT])
+
         for failed in await find_retried(self.chain, payload):
-            for index in await completed_phases(self.chain, failed):
-                data = contract.encode_call("consumerOf", failed.workflow_id, index, request.chain_id)
-                response = await self.chain.call_latest(request.slot.state_machine, data)
-                if contract.decode_result("consumerOf", response)[0][NAMED_AT]:
-                    return True
-        return False
+            if objection := await objection_to_retry(self.chain, failed, has_had_consumer):
+                detail = f"It retries execution 0x{failed.execution_id.hex()}, which {objection}."
+                return Rejection(Reason.START_UNAUTHORIZED, detail)
+        return None
 
     async def _fetch_report(self, request: ReportRequest) -> tuple[bytes, Sequence[Any]] | Rejection:
         """Return the report at the latest block, encoded and decoded. Raises ChainError."""

@@ -4,18 +4,19 @@ from dataclasses import dataclass
 
 from agent.rules.checks import Rejection
 from agent.rules.starting_event_checks import StartingEventChecks
-from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.chain.executions.authorization import Authorization
+from hourglass.chain.executions.execution_workflow import fetch_execution_workflow
 from hourglass.chain.executions.retries import (
     completed_phases,
+    find_first_execution,
+    objection_to_age,
     objection_to_retry,
-    started_logs_reader,
     trace_retries,
 )
 from hourglass.chain.port import ExecutionView
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
-from hourglass.workflow.starting_event import EventPosition, StartingEvent, max_start_delay_s
+from hourglass.workflow.identifiers import Address, BlockNumber
+from hourglass.workflow.starting_event import EventPosition, StartingEvent
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,10 +41,6 @@ class RetryChecks:
         rejection = await self.events.check(root.execution_id, original, at.block, head)
         if rejection is None and not retried:
             return None
-        age_s, limit_s = execution.started_at - at.time, max_start_delay_s(event.topics, is_retry=True)
-        if age_s > limit_s:
-            detail = f"The retry started {age_s} s after block {at.block}; the limit is {limit_s} s."
-            return rejection or Rejection(Reason.EVENT_TOO_OLD, detail)
         if accounts is None:
             return rejection or Rejection(Reason.STARTERS_UNKNOWN, "The execution is a retry.")
         owner = await accounts.owner_of(schedule)
@@ -63,12 +60,9 @@ class RetryChecks:
             if objection:
                 detail = f"It retries execution 0x{failed.execution_id.hex()}, which {objection}."
                 return Rejection(Reason.START_UNAUTHORIZED, detail)
-        if rejection is None:
-            return None
-        read = started_logs_reader(chain, schedule, original)
-        async for _, logs in read_in_ranges(read, at.block, head, size=sparse_search_range_size()):
-            for log in logs:
-                first = await chain.execution(ExecutionId(log.topics[2]))
-                if first is not None and first.payload == root.payload:
-                    return await self.events.check(first.execution_id, original, at.block, head)
-        return rejection
+        first = await find_first_execution(chain, root, original, at)
+        if rejection := await self.events.check(first.execution_id, original, at.block, head):
+            return rejection
+        version = await fetch_execution_workflow(chain, execution.execution_id)
+        detail = await objection_to_age(chain, first, event, execution.started_at - at.time, version)
+        return Rejection(Reason.EVENT_TOO_OLD, detail) if detail else None

@@ -7,6 +7,8 @@ from hourglass.chain.executions.retries import (
     MAX_RETRIES,
     as_retry_of,
     completed_phases,
+    find_first_execution,
+    objection_to_age,
     objection_to_retry,
     trace_retries,
 )
@@ -28,7 +30,6 @@ from hourglass.workflow.starting_event import (
     StartingEvent,
     decode_event_payload,
     encode_event_payload,
-    max_start_delay_s,
     upstream_trust_of,
 )
 
@@ -100,13 +101,12 @@ async def _find_objection(account: ScheduleAccount, failed: ExecutionView) -> st
 async def _require_event(account: ScheduleAccount, failed: ExecutionView) -> StartingEvent:
     """Return the execution's event with all its data, if the account's schedule can start it again."""
     chain, schedule = account.chain, failed.initiator
-    name = (await fetch_execution_workflow(chain, failed.execution_id)).definition.name
-    claimed = decode_event_payload(failed.payload)
+    version = await fetch_execution_workflow(chain, failed.execution_id)
+    name, claimed = version.definition.name, decode_event_payload(failed.payload)
     event, retried = (None, []) if claimed is None else await trace_retries(chain, claimed)
-    payload = retried[-1].payload if retried else failed.payload
-    by_hand = (
-        f"To start an unrelated execution, run `hourglass workflow execute {name} --input 0x{payload.hex()}`."
-    )
+    root = retried[-1] if retried else failed
+    command = f"hourglass workflow execute {name} --input 0x{root.payload.hex()}"
+    by_hand = f"To start an unrelated execution, run `{command}`."
     if (owner := await account.schedules.owner_of(schedule)) == schedule:
         raise _refusal(f"It was started by {schedule}, which is not one of the network's schedules.", by_hand)
     if owner != account.address:
@@ -125,9 +125,11 @@ async def _require_event(account: ScheduleAccount, failed: ExecutionView) -> Sta
     by_hand += " A trust policy that lists starters must list your account first."
     if upstream_trust_of(event.topics) is not None:
         by_hand = "An upstream policy guards its event, so run the upstream workflow again."
-    age_s, limit_s = failed.as_of - found[1].time, max_start_delay_s(event.topics, is_retry=True)
-    if age_s >= limit_s:
-        raise _refusal(f"Its event is {age_s} s old; the limit is {limit_s} s.", by_hand)
+    first = await find_first_execution(chain, root, *found)
+    latest = await chain.latest_workflow(version.creator, name) or version
+    # The retry starts in a later second.
+    if objection := await objection_to_age(chain, first, event, failed.as_of + 1 - found[1].time, latest):
+        raise _refusal(objection, by_hand)
     if len(retried) == MAX_RETRIES:
         raise _refusal(f"Its event has had {MAX_RETRIES} retries, which is the limit.", by_hand)
     if not (await account.schedules.limits(schedule)).runs:

@@ -43,6 +43,7 @@ from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import THIRD_PARTY, open_anvil_chain
 from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId
+from hourglass.workflow.release import with_release
 from hourglass.workflow.schedules.terms import build_schedule
 from hourglass.workflow.starting_event import MAX_EVENT_AGE_S, MAX_RETRY_AGE_S, encode_event_payload
 from messages.types import ReportRequest
@@ -98,9 +99,12 @@ async def test_an_old_event_runs_again_with_the_latest_version_until_a_phase_has
     author: Author,
 ) -> None:
     insurer = author.insurer
+    await insurer.register(with_release(cover(), b"1" * 32), PAY)
     event = await insurer.emit(bytes(9_000))
     first = await insurer.fail(await insurer.start(event))
     await insurer.world.advance(3 * MAX_EVENT_AGE_S)
+    assert "without a new release" in await author.refusal(first)
+    await insurer.register(with_release(cover(), b"2" * 32), PAY)
     restarted = await author.retry(first)
     assert await insurer.verdict(restarted, event) is None
     await insurer.complete(restarted, RAINFALL)
@@ -155,13 +159,15 @@ async def test_a_consumer_on_a_destination_chain_rules_out_a_retry(author: Autho
     await set_consumer(RAIN, 8_453, ZERO_ADDRESS)
     assert "phase 'rain'" in await author.refusal(failed)
 
-    # The owner's key bypasses the command, so operators must refuse the report.
+    # The creator's key bypasses the command and registers no consumer, so operators must refuse the report.
+    await insurer.register(cover())
+    failed = await insurer.fail(await insurer.start(event := await insurer.emit()), RAINFALL)
     await insurer.complete(retry := await insurer.retry(failed, event), RAINFALL, b"paid")
     view = await insurer.world.view(retry, PAY)
     slot = report_slot(chain.chain_id, address, bytes(32), view.reference_timestamp)
     for chain_id, expected in ((8_453, Reason.START_UNAUTHORIZED), (10, None)):
         await set_consumer(PAY, chain_id, CONSUMER)
-        request = ReportRequest(slot, view.operator_set, chain_id, retry, PAY, 2, b"paid", (), CONSUMER)
+        request = ReportRequest(slot, view.operator_set, chain_id, retry, PAY, 3, b"paid", (), CONSUMER)
         assert getattr(await ReportReader(chain, 0).read(request), "reason", None) is expected
 
 

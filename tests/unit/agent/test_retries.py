@@ -19,6 +19,7 @@ from hourglass.workflow.conditions.trigger_encoding import encode
 from hourglass.workflow.definition import FailurePolicy, WorkflowDefinition
 from hourglass.workflow.identifiers import ZERO_ADDRESS, ExecutionId
 from hourglass.workflow.phases import PhaseType
+from hourglass.workflow.release import with_release
 from hourglass.workflow.starting_event import (
     MAX_EVENT_AGE_S,
     MAX_RETRY_AGE_S,
@@ -63,16 +64,61 @@ async def test_each_failure_is_retried_once_and_handlers_get_the_real_event(
 async def test_a_result_that_can_act_rules_out_a_retry(insurer: Insurer, wiring: str) -> None:
     if wiring == "removed consumer":
         await insurer.set_consumer(PAY, ZERO_ADDRESS)
-    elif wiring == "calls without a consumer":
-        await insurer.register(cover())
-    event, result = await insurer.emit(), PAYOUT if wiring == "calls without a consumer" else b"paid"
-    failed = await insurer.fail(await insurer.start(event), RAINFALL, result)
+    event, results = await insurer.emit(), [PAYOUT] if "calls" in wiring else [RAINFALL, b"paid"]
+    failed = await insurer.fail(await insurer.start(event), *results)
     await insurer.register(cover("rain", "audit", "pay"), AUDIT)
     retry = await insurer.retry(failed, event)
     assert await insurer.verdict(retry, event) is Reason.START_UNAUTHORIZED
     # A version with a quorum of the creator's own could certify a result for the rejected retry.
     laundered = await insurer.retry(await insurer.fail(retry, RAINFALL), event)
     assert await insurer.verdict(laundered, event) is Reason.START_UNAUTHORIZED
+
+
+@pytest.mark.parametrize(
+    "names", [("rain", "pay"), ("rain", "payout"), ("pay", "rain")], ids=["same", "renamed", "moved"]
+)
+async def test_a_version_without_consumers_does_not_hide_a_result_that_can_act(
+    insurer: Insurer, names: tuple[str, str]
+) -> None:
+    for _ in range(3):
+        await insurer.register(cover(*names, "audit"), AUDIT)
+    event = await insurer.emit()
+    failed = await insurer.fail(await insurer.start(event), RAINFALL, b"paid")
+    assert await insurer.verdict(await insurer.retry(failed, event), event) is Reason.START_UNAUTHORIZED
+
+
+async def test_a_phase_in_the_former_place_of_a_delivering_phase_is_retried(insurer: Insurer) -> None:
+    await insurer.register(cover("region", "rain", "pay"), 2)
+    event = await insurer.emit()
+    failed = await insurer.fail(await insurer.start(event), RAINFALL, RAINFALL)
+    assert await insurer.verdict(await insurer.retry(failed, event), event) is None
+
+
+@pytest.mark.parametrize("results", [(), (RAINFALL,)], ids=["restart", "retry"])
+@pytest.mark.parametrize(
+    ("age_s", "release", "expected"),
+    [
+        (MAX_EVENT_AGE_S // 2, b"2", None),
+        (MAX_EVENT_AGE_S, b"1", Reason.EVENT_TOO_OLD),
+        (MAX_EVENT_AGE_S, b"2", Reason.EVENT_TOO_OLD),
+        (MAX_EVENT_AGE_S, b"3", None),
+    ],
+    ids=["same day", "earlier release", "same release", "new release"],
+)
+async def test_after_a_day_only_a_new_release_retries(
+    insurer: Insurer, results: tuple[bytes, ...], age_s: int, release: bytes, expected: Reason | None
+) -> None:
+    for digest in (b"1", b"2"):
+        await insurer.register(with_release(cover(), digest * 32), PAY)
+    event = await insurer.emit()
+    failed = await insurer.fail(await insurer.start(event), *results)
+    await insurer.world.advance(age_s)
+    await insurer.register(with_release(cover(), release * 32), PAY)
+    # A fix may fail for a passing cause, and is then still new.
+    for _ in range(2):
+        execution = await (insurer.retry(failed, event) if results else insurer.call("restart", failed))
+        assert await insurer.verdict(execution, event) is expected
+        failed = await insurer.fail(execution, *results)
 
 
 @pytest.mark.parametrize(
@@ -96,7 +142,7 @@ async def test_an_execution_that_completed_without_a_phase_is_retried(
 async def test_a_retry_waits_for_the_end_of_a_running_execution_and_never_repeats_a_success(
     insurer: Insurer,
 ) -> None:
-    await insurer.register(cover())
+    await insurer.register(cover("rain", "audit", "pay"))
     for cancels in (True, False):
         event = await insurer.emit()
         await insurer.complete(running := await insurer.start(event), RAINFALL, b"")
