@@ -293,7 +293,7 @@ def _build_node(
     missed_events.connect(feed.request_resync)
     projects = {} if config.console is None else config.console.projects
     return AggregatorNode(
-        names=WorkflowNames(contracts.bundles, projects, edges.changes.notify),
+        names=WorkflowNames(contracts.bundles, projects, chain.chain_id, edges.changes.notify),
         turns=turns,
         edges=edges,
         source=source,

@@ -160,11 +160,8 @@ def _tick_view(
 ) -> TickView:
     if tick["missed"]:
         return TickView(tick["tick"], None, 0.0)
-    return TickView(
-        tick["tick"],
-        decode_result(decode_hex(tick["value"]), planned, names=authored),
-        responses.min_stake_share(tuple(map(int, tick["signed_weights"]))),
-    )
+    value = decode_result(decode_hex(tick["value"]), planned, names=authored)
+    return TickView(tick["tick"], value, responses.min_stake_share(tuple(map(int, tick["signed_weights"]))))
 
 
 # ── Differences between results ───────────────────────────────────────────────────────────────────────────

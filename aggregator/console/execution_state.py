@@ -14,10 +14,8 @@ from hourglass.workflow.streams.series import alarm_plan_of
 
 QUORUM_FAILING = DisplayState(Icon.FAILED, "Quorum failing")
 ACTING = DisplayState(Icon.RUNNING, "Alarm")
-MISSED, PHASE_MISSED = (
-    DisplayState(Icon.FAILED, "Missed its deadline"),
-    DisplayState(Icon.FAILED, "Phase missed"),
-)
+MISSED = DisplayState(Icon.FAILED, "Missed its deadline")
+PHASE_MISSED = DisplayState(Icon.FAILED, "Phase missed")
 """The display states of a phase that the contract skipped although it should have run, and of its execution."""
 RELEASE_DIGITS = 12
 """The length of the digest's prefix that the `hourglass release` commands print and accept."""

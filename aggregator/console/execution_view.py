@@ -23,7 +23,6 @@ from aggregator.console.formats import (
     DisplayState,
     Icon,
     OperatorNames,
-    phase_display_state,
 )
 from aggregator.console.overview import Bar, Events, PhaseGraph, Times, build_gantt_chart, build_phase_graph
 from hourglass.chain.reverts.contract_errors import reason_for_failed_start
@@ -163,9 +162,11 @@ def execution_page(
     )
 
     def phase(index: PhaseIndex, shown: DisplayState) -> PhaseSection:
-        state = execution.phase(index)
+        state, completed = execution.phase(index), execution.phase(index).completed
         phase_attempts = [attempt for attempt in remembered if attempt.status["phase"] == index]
         planned = definition.phases[index] if definition else None
+        reported_name = phase_attempts[0].status["name"] if phase_attempts else f"phase {index}"
+        gate = definition and Gate(execution, definition, index, names=authored)
         errors = [
             event.error
             for _, event in events
@@ -173,17 +174,11 @@ def execution_page(
         ]
         return PhaseSection(
             index=index,
-            name=planned.name
-            if planned
-            else phase_attempts[0].status["name"]
-            if phase_attempts
-            else f"phase {index}",
+            name=planned.name if planned else reported_name,
             state=shown,
             terms=_phase_labels(planned) if planned else (),
             attempts=tuple(reversed(phase_attempts)),
-            result=None
-            if state.completed is None
-            else decode_phase_result(state.completed.result, planned, authored),
+            result=decode_phase_result(completed.result, planned, authored) if completed else None,
             bars=chart.bars.get(index, ()),
             deadline=state.started.deadline if state.started and own_states[index] in OPEN_STATES else None,
             start_failure=reason_for_failed_start(errors[-1])
@@ -197,16 +192,12 @@ def execution_page(
             )
             if planned and state.status in OPEN
             else (),
-            gate=Gate(execution, definition, index, names=authored).describe(codes.get(index, ()))
-            if definition
-            else "",
+            gate=gate.describe(codes.get(index, ())) if gate else "",
             transaction=None if state.status in OPEN else transactions.get(index),
         )
 
     sections = tuple(phase(PhaseIndex(index), state) for index, state in enumerate(states))
-    streams = {
-        index for index, planned in enumerate(definition.phases if definition else ()) if planned.is_stream
-    }
+    stuck = [index for index in failing if not (definition and definition.phases[index].is_stream)]
     return ExecutionPage(
         execution_id=execution.execution_id,
         name=name,
@@ -222,9 +213,7 @@ def execution_page(
         graph=build_phase_graph(definition, states) if definition else None,
         version=version,
         release=release_label(definition),
-        failing=tuple(
-            section for section in sections if section.index in failing and section.index not in streams
-        ),
+        failing=tuple(section for section in sections if section.index in stuck),
     )
 
 
@@ -235,29 +224,22 @@ def phase_states(
 
     If `definition` is None, the number of phases is unknown, so the result ends with the last started phase.
     """
-    size = len(definition.phases) if definition else max(execution.phases, default=-1) + 1
-    return tuple(
-        _phase_state(execution, PhaseIndex(index), definition, as_of, codes) for index in range(size)
-    )
-
-
-def _phase_state(
-    execution: ExecutionState,
-    index: PhaseIndex,
-    definition: WorkflowDefinition | None,
-    as_of: ChainTime,
-    codes: ProblemCodes,
-) -> DisplayState:
-    state, completed = phase_display_state(execution, index, as_of), execution.phase(index).completed
     if definition is None:
-        return state
-    if Gate(execution, definition, index).is_missed(codes.get(index, ())):
+        started = map(PhaseIndex, range(max(execution.phases, default=-1) + 1))
+        return tuple(PHASES[execution.status_of(index, as_of)] for index in started)
+    gates = (Gate(execution, definition, PhaseIndex(index)) for index in range(len(definition.phases)))
+    return tuple(_phase_state(gate, as_of, codes.get(gate.index, ())) for gate in gates)
+
+
+def _phase_state(gate: Gate, as_of: ChainTime, codes: Sequence[str]) -> DisplayState:
+    if gate.is_missed(codes):
         return MISSED
-    planned = definition.phases[index]
-    if state is PHASES[PhaseStatus.ACTIVE] and not planned.dependencies and watches_present(planned):
+    status, planned = gate.execution.status_of(gate.index, as_of), gate.definition.phases[gate.index]
+    if status is PhaseStatus.ACTIVE and not planned.dependencies and watches_present(planned):
         return WATCHING
+    completed = gate.execution.phase(gate.index).completed
     alarm = None if completed is None else decode_alarm(planned, completed.result)
-    return state if alarm is None else alarm[0]
+    return PHASES[status] if alarm is None else alarm[0]
 
 
 def _most_advanced_state(state: DisplayState, known: Snapshot | None) -> DisplayState:

@@ -4,8 +4,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import Enum
 
-from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus, PhaseStatus
-from hourglass.workflow.identifiers import Address, ChainTime, PhaseIndex
+from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
+from hourglass.workflow.identifiers import Address
 from hourglass.workflow.review.drawing.diagram import format_duration
 
 FULL_BPS = 10_000
@@ -95,8 +95,3 @@ EXECUTIONS = {
     ExecutionStatus.FAILED: DisplayState(Icon.FAILED, "Failed"),
     ExecutionStatus.CANCELLED: DisplayState(Icon.STOPPED, "Cancelled"),
 }
-
-
-def phase_display_state(execution: ExecutionState, index: PhaseIndex, as_of: ChainTime) -> DisplayState:
-    """Return a phase's display state at `as_of`, which is the execution's end time or the current time."""
-    return PHASES[execution.status_of(index, as_of)]

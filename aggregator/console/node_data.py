@@ -12,10 +12,9 @@ from aggregator.change_signal import ChangeSignal
 from aggregator.console.delivery_notes import DeliveryNote
 from aggregator.metrics import MonitoredAttempt
 from aggregator.sources.phases import PhaseSource
-from aggregator.status.workflow_names import NamesReading
 from aggregator.status_types import StreamStatus
 from hourglass.chain.port import Block
-from hourglass.records.names import NO_NAMES, Names
+from hourglass.records.names import Names
 from hourglass.records.progress import Progress
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution.events import PhaseEnd
@@ -54,8 +53,8 @@ class ConsoleNode(Protocol):
         """Return the deliveries that the extensions know, for each of these executions that has any."""
         ...
 
-    async def workflow_names(self, ids: Iterable[WorkflowId]) -> Mapping[WorkflowId, NamesReading]:
-        """Return the authors' names for those of the workflows whose definitions the node has read."""
+    async def workflow_names(self, ids: Sequence[WorkflowId]) -> Mapping[WorkflowId, Names]:
+        """Return each workflow's names, which are empty until its definition and its bundle have been read."""
         ...
 
     def streams(self) -> Sequence[StreamStatus]:
@@ -109,11 +108,6 @@ class ConsoleData:
     async def definitions(self, ids: Iterable[WorkflowId]) -> Mapping[WorkflowId, WorkflowDefinition]:
         """Return the workflow definitions that are cached or can be read within the timeout."""
         return await self.source.definitions.look_up(ids, READ_TIMEOUT_S)
-
-    async def names(self, ids: Sequence[WorkflowId]) -> Mapping[WorkflowId, Names]:
-        """Return each workflow's names, which are empty until `definitions` and the bundle have been read."""
-        found = await self.node.workflow_names(ids)
-        return {each: found[each].names if each in found else NO_NAMES for each in ids}
 
     async def phase_transactions(self, execution_id: ExecutionId) -> Mapping[PhaseIndex, TxHash]:
         """Return the transactions that ended phases, as far as they are cached or can be read within the timeout."""

@@ -80,7 +80,7 @@ class Pages:
             ),
             self.data.definitions(execution.workflow_id for execution in found.executions),
         )
-        authored = await self.data.names([execution.workflow_id for execution in found.executions])
+        authored = await self.data.node.workflow_names([each.workflow_id for each in found.executions])
         listed = {execution.execution_id for execution in found.executions}
         failing, deliveries = self.data.node.failing_quorums(listed), self.data.node.delivery_notes(listed)
         codes, rows = self.data.node.problem_codes(listed), []
@@ -138,7 +138,7 @@ class Pages:
         """
         known = self.data.history.executions.get(execution_id)
         definitions = await self.data.definitions([known.workflow_id] if known else [])
-        authored = next(iter((await self.data.names(list(definitions))).values()), NO_NAMES)
+        authored = next(iter((await self.data.node.workflow_names(list(definitions))).values()), NO_NAMES)
         transactions = await self.data.phase_transactions(execution_id)
         planned = dict(enumerate(phase for found in definitions.values() for phase in found.phases))
         status = self.data.node.execution_status(execution_id)
@@ -189,7 +189,7 @@ class Pages:
         definition = (await self.data.definitions([workflow_id])).get(workflow_id)
         if definition is None:
             return None
-        authored = (await self.data.names([workflow_id]))[workflow_id]
+        authored = (await self.data.node.workflow_names([workflow_id]))[workflow_id]
         executions = executions[-MAX_EXECUTIONS:]
         notes = self.data.node.delivery_notes({execution.execution_id for execution in executions})
         latest = await LoopThrottle().collect(

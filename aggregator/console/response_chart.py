@@ -71,12 +71,8 @@ class OperatorRow:
     advice: str
     detail: str
     """The free-text detail that accompanies the reason."""
-    code: str = ""
-
-    @property
-    def is_routine(self) -> bool:
-        """True if the operator only waits, or was not needed for the quorum."""
-        return self.code in WAITING_CODES or self.code == Reason.LATE.code
+    is_routine: bool = False
+    """True if the operator only waits, or was not needed for the quorum."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -239,7 +235,7 @@ def _operator_row(
         reason.summary if reason else problem.code if problem else "",
         reason.advice if reason else "",
         problem.detail if problem else "",
-        problem.code if problem else "",
+        problem is not None and problem.code in (*WAITING_CODES, Reason.LATE.code),
     )
 
 

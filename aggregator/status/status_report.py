@@ -35,7 +35,7 @@ from aggregator.status.participation import operator_table_metrics, participatio
 from aggregator.status.phases_at_risk import open_phase_metrics
 from aggregator.status.progress_report import add_delivery_problems, build_progress
 from aggregator.status.stream_report import stream_metrics, stream_statuses, stream_warnings
-from aggregator.status.workflow_names import NamesReading, WorkflowNames
+from aggregator.status.workflow_names import WorkflowNames
 from aggregator.status_types import AggregatorStatus, AttemptStatus, StreamStatus
 from aggregator.streams.latest import Streams
 from aggregator.tables.outlook import TableOutlook
@@ -49,6 +49,7 @@ from hourglass.monitoring.event_loop import LoopThrottle
 from hourglass.monitoring.metrics import OTHER_LABEL
 from hourglass.monitoring.readiness import Readiness
 from hourglass.reasons import Reason, reason_by_code
+from hourglass.records.names import NO_NAMES, Names
 from hourglass.records.progress import Progress
 from hourglass.records.stream_health import STOPPED_REASONS
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, WorkflowId
@@ -161,15 +162,11 @@ class NodeReport:
             slot, collector = session.terms.slot, session.latest_collector
             if slot.execution_id in executions and collector is not None and session.terms.awaits_condition:
                 signers = session.signers()
-                reasons = (
-                    Reason.NOT_MINED
-                    if each in signers
-                    else collector.operator_problem_reason(each) or Reason.NO_ANSWER
-                    for each in session.terms.table.members
-                )
-                found.setdefault(slot.execution_id, {})[slot.phase_index] = sorted(
-                    each.code for each in reasons
-                )
+                missing = (each for each in session.terms.table.members if each not in signers)
+                reasons = [collector.operator_problem_reason(each) or Reason.NO_ANSWER for each in missing]
+                reasons += [Reason.NOT_MINED] * (len(session.terms.table.members) - len(reasons))
+                codes = sorted(each.code for each in reasons)
+                found.setdefault(slot.execution_id, {})[slot.phase_index] = codes
         return found
 
     async def progress(self, executions: Collection[ExecutionId]) -> Progress:
@@ -253,16 +250,18 @@ class NodeReport:
             status.update(extension.execution_status(execution_id))
         return status
 
-    async def workflow_names(self, ids: Iterable[WorkflowId]) -> Mapping[WorkflowId, NamesReading]:
-        """Return the authors' names for those of the workflows whose definitions the node has read."""
-        return await self.node.names.look_up(filter(None, map(self.node.source.known_workflow, ids)))
+    async def workflow_names(self, ids: Sequence[WorkflowId]) -> Mapping[WorkflowId, Names]:
+        """Return each workflow's names, which are empty until its definition and its bundle have been read."""
+        found = await self.node.names.look_up(filter(None, map(self.node.source.known_workflow, ids)))
+        return {each: found[each].names if each in found else NO_NAMES for each in ids}
 
     async def execution_names(self, execution_id: ExecutionId) -> object:
         """Return the author's names for an execution as JSON-compatible data, or None if they are unknown."""
         execution = self.node.source.history.executions.get(execution_id)
         ids = [] if execution is None else [execution.workflow_id]
         await self.node.source.definitions.look_up(ids, READ_TIMEOUT_S)
-        return next((reading.record for reading in (await self.workflow_names(ids)).values()), None)
+        found = await self.node.names.look_up(filter(None, map(self.node.source.known_workflow, ids)))
+        return next((reading.record for reading in found.values()), None)
 
     def metric_families(self, balance: AccountBalance, names: Mapping[str, str]) -> Iterator[Family | None]:
         """Yield the aggregator's current metrics. A yielded None lets the caller return control to the event loop."""

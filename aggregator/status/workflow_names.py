@@ -57,6 +57,7 @@ class WorkflowNames:
     store: BundleStore | None
     projects: Mapping[str, Path]
     """Project folders, by the checksummed address of their creator."""
+    chain_id: int
     on_change: Callable[[], None]
     _readings: BoundedCache[Source, NamesReading] = field(default_factory=lambda: BoundedCache(MAX_SOURCES))
     _budgets: BoundedCache[Address, TokenBucket] = field(default_factory=lambda: BoundedCache(1_024))
@@ -81,10 +82,8 @@ class WorkflowNames:
         """Return True if the source is due, and charge its creator for the read."""
         (creator, digest), clock = source, asyncio.get_running_loop().time
         exists = str(creator) in self.projects if digest is None else self.store is not None
-        is_due = (
-            self._readings.get(source, NamesReading()).expires_at <= clock() and source not in self._tasks
-        )
-        if not exists or not is_due or len(self._tasks) >= MAX_SOURCES:
+        is_due = self._readings.get(source, NamesReading()).expires_at <= clock()
+        if not exists or not is_due or source in self._tasks or len(self._tasks) >= MAX_SOURCES:
             return False
         budget = self._budgets.setdefault(creator, TokenBucket(1 / RETRY_S, BURST_READS, clock))
         if budget.time_until(1 / BURST_READS):
@@ -99,7 +98,7 @@ class WorkflowNames:
             async with self._turn, asyncio.timeout(READ_TIMEOUT_S):
                 if (output := await self._read(*source)) is not None:
                     record = json.loads(output)
-                    names = await asyncio.to_thread(Names.from_json, record)
+                    names = await asyncio.to_thread(Names.from_json, record, self.chain_id)
         except (HourglassError, OSError, ValueError, RecursionError) as error:
             log.info("a workflow's names could not be read", creator=str(source[0]), error=repr(error))
         finally:

@@ -13,15 +13,11 @@ from typing import Self
 
 from hourglass.common.terminal_text import printable
 from hourglass.records.abi_values import format_abi_values
+from hourglass.records.declared_values import format_arguments
 from hourglass.records.result_text import truncate
 from hourglass.workflow.encoding.abi_declarations import Declaration, Parameter
-from hourglass.workflow.encoding.abi_json import read_declarations
-from hourglass.workflow.encoding.abi_signatures import (
-    SELECTOR_BYTES,
-    EventSignature,
-    FunctionSignature,
-    format_value,
-)
+from hourglass.workflow.encoding.abi_json import read_entry
+from hourglass.workflow.encoding.abi_signatures import SELECTOR_BYTES, EventSignature, FunctionSignature
 from hourglass.workflow.encoding.calls import Call
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.starting_event import StartingEvent
@@ -35,8 +31,9 @@ LONG_BYTES = re.compile(r"0x[0-9a-f]{66,}")
 NAME = re.compile(r"(?!.*0[xX][0-9a-fA-F]{4})[A-Za-z_$][A-Za-z0-9_$-]{0,63}")
 """Matches a name that is shown. It is ASCII, and cannot pose as an address."""
 MAX_VALUES_CHARS = 400
+MAX_SIGNATURE_CHARS, MAX_DEPTH = 1_024, 8
 MAX_ENTRIES = 2_048
-"""The most declarations, and the most addresses of a chain, that are read from an aggregator's response."""
+"""The most declarations, and the most addresses, that are read from an aggregator's response."""
 MAX_LISTED_FUNCTIONS = 3
 
 
@@ -53,8 +50,9 @@ class Names:
 
     @classmethod
     def of(cls, declarations: Iterable[Declaration], contracts: Mapping[Address, str]) -> Self:
-        """Index declarations. A name that is not fit to be shown is dropped, so that its bytes appear instead."""
-        shown = [each for each in declarations if NAME.fullmatch(each.name) and _is_fit(each.inputs)]
+        """Index declarations. One that is not fit to be shown is dropped, so that its bytes appear instead."""
+        short = (each for each in declarations if len(each.signature) <= MAX_SIGNATURE_CHARS)
+        shown = [each for each in short if NAME.fullmatch(each.name) and _is_fit(each.inputs)]
         functions, errors = (
             {member.selector: member for member in map(FunctionSignature, filter(has_kind, shown))}
             for has_kind in (lambda each: each.kind == "function", lambda each: each.kind == "error")
@@ -64,8 +62,11 @@ class Names:
         return cls(functions, errors, labels, {event.topic: event for event in events})
 
     @classmethod
-    def from_json(cls, record: object) -> Self:
-        """Read `{"abi": [entry], "contracts": {chain ID: {address: name}}, "booleans": [name]}`. Drop invalid parts."""
+    def from_json(cls, record: object, chain_id: int) -> Self:
+        """Read `{"abi": [entry], "contracts": {chain ID: {address: name}}, "booleans": [name]}`. Drop invalid parts.
+
+        If several chains name an address, the name on `chain_id` is used.
+        """
         declarations, contracts, booleans = list[Declaration](), dict[Address, str](), frozenset[str]()
         match record:
             case {"abi": list(entries), "contracts": dict(chains), **rest}:
@@ -73,11 +74,12 @@ class Names:
                     booleans = frozenset(each for each in listed[:MAX_ENTRIES] if isinstance(each, str))
                 for entry in entries[:MAX_ENTRIES]:
                     with suppress(ValueError):
-                        declarations += read_declarations(entry) if isinstance(entry, dict) else ()
-                pairs = (pair for each in chains.values() if isinstance(each, dict) for pair in each.items())
+                        declarations += read_entry(entry) if isinstance(entry, dict) else ()
+                ordered = (chains[key] for key in sorted(chains, key=lambda key: key != str(chain_id)))
+                pairs = (pair for each in ordered if isinstance(each, dict) for pair in each.items())
                 for address, name in islice(pairs, MAX_ENTRIES):
                     with suppress(ValueError):
-                        contracts |= {Address.parse(address): name} if isinstance(name, str) else {}
+                        contracts.setdefault(Address.parse(address), name if isinstance(name, str) else "")
         return replace(cls.of(declarations, contracts), booleans=booleans)
 
     def extended_by(self, other: "Names") -> Self:
@@ -104,7 +106,8 @@ class Names:
             if event.is_by_hash:
                 return f"{known.declaration.name}(…)"
             with suppress(ValueError):
-                return known.declaration.name + _shorten(format_value(event.args(known)))
+                values = format_arguments(known.declaration.inputs, event.data, event.topics[1:])
+                return known.declaration.name + _shorten(values)
         return None
 
     def describe_call(self, call: Call) -> str:
@@ -112,19 +115,19 @@ class Names:
         values = f"(0x{call.data[SELECTOR_BYTES:].hex()})" if call.data[SELECTOR_BYTES:] else "()"
         with suppress(ValueError):
             if (function := self.functions.get(call.data[:SELECTOR_BYTES])) is not None:
-                values = format_value(function.decode_arguments(call.data))
+                values = format_arguments(function.declaration.inputs, call.data[SELECTOR_BYTES:])
             else:
                 values = "(" + format_abi_values(call.data).partition("(")[2]
         return self._name_callee(call) + _shorten(values)
 
-    def describe_calls(self, calls: Sequence[Call], shown: int = 1) -> str:
-        """Return the first calls, and the number of the others. No other function hides behind that number."""
-        text = ", ".join(map(self.describe_call, calls[:shown])) or "no call"
-        others = Counter(map(self._name_callee, calls[shown:]))
+    def describe_calls(self, calls: Sequence[Call]) -> str:
+        """Return the first call, and the number of the others. No other function hides behind that number."""
+        text = self.describe_call(calls[0]) if calls else "no call"
+        others = Counter(map(self._name_callee, calls[1:]))
         if not others:
             return text
         text += f" and {others.total()} more"
-        if others.keys() == {self._name_callee(calls[shown - 1])}:
+        if others.keys() == {self._name_callee(calls[0])}:
             return text
         listed = [f"{count} of {callee}" for callee, count in others.most_common(MAX_LISTED_FUNCTIONS)]
         return f"{text} ({', '.join(listed)}{', …' * (len(others) > MAX_LISTED_FUNCTIONS)})"
@@ -143,10 +146,10 @@ class Names:
         data = bytes.fromhex(match[0][2:])
         if (error := self.errors.get(data[:SELECTOR_BYTES])) is None:
             return self._describe_unknown_error(data)
-        try:
-            return error.declaration.name + _shorten(format_value(error.decode_arguments(data)))
-        except ValueError:
-            return f"{error.declaration.name}(…)"  # Contracts keep only the start of long revert data.
+        values = "(…)"  # Contracts keep only the start of long revert data.
+        with suppress(ValueError):
+            values = format_arguments(error.declaration.inputs, data[SELECTOR_BYTES:])
+        return error.declaration.name + _shorten(values)
 
     def _describe_unknown_error(self, data: bytes) -> str:
         return "0x" + data.hex()
@@ -162,7 +165,9 @@ def needs_names(text: str) -> bool:
 
 def _is_fit(parameters: Iterable[Parameter]) -> bool:
     return all(
-        NAME.fullmatch(each.name or "_") and _is_fit(filter(None, (each.item, *each.components)))
+        each.depth <= MAX_DEPTH
+        and NAME.fullmatch(each.name or "_")
+        and _is_fit(filter(None, (each.item, *each.components)))
         for each in parameters
     )
 

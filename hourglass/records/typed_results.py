@@ -36,11 +36,9 @@ def decode_result(
 def decode_payload(payload: bytes, names: Names = NO_NAMES) -> DecodedResult:
     """Decode an execution's payload, which may be the event or the upstream result that started the execution."""
     event = decode_event_payload(payload)
-    return (
-        decode_result(payload)
-        if event is None
-        else DecodedResult(payload, "event", _describe_event(event, names))
-    )
+    if event is None:
+        return decode_result(payload)
+    return DecodedResult(payload, "event", _describe_event(event, names))
 
 
 def format_scaled(number: int, decimals: int) -> str:
@@ -50,9 +48,8 @@ def format_scaled(number: int, decimals: int) -> str:
 
 
 def _describe_calls(data: bytes, calls: Sequence[Call], names: Names) -> DecodedResult:
-    return DecodedResult(
-        data, CALLS, names.describe_calls(calls), items=tuple(map(names.describe_call, calls))
-    )
+    items = tuple(map(names.describe_call, calls))
+    return DecodedResult(data, CALLS, names.describe_calls(calls), items=items)
 
 
 def _decode_value(phase: PhaseDefinition | None, names: Names, data: bytes) -> DecodedResult:
@@ -88,6 +85,5 @@ def _describe_event(event: StartingEvent, names: Names) -> str:
     arguments = [format_word(topic) for topic in event.topics[1:]]
     if event.data:
         arguments.append(_decode_value(None, names, event.data).text)
-    return f"event of {names.contracts.get(event.emitter, event.emitter)}" + (
-        f": {', '.join(arguments)}" if arguments else ""
-    )
+    source = f"event of {names.contracts.get(event.emitter, event.emitter)}"
+    return f"{source}: {', '.join(arguments)}" if arguments else source

@@ -20,7 +20,7 @@ from hourglass.releases.bundle import digest_of, open_bundle
 from hourglass.secrets.files import decode_text
 from hourglass.workflow.encoding.abi_declarations import Declaration, Parameter
 from hourglass.workflow.encoding.abi_json import read_declarations
-from hourglass.workflow.encoding.contract_abi import ContractAbi
+from hourglass.workflow.encoding.contract_abi import kind_of
 
 MAX_ADDRESSES_BYTES, MAX_ABI_BYTES = 16 * 1024, 64 * 1024
 """The most JSON that is returned: about 250 addresses and 400 declarations."""
@@ -42,9 +42,11 @@ def extract_names(files: Mapping[str, bytes]) -> dict[str, Any]:
     for path in sorted(files, key=lambda path: not path.endswith(".py")):
         with suppress(*UNREADABLE):
             for source in _find_sources(path, files[path]):
-                for kind, each in _read_source(source):
-                    known = found.get((kind, each.signature), each)
-                    found[kind, each.signature] = max(known, each, key=_count_details)
+                with suppress(*UNREADABLE):
+                    # A view function appears in no payload, result or error.
+                    for each in (each for each in read_declarations(source) if not each.is_view):
+                        key = kind_of(each), each.signature
+                        found[key] = max(found.get(key, each), each, key=_count_details)
     abi, room = [], MAX_ABI_BYTES
     for (kind, _), each in found.items():
         entry = {"type": kind, "name": each.name, "inputs": list(map(_encode_parameter, each.inputs))}
@@ -76,15 +78,6 @@ def _find_sources(path: str, content: bytes) -> Iterator[object]:
         if isinstance(node, ast.Constant | ast.List | ast.Tuple):
             with suppress(*UNREADABLE):
                 yield ast.literal_eval(node)
-
-
-def _read_source(source: object) -> Iterator[tuple[str, Declaration]]:
-    """Yield the declarations that can appear in a payload, a result or an error, each with its kind."""
-    with suppress(*UNREADABLE):
-        abi = ContractAbi.of(each for each in read_declarations(source) if not each.is_view)
-        yield from (("event", each.declaration) for group in abi.events.values() for each in group)
-        yield from (("function", each.declaration) for group in abi.functions.values() for each in group)
-        yield from (("error", each.declaration) for each in abi.errors)
 
 
 def _count_details(declaration: Declaration) -> int:

@@ -16,6 +16,7 @@ from aggregator.status import workflow_names
 from hourglass import Call, Context, Workflow, all_of, contract, delivered, result_below
 from hourglass.releases.names import extract_names
 from hourglass.testing.network import MemoryNetwork, memory_network
+from hourglass.workflow.encoding.abi_signatures import parse_event_signature
 from hourglass.workflow.identifiers import Address, ExecutionId
 from hourglass.workflow.starting_event import decode_event_payload
 
@@ -176,3 +177,18 @@ async def test_a_bool_result_is_shown_as_true(monkeypatch: pytest.MonkeyPatch) -
         execution = await console.network.execute_on(pool, pool.LargeWithdrawal, 9_000)
         page = await console.page(execution, "Completed")
     assert "decided true" in section(page, confirm.index)
+
+
+async def test_one_authors_abi_cannot_break_the_first_page(monkeypatch: pytest.MonkeyPatch) -> None:
+    abi = f"event Big(bool a, uint256[{2**50}] b);"
+    async with open_console(monkeypatch, project(abi=abi)) as console:
+        network = console.network
+        first = await network.execute_on(pool, pool.LargeWithdrawal, 1)
+        payload = network.ledger.latest_block.state.executions[first].payload
+        big = await network.execute(
+            payload.replace(pool.LargeWithdrawal.topic, parse_event_signature(abi).topic)
+        )
+        await eventually(
+            lambda: big in network.aggregator_nodes[0].source.history.executions, "the execution"
+        )
+        assert text_of(await console.get("/console/")).count("event of Pool: 1") == 2

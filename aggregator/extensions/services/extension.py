@@ -53,7 +53,7 @@ class ServicesExtension(Extension):
             for key, revision in listing.revisions.items()
             if key not in readings or readings[key].revision != revision
         }
-        found = await data.names(list(listing.versions.values()))
+        found = await data.node.workflow_names(list(listing.versions.values()))
         names = {key: found[version] for key, version in listing.versions.items()}
         failing = outdated & listing.undelivered
         cards = [

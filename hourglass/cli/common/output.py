@@ -129,14 +129,6 @@ def apply_style(text: str, **style: Any) -> str:
     return text if not style or os.environ.get("TERM") == "dumb" else typer.style(text, **style)
 
 
-def format_result(result: str, is_whole: bool = False) -> str:
-    """Format a hex-encoded phase result in its most likely readable form, as the web console does."""
-    from hourglass.records.result_text import decode_for_display, truncate
-
-    text = decode_for_display(bytes.fromhex(result.removeprefix("0x"))).full_text if result else ""
-    return text if is_whole else truncate(text, MAX_RESULT_CHARS)
-
-
 def show_record(format: Format, fields: dict[str, Any]) -> None:
     """Print a single record, as aligned name-value lines or as a JSON object."""
     if format is Format.json:

@@ -21,7 +21,7 @@ from hourglass.cli.common.arguments import (
 from hourglass.cli.common.completion import complete_executions, complete_operators
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.exit_codes import Exit
-from hourglass.cli.common.output import Format, Output, format_rows, print_rows
+from hourglass.cli.common.output import MAX_RESULT_CHARS, Format, Output, format_rows, print_rows
 from hourglass.cli.common.progress import await_with_progress, update_progress
 from hourglass.errors import HourglassError
 from hourglass.settings.hex_text import parse_hex_option
@@ -38,7 +38,6 @@ if TYPE_CHECKING:
     from hourglass.workflow.identifiers import ExecutionId
 
 DEFAULT_LIMIT = 20
-MAX_EVENT_CHARS = 120
 WATCH_INTERVAL_S = 0.5
 MAX_BACKOFF_S = 5.0
 WATCH_ERROR_TIMEOUT_S = 60.0
@@ -314,7 +313,7 @@ async def _list_executions(
     for summary in shown:
         event = events.get(summary.execution.execution_id, "")
         row = summary.to_row(await log.block_timestamp(summary.events[0].block))
-        rows.append(row | {"event": event if output is Format.json else truncate(event, MAX_EVENT_CHARS)})
+        rows.append(row | {"event": event if output is Format.json else truncate(event, MAX_RESULT_CHARS)})
     if output is Format.json:
         full_rows = [row | {"result": summary.result} for summary, row in zip(shown, rows, strict=True)]
         rows = with_cursor(full_rows, cursor)

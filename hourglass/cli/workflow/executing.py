@@ -11,7 +11,7 @@ from hourglass.chain.executions.results import is_stale, read_phase_result
 from hourglass.chain.port import ExecutionView, PhaseView
 from hourglass.cli.common.arguments import require_latest_workflow
 from hourglass.cli.common.exit_codes import Exit
-from hourglass.cli.common.output import Format, format_result, show_record
+from hourglass.cli.common.output import Format, show_record
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.client.execution import wait_until_ended
@@ -21,6 +21,7 @@ from hourglass.operations.payer import Payer
 from hourglass.operations.safe_mode import is_for_safe
 from hourglass.operations.starting import start_workflow
 from hourglass.reasons import Reason
+from hourglass.records.result_text import decode_for_display
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 
@@ -66,8 +67,8 @@ async def wait_for_end(chain: EvmChain, execution_id: ExecutionId, timeout_s: fl
         return Exit.TIMEOUT
     completed = view.status is ExecutionStatus.COMPLETED
     result = await last_result(chain, view) if completed else {"result": ""}
-    if output is Format.table:
-        result = {**result, "result": format_result(result["result"], is_whole=True)}
+    if output is Format.table and (text := result["result"]):
+        result = {**result, "result": decode_for_display(bytes.fromhex(text.removeprefix("0x"))).full_text}
     show_record(output, {"execution": execution_hex, "status": view.status.name, **result})
     if view.status is ExecutionStatus.FAILED:
         print_note(f"→ hourglass why {execution_hex}")

@@ -24,8 +24,6 @@ from hourglass.workflow.identifiers import Address
 class CallNames(Names):
     """The names that a project declares."""
 
-    __slots__ = ()
-
     @classmethod
     def of_loaded(cls, folder: Path | None = None, chain_id: int | None = None) -> "CallNames":
         """Return what `contract` has read in this process, and the `calls` and addresses in a project's files."""
@@ -66,11 +64,9 @@ class CallNames(Names):
 
 def _format_fixed(function: FunctionSignature | None, words: bytes) -> str:
     inputs = () if function is None else function.declaration.inputs
-    for count in range(1, len(inputs) + 1):
+    for leading in (inputs[:count] for count in range(1, len(inputs) + 1)):
         with suppress(ValueError):
-            values = decode_values(inputs[:count], words)
-            if len(
-                encode([each.type for each in inputs[:count]], to_abi_tuple(inputs[:count], values))
-            ) == len(words):
+            values = decode_values(leading, words)
+            if len(encode([each.type for each in leading], to_abi_tuple(leading, values))) == len(words):
                 return format_value(values)
     return f"0x{words.hex()}"

@@ -38,7 +38,7 @@ def read_declarations(source: object, depth: int = 0) -> tuple[Declaration, ...]
                     f"the explorer returned an error instead of an ABI: {_quote(source[wrapper])}"
                 )
             return read_declarations(source[wrapper], depth + 1)
-        return tuple(_read_entry(source))
+        return tuple(read_entry(source))
     if isinstance(source, list | tuple):
         # The lines are parsed together, because one may declare a struct that another uses.
         lines = "\n".join(entry for entry in source if isinstance(entry, str))
@@ -56,7 +56,8 @@ def _load_json(text: str) -> object:
         raise ValueError(f"the JSON is invalid: {error}") from None
 
 
-def _read_entry(entry: Mapping[str, Any]) -> Iterator[Declaration]:
+def read_entry(entry: Mapping[str, Any]) -> Iterator[Declaration]:
+    """Yield the declaration in one entry of ABI JSON, if it has one. Raises ValueError."""
     # Early versions of the ABI specification let a function omit its type.
     kind, name = entry.get("type", "function" if "inputs" in entry else None), entry.get("name")
     if kind in ("constructor", "fallback", "receive"):

@@ -5,7 +5,8 @@ from typing import Any
 import pytest
 from support import samples
 
-from aggregator.console.formats import EXECUTIONS, PHASES, Icon, phase_display_state
+from aggregator.console.execution_view import phase_states
+from aggregator.console.formats import EXECUTIONS, PHASES, Icon
 from aggregator.console.overview import Events, build_gantt_chart
 from hourglass.workflow.execution.events import (
     ExecutionEvent,
@@ -87,7 +88,7 @@ def test_a_phase_that_was_open_when_its_execution_failed_is_neither_running_nor_
     for event in (BEGUN, _started(0), _started(1), WorkflowFailed(samples.EXECUTION, PhaseIndex(0))):
         execution = apply_event(execution, event)
     assert execution is not None
-    assert phase_display_state(execution, PhaseIndex(1), ChainTime(1_010)) is PHASES[PhaseStatus.INTERRUPTED]
+    assert phase_states(execution, None, ChainTime(1_010), {})[1] is PHASES[PhaseStatus.INTERRUPTED]
 
 
 def test_every_state_has_a_word() -> None:

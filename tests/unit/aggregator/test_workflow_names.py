@@ -60,7 +60,7 @@ class Scene:
     changed: Mock = field(default_factory=Mock)
 
     def __post_init__(self) -> None:
-        self.names = WorkflowNames(self.store, {str(ALICE): Path("project")}, self.changed)
+        self.names = WorkflowNames(self.store, {str(ALICE): Path("project")}, 1, self.changed)
 
     async def extract(self, bundle: bytes, *arguments: str) -> bytes:
         self.parsed.append(bundle)
@@ -142,7 +142,7 @@ def test_a_flood_of_releases_is_rationed_and_spares_other_creators(scene: Scene)
 async def test_the_process_reads_a_bundle_without_running_it(tmp_path: Path) -> None:
     store, trace = MemoryStore(), tmp_path / "ran"
     bundle = bundle_of(f"open({str(trace)!r}, 'w')\nABI = 'function pause()'")
-    names, workflow = WorkflowNames(store, {}, Mock()), version(ALICE, await store.put(ALICE, bundle.data))
+    names, workflow = WorkflowNames(store, {}, 1, Mock()), version(ALICE, await store.put(ALICE, bundle.data))
 
     async def read() -> Any:
         (reading,) = (await names.look_up([workflow])).values()

@@ -29,7 +29,7 @@ ABI = [
 
 
 def names_of(abi: list[Any] = ABI, name: Any = "Pool") -> Names:
-    return Names.from_json({"abi": abi, "contracts": {"1": {str(POOL): name}}})
+    return Names.from_json({"abi": abi, "contracts": {"1": {str(POOL): name}}}, 1)
 
 
 def call(signature: str, *arguments: Any) -> Call:
@@ -98,4 +98,13 @@ def test_an_unfit_name_of_a_parameter_is_not_shown(name: str) -> None:
     ],
 )
 def test_an_invalid_record_gives_no_names(record: Any) -> None:
-    assert Names.from_json(record) == NO_NAMES
+    assert Names.from_json(record, 1) == NO_NAMES
+
+
+@pytest.mark.parametrize(("chain_id", "name"), [(1, "Pool"), (10, "Vault")])
+def test_an_address_that_several_chains_name_has_the_name_of_the_source_chain(
+    chain_id: int, name: str
+) -> None:
+    chains = {"1": {str(POOL): "Pool"}, "10": {str(POOL).lower(): "Vault"}, "8453": {str(HOLDER): "Remote"}}
+    names = Names.from_json({"abi": [], "contracts": chains}, chain_id)
+    assert names.contracts == {POOL: name, HOLDER: "Remote"}

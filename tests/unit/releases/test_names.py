@@ -78,7 +78,7 @@ def test_a_handler_is_a_bool_unless_its_name_also_has_another_type() -> None:
         b"async def confirm(ctx) -> bool: ...\nasync def check(ctx) -> bool: ...\nasync def bare(ctx): ..."
     )
     files = {"a.py": first, "b.py": b"async def check(ctx) -> int: ...", "c.py": b"async def ("}
-    names = Names.from_json(extract_names(files))
+    names = Names.from_json(extract_names(files), 1)
     results = [("confirm", 1), ("confirm", 0), ("confirm", 2), ("check", 1), ("bare", 0)]
     shown = [decode_result(value.to_bytes(32), phase(name=name), names=names).text for name, value in results]
     assert shown == ["true", "false", "2", "1", "0"]

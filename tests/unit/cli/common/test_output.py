@@ -11,10 +11,8 @@ from rich.table import Table
 from rich.text import Text
 
 from hourglass.cli.common.output import (
-    MAX_RESULT_CHARS,
     Format,
     apply_style,
-    format_result,
     print_rows,
     print_wrapped,
     show_record,
@@ -121,16 +119,3 @@ def test_piped_output_is_not_truncated_to_the_terminal_width() -> None:
     lines = [line for line in told.splitlines() if "it was late" in line]
     assert [line.count("it was late") for line in lines] == [20, 20]
     assert lines[0].count(HASH) == 2
-
-
-@pytest.mark.parametrize(
-    ("result", "told"),
-    [
-        ("0x" + b"ETH/USD=5008".hex(), "ETH/USD=5008"),
-        ("0x" + (500_100).to_bytes(32, "big").hex(), "500,100"),
-        ("0x" + "ff" * 100, "0x" + "ff" * (MAX_RESULT_CHARS // 2 - 1) + "…"),
-        ("", ""),
-    ],
-)
-def test_result_is_shown_in_its_most_likely_type(result: str, told: str) -> None:
-    assert format_result(result) == told
