@@ -98,6 +98,8 @@ async def test_outside_a_project_a_list_asks_once_per_workflow_and_names_only_it
         return None if execution_id == foreign.execution_id else {"abi": ABI, "contracts": {}}
 
     monkeypatch.chdir(tmp_path)
+    # Other test modules declare this event when they are collected.
+    monkeypatch.setattr("hourglass.operations.project.call_names.loaded_declarations", {})
     monkeypatch.setattr(story, "fetch_names", fetch_names)
     monkeypatch.setattr(story, "read_access_token", lambda _: "")
     reader = story.NameReader(SimpleNamespace(aggregators=["url"], chain=SimpleNamespace(chain_id=1)))
