@@ -102,7 +102,7 @@ class BranchPhases(ConditionalPhases):
         """Add the alternative of a branch, as `else` or `elif` would. It has the defaults of `when`.
 
         The alternative runs if the branch's condition is false. If the branch is skipped with an earlier phase, or that
-        phase gives it nothing to compare, neither runs, even with `run_if_skipped`.
+        phase gives it nothing to compare, neither runs. It therefore takes no `run_if_skipped`.
 
         Args:
             branch: A phase that `when`, or `otherwise` with `when`, has returned.
@@ -135,6 +135,10 @@ class BranchPhases(ConditionalPhases):
             raise DefinitionError(
                 f"workflow {self.name!r}: `otherwise` takes a phase that `when` has added to this workflow, as in "
                 f"`@workflow.otherwise(pay)`, not {getattr(branch, 'name', branch)!r}."
+            )
+        if common.get("run_if_skipped"):
+            raise DefinitionError(
+                f"the alternative of {branch.name!r} would run without a value to compare: remove `run_if_skipped`."
             )
         if _is_left_to_operators(branch._branch.own):
             raise DefinitionError(
@@ -175,9 +179,6 @@ class BranchPhases(ConditionalPhases):
         phase = self._build_conditional(
             handler, given, operator_set, threshold, timeout, WaitOptions(), common
         )
-        names = {other.name for other in self.phases}
-        if later := [name for name in phase.settings.after if isinstance(name, str) and name not in names]:
-            raise DefinitionError(f"{where}: `after` names {later[0]!r}, which is not an earlier phase.")
         own = None if is_else else stored_condition(phase)
         settings = phase.settings
         if _is_left_to_operators(own) and (settings.attempts > 1 or settings.on_failure != "fail"):

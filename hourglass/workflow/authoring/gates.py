@@ -49,15 +49,16 @@ def add_gates(phase: Phase[Any], earlier: Phases) -> Phase[Any]:
     branch, conditions = phase._branch or Branch(), [_condition_for_exclusion(other) for other in earlier]
     whole = [*branch.path, *conjuncts(stored_condition(phase))]
     negated = _tested_phases(phase, whole)[1]
-    read, checked = results_used_by(phase, earlier)
-    needed = [each for each in earlier if each in read - checked or each.index in negated]
-    # A handler that checks for one alternative and else reads another needs either.
-    needed += [each for each in earlier if each in checked and _alternatives(each, needed, conditions)]
-    phase = with_dependencies(phase, needed)
-    gates = ignored_gates(
-        replace(phase, trigger_condition=_encode_terms(phase, whole), _branch=None), earlier
-    )
-    terms: list[Condition] = []
+    phase, optional = _with_derived_dependencies(phase, negated, earlier, conditions)
+    ungated = replace(phase, trigger_condition=_encode_terms(phase, whole), _branch=None)
+    gates = [gate for gate in ignored_gates(ungated, earlier) if gate not in optional]
+    # The state machine cannot see what only code tests, so it would wait for the deadline.
+    in_code = implied_by(_terms_in_code(phase), conditions)
+    terms: list[Condition] = [
+        HasResult(other.index)
+        for other in resolve_phases(phase.settings.after, earlier)
+        if HasResult(other.index) in in_code and _may_be_skipped(other, earlier)
+    ]
     for gate in gates:
         # After `when` and `otherwise`, one of the alternatives is enough.
         either = [
@@ -72,10 +73,8 @@ def add_gates(phase: Phase[Any], earlier: Phases) -> Phase[Any]:
             "follows. An alternative must not list its own branch in `after`, or read that branch's result."
         )
     tested = set.union(*_tested_phases(phase, terms))
-    inherited = resolve_phases(branch.previous.settings.after, earlier) if branch.previous else []
-    awaited = [each for each in earlier if each in (*gates, *checked, *inherited) or each.index in tested]
     return replace(
-        with_dependencies(phase, awaited),
+        with_dependencies(phase, [each for each in earlier if each in gates or each.index in tested]),
         phase_type=PhaseType.CONDITIONAL,
         trigger_condition=_encode_terms(phase, [*terms, *whole]),
         skip_if_unmet=True,
@@ -83,13 +82,46 @@ def add_gates(phase: Phase[Any], earlier: Phases) -> Phase[Any]:
     )
 
 
-def _branch_before(phase: Phase[Any], phases: Phases) -> Phase[Any] | None:
-    """Return a branch that the phase follows, directly or through any other phases without `run_if_skipped`."""
-    reached = [phase] if any(other._branch for other in phases) else []
+def _with_derived_dependencies(
+    phase: Phase[Any], negated: set[PhaseIndex], earlier: Phases, conditions: Sequence[Condition | None]
+) -> tuple[Phase[Any], Phases]:
+    """Return the phase with its whole `after`, and those of its dependencies whose own skip does not stop it.
+
+    Raises DefinitionError unless all phases before it are defined, so that no gate can appear later.
+    """
+    read, checked = results_used_by(phase, earlier)
+    needed = [each for each in earlier if each in read - checked or each.index in negated]
+    # A handler that checks for one alternative and else reads another needs either.
+    needed += [each for each in earlier if each in checked and _alternatives(each, needed, conditions)]
+    needed += resolve_phases(phase.settings.after, earlier)
+    previous = phase._branch.previous if phase._branch else None
+    inherited = resolve_phases(previous.settings.after, earlier) if previous else []
+    optional = [each for each in earlier if each in (*checked, *inherited) and each not in needed]
+    phase = with_dependencies(phase, [*needed, *optional])
+    names = {"fail", "continue", *(other.name for other in earlier)}
+    for other in _predecessors(phase, earlier):
+        for name in (*other.settings.after, *(() if other is phase else [other.settings.on_failure])):
+            if isinstance(name, str) and name not in names:
+                raise DefinitionError(
+                    f"phase {phase.name!r} is a branch or follows one, and depends on {name!r}, which is not an "
+                    "earlier phase: define that phase first."
+                )
+    return phase, optional
+
+
+def _predecessors(phase: Phase[Any], phases: Phases) -> Phases:
+    """Return the phase, and the phases and fallbacks that it follows through phases without `run_if_skipped`."""
+    reached = [phase]
     for current in reached:  # the list grows
-        listed = () if current.settings.run_if_skipped else current.settings.after
+        listed = [] if current.settings.run_if_skipped else list(current.settings.after)
+        listed += [] if current is phase else [current.settings.on_failure]
         reached += [other for other in resolve_phases(listed, phases) if other not in reached]
-    return next((other for other in reached[1:] if other._branch), None)
+    return reached
+
+
+def _branch_before(phase: Phase[Any], phases: Phases) -> Phase[Any] | None:
+    candidates = _predecessors(phase, phases)[1:] if any(other._branch for other in phases) else ()
+    return next((other for other in candidates if other._branch), None)
 
 
 def _alternatives(phase: Phase[Any], others: Phases, conditions: Sequence[Condition | None]) -> Phases:
@@ -145,8 +177,8 @@ def ignored_gates(phase: Phase[Any], phases: Phases) -> list[Phase[Any]]:
             gates |= ignored_by(other)
             if _may_be_skipped(other, phases) or (other.index in negated and _may_fail(other, phases)):
                 gates.add(other)
-        # A phase that fails on its condition and continues does not stop the phases after it.
-        is_barrier = current is phase or not _may_fail(current, phases)
+        # A false condition stops the later phases only by failing the execution.
+        is_barrier = current is phase or current.settings.on_failure == "fail"
         implied = implied_by(terms, conditions)
         return frozenset(
             gate
@@ -210,8 +242,7 @@ def _may_be_skipped(phase: Phase[Any], phases: Phases) -> bool:
 
 
 def _may_fail(phase: Phase[Any], phases: Phases) -> bool:
-    """Return True if the phase may continue without a result, as one may whose fallback is not defined yet."""
-    return _with_fallbacks(phase, phases)[-1].settings.on_failure != "fail"
+    return _with_fallbacks(phase, phases)[-1].settings.on_failure == "continue"
 
 
 def _condition_for_exclusion(phase: Phase[Any]) -> Condition | None:
@@ -219,6 +250,13 @@ def _condition_for_exclusion(phase: Phase[Any]) -> Condition | None:
     has_fallback = phase.settings.on_failure not in ("fail", "continue")
     # A false condition skips a phase with `skip_if_unmet`, and starts the fallback of any other.
     return None if has_fallback and not phase.skip_if_unmet else stored_condition(phase)
+
+
+def _terms_in_code(phase: Phase[Any]) -> list[Condition]:
+    """Return the terms of the phase's condition that are known, although the definition cannot store them."""
+    if isinstance(phase.when, FixedCondition):
+        return list(conjuncts(phase.when.condition))
+    return [HasResult(phase.when.phase_index)] if isinstance(phase.when, NonEmptyResult) else []
 
 
 def _tested_phases(phase: Phase[Any], terms: Sequence[Condition]) -> tuple[set[PhaseIndex], set[PhaseIndex]]:
@@ -236,11 +274,7 @@ def _tested_phases(phase: Phase[Any], terms: Sequence[Condition]) -> tuple[set[P
             case HasResult(index):
                 yield index, False
 
-    found = {test for term in terms for test in tests(term, False)}
-    if isinstance(phase.when, FixedCondition):
-        found |= set(tests(phase.when.condition, False))
-    elif isinstance(phase.when, NonEmptyResult):
-        found.add((phase.when.phase_index, False))
+    found = {test for term in (*terms, *_terms_in_code(phase)) for test in tests(term, False)}
     return {index for index, is_negated in found if not is_negated}, {
         index for index, is_negated in found if is_negated
     }

@@ -213,7 +213,7 @@ def test_a_branch_that_a_handler_checks_for_gates_neither_its_followers_nor_its_
 def test_calls_that_could_expire_before_their_branch_starts_are_refused(delay):
     flow, first = new_flow()
     wait = flow.when(at_time(1), timeout="1d", name="wait")(text)
-    failure = "wait" if delay == "fallback" else "fail"
+    failure = wait if delay == "fallback" else "fail"
     usd = flow.immediate(after=[first], timeout="1m", name="usd", on_failure=failure)(number)
     after = {"after": [plain(flow, "slow", first)], "gate": [wait], "fallback": [first]}[delay]
     with pytest.raises(DefinitionError, match="could expire while it waits"):
@@ -312,12 +312,58 @@ def test_a_handler_that_reads_either_alternative_runs_after_either():
     assert [run(flow, price=price) for price in (10, 80)] == [["low", "payout"], ["high", "payout"]]
 
 
-def test_no_alternative_runs_if_a_fallback_that_is_defined_later_fails_too():
-    flow, _ = new_flow()
-    rain = flow.immediate(timeout="1m", on_failure="backup", name="rain")(number)
-    flow.otherwise(flow.when(rain > 50, name="pay")(text), name="reject")(text)
-    flow.immediate(timeout="1m", on_failure="continue", name="backup")(number)
-    assert run(flow, rain=None, backup=None) == []
+@pytest.mark.parametrize("later", ["fallback", "dependency", "indirect"])
+def test_a_phase_that_follows_a_branch_cannot_depend_on_one_that_is_defined_later(later):
+    flow, price = new_flow()
+    gate = flow.when(price < 97, name="gate")(text)
+    other = {
+        "fallback": plain(flow, "rain", on_failure="kyc"),
+        "dependency": "kyc",
+        "indirect": plain(flow, "between", "kyc"),
+    }[later]
+    with pytest.raises(DefinitionError, match="depends on 'kyc', which is not an earlier phase"):
+        plain(flow, "payout", gate, other, deliver_to=SINK)
+
+
+def test_a_delivery_after_a_fallback_that_is_a_later_branch_is_refused():
+    flow, price = new_flow()
+    plain(flow, "payout", plain(flow, "claim", price, on_failure="second_try"), deliver_to=SINK)
+    flow.when(price < 97, name="second_try")(text)
+    with pytest.raises(DefinitionError, match="can deliver its result even if 'second_try' is skipped"):
+        flow.compile()
+
+
+def test_a_check_for_one_result_keeps_the_gates_before_it():
+    flow, price = new_flow()
+    gate = flow.when(price < 97, name="gate")(text)
+    loss = flow.coordination(after=[gate], timeout="1m", reduce=median, on_failure="continue", name="loss")(
+        number
+    )
+
+    @flow.when(price > 0, deliver_to=SINK)
+    async def payout(ctx: Context) -> int:
+        return ctx.result(loss) if ctx.has_result(loss) else 0
+
+    assert run(flow, price=100) == ["loss"]
+    assert run(flow, price=90, loss=None) == ["gate", "payout"]
+
+
+def test_a_fallback_does_not_open_a_gate():
+    flow, price = new_flow()
+    gate = flow.when(price < 97, name="gate")(number)
+    estimate = flow.coordination(after=[gate], timeout="1m", reduce=median, name="estimate")(number)
+    loss = flow.conditional(when=gate > 0, timeout="1m", on_failure=estimate, name="loss")(number)
+    payout = plain(flow, "payout", loss, deliver_to=SINK)
+    inputs = [(gate.index, None), (loss.index, INT.encode(1))]
+    assert evaluate_from_results(conditions_of(flow)[payout.index], inputs) is False
+
+
+def test_a_branch_that_only_code_tests_is_skipped_at_once_too():
+    flow, price = new_flow()
+    gate, names = flow.when(price < 97, name="gate")(number), flow.when(price < 97, name="names")(text)
+    flow.when(all_of(gate > 0, call_returns_true(SINK, "isDue()")), timeout="7d", name="due")(text)
+    flow.when(found(names), name="listed")(text)
+    assert run(flow, price=100) == []
 
 
 def test_a_branch_runs_after_the_phases_that_its_code_names():
@@ -390,6 +436,10 @@ def test_a_phase_with_decimals_is_compared_in_its_own_unit():
         (
             lambda flow, price: flow.otherwise(pay := flow.when(price < 9)(text), after=[pay])(number),
             "could never run",
+        ),
+        (
+            lambda flow, price: flow.otherwise(flow.when(price < 9)(text), run_if_skipped=True),
+            "without a value",
         ),
         (lambda flow, price: flow.otherwise(price), "a phase that `when` has added"),
         (lambda flow, price: flow.otherwise("price"), "a phase that `when` has added"),
