@@ -76,6 +76,7 @@ from hourglass.reasons import NODE_BLOCKING_REASONS, Reason
 from hourglass.records.stream_health import StreamHealth
 from hourglass.runtime.batch_verifier import BatchVerifier
 from hourglass.workflow.identifiers import Address, ChainTime
+from hourglass.workflow.streams.actions import is_stale
 from hourglass.workflow.streams.series import alarm_plan_of
 from hourglass.workflow.streams.tick_clock import TickClock
 from messages.retention import TickRetention
@@ -458,6 +459,10 @@ class SessionDriver:
     async def _submit(self, effect: Submit) -> None:
         terms = self.session.terms
         slot, certificate = terms.slot, effect.certificate
+        if is_stale(terms.phase.metadata, effect.result, self.session.chain_time or 0):
+            detail = "The calls were signed for an earlier attempt of a dependency, so the next attempt decides again."
+            self.put(SubmissionFailed(Reason.CALL_EXPIRED, detail))
+            return
         call: Call
         if slot.kind is ContractKind.TASK:
             # `TaskResultSender` removes unnecessary non-signer proofs for tasks.

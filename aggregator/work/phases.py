@@ -75,19 +75,20 @@ class OpenAttempt:
     is_discarded: bool = False
     """True if this speculative attempt was discarded, because the prediction behind it proved wrong."""
 
-    def matches(self, work: OpenWork | None) -> bool:
+    def matches(self, work: OpenWork | None, now: ChainTime) -> bool:
         """Return True if the on-chain attempt `work` is the same attempt as this one.
 
         A speculative attempt can match only while its certificate is being submitted. The comparison then ignores the
-        deadline, which was only predicted. If a speculative attempt does not match, the phase is opened again as a
-        regular attempt.
+        deadline, which was only predicted, until the session would give up at it. If a speculative attempt does not
+        match, the phase is opened again as a regular attempt.
         """
         if work is None or self.terms is None:
             # This runs for every open attempt after every block, and the event is nearly always the same object.
             return work is not None and (
                 work.started is self.work.started or work.started == self.work.started
             )
-        is_on_its_way = self.driver is not None and self.driver.session.is_submitting
+        is_in_time = now <= self.work.started.deadline
+        is_on_its_way = is_in_time and self.driver is not None and self.driver.session.is_submitting
         return (
             is_on_its_way and replace(work.started, deadline=self.work.started.deadline) == self.work.started
         )
@@ -210,7 +211,7 @@ class PhaseWork(Work[OpenAttempt]):
         for slot, known in list(self.attempts.items()):
             if (
                 known.is_discarded
-                or known.matches(wanted.get(slot))
+                or known.matches(wanted.get(slot), now)
                 or self._is_speculative_and_pending(known)
             ):
                 continue

@@ -5,6 +5,7 @@ import asyncio
 import pytest
 from support.waiting import on_virtual_time
 
+from aggregator.work import speculation
 from hourglass import Call, Context, Workflow, all_of, at_time, contract, stake_weighted_median
 from hourglass.errors import DefinitionError
 from hourglass.testing.network import memory_network
@@ -15,14 +16,14 @@ FORWARDER = "0x" + "f0" * 20
 POOL = contract("0x" + "11" * 20, abi="function pause(uint256 block);")
 
 
-def build(condition=lambda price: price < 97, is_priced=None, **options):
+def build(condition=lambda price: price < 97, is_priced=None, attempts=1, **options):
     guard = Workflow("guard", operator_set=1, threshold="66.67%")
 
     @guard.immediate(timeout="2m")
     async def other(ctx: Context) -> int:
         return 1
 
-    @guard.coordination(timeout="2m", reduce=stake_weighted_median)
+    @guard.coordination(timeout="2m", attempts=attempts, reduce=stake_weighted_median)
     async def price(ctx: Context) -> int:
         await is_priced.wait()
         return 90
@@ -59,6 +60,41 @@ async def test_the_calls_are_decided_on_and_expire_from_the_dependencys_start() 
     assert calls == []
 
 
+@pytest.mark.parametrize(
+    "reads_early", [False, True], ids=["its predicted deadline passes", "its call expires"]
+)
+@on_virtual_time
+async def test_a_branch_that_was_signed_before_an_outage_acts_after_it(reads_early, monkeypatch) -> None:
+    monkeypatch.setattr(speculation, "MIN_BLOCK_TIME_S", 0.0)
+    guard, is_priced, calls = Workflow("guard", operator_set=1, threshold="66.67%"), asyncio.Event(), []
+
+    @guard.coordination(timeout="2m", attempts=5, reduce=stake_weighted_median)
+    async def price(ctx: Context) -> int:
+        await is_priced.wait()
+        return 90
+
+    early = {"reads_at": price, "timeout": "1m", "attempts": 3} if reads_early else {}
+
+    @guard.when(price < 97, calls_expire="5m", deliver_to=FORWARDER, **early)
+    async def pause(ctx: Context) -> Call:
+        return POOL.pause(0)
+
+    async with memory_network(guard, weights=(1,), consumers={FORWARDER: calls.append}) as network:
+        for _ in range(40):  # the aggregator learns the block time
+            await asyncio.sleep(12)
+            network.ledger.mine(12)
+        await network.execute()
+        network.ledger.drop_transactions = True
+        is_priced.set()
+        await asyncio.sleep(10)
+        network.ledger.advance(420)
+        network.ledger.drop_transactions = False
+        for _ in range(20):
+            await asyncio.sleep(5)
+            network.ledger.advance(5)
+    assert [call.value for call in calls] == [POOL.pause(0)]
+
+
 def test_a_release_keeps_the_marker_and_other_metadata_has_none() -> None:
     definition = build()[0].compile()
     for phases in (definition.phases, with_release(definition, bytes(32)).phases):
@@ -71,6 +107,8 @@ def test_a_release_keeps_the_marker_and_other_metadata_has_none() -> None:
         ({"reads_at": 0}, "must name one of their phases"),
         ({"condition": lambda price: all_of(price < 97, at_time(1))}, "compares results only"),
         ({"condition": lambda price: lambda ctx: price < 97, "after": ["price"]}, "compares results only"),
+        ({"attempts": 2}, "give it at least two"),
+        ({"calls_expire": 179}, "a longer `calls_expire`"),
         ({"calls_expire": "2m"}, "a longer `calls_expire`"),
         ({"calls_expire": "never"}, "a longer `calls_expire`"),
         ({"calls_expire": None}, "a longer `calls_expire`"),

@@ -99,10 +99,17 @@ def with_reads_at(phase: Phase[Any], dependency: Phase[Any]) -> Phase[Any]:
         raise DefinitionError(
             f"{where}: `reads_at` needs a condition that compares results only, and must name one of their phases."
         )
-    if (phase.settings.calls_expire_s or 0) <= dependency.settings.timeout_s:
+    if dependency.settings.attempts > 1 and phase.settings.attempts == 1:
+        # In its first attempt, operators can only repeat what they have signed before, with that date.
+        raise DefinitionError(
+            f"{where}: with `reads_at`, a retry of {dependency.name!r} can use up one of its attempts: give it at "
+            'least two, as in `timeout="1m", attempts=3`.'
+        )
+    if (phase.settings.calls_expire_s or 0) < dependency.settings.timeout_s + MIN_LIFETIME_S:
         raise DefinitionError(
             f"{where}: with `reads_at`, its calls age from the start of {dependency.name!r}, which may take "
-            f"{dependency.settings.timeout_s} s: state a longer `calls_expire`, or omit `reads_at`."
+            f"{dependency.settings.timeout_s} s: state a longer `calls_expire` that leaves a minute to deliver "
+            "them, or omit `reads_at`."
         )
     return replace(phase, metadata=READS_AT_MARKER + bytes([dependency.index]))
 
