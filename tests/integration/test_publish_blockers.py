@@ -14,6 +14,7 @@ from hourglass.cli.common.exit_codes import Exit
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
 from hourglass.localnet.deployment import DeploymentScript
 from hourglass.operations.project.templates import write_project
+from hourglass.operations.releases import publishing
 from hourglass.project.contract_addresses import read_addresses
 from hourglass.testing.story import calldata
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
@@ -142,3 +143,34 @@ async def test_publishing_is_pending_while_nothing_pays_for_a_start(
     await propose(service)
     blockers = (await published(service, Exit.PENDING))["blockers"]
     assert sum("hourglass fees deposit" in each["detail"] for each in blockers) == 2
+
+
+async def test_a_starter_that_its_owner_removes_during_the_wait_stays_removed(
+    service: Service, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # The creator owns the policy, as after a transfer.
+    monkeypatch.setattr("hourglass.operations.project.contracts.require_separate_owner", AsyncMock())
+    await deploy(service, monkeypatch, service.world.admin.address, FUNDING)
+    await authorize_forwarder(service)
+    first = (await published(service, Exit.FINE))["schedules"][0]["schedule"]
+    policy, switch_to = TrustPolicy(evm(service.world), service.named["Policy"]), publishing.switch_to
+    assert await policy.read_one("isStarter", first)
+
+    async def remove_and_switch(payer: Any, *rest: Any) -> None:
+        await payer.send(policy.build_call("allowStarter", first, False))
+        await switch_to(payer, *rest)
+
+    monkeypatch.setattr(publishing, "switch_to", remove_and_switch)
+    await published(service, Exit.PENDING)
+    assert not await policy.read_one("isStarter", first)
+
+
+async def test_a_schedule_that_no_policy_may_list_is_a_blocker(
+    service: Service, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    event = "PhaseCompleted(bytes32 indexed,uint32 indexed,uint32,uint32,bytes,uint256,uint256,address)"
+    monkeypatch.setitem(globals(), "WORKFLOW", WORKFLOW.replace("Borrowed(uint256)", event))
+    await deploy(service, monkeypatch, service.third_party, FUNDING)
+    await authorize_forwarder(service)
+    bypassing, listable = (await published(service, Exit.PENDING))["blockers"]
+    assert (len(bypassing["commands"]), len(listable["commands"])) == (0, 1)

@@ -41,7 +41,7 @@ from hourglass.operations.releases.handover import batch_cancellations
 from hourglass.operations.releases.history import read_history, require_releases, short_digest
 from hourglass.operations.releases.removed import find_removed_workflows
 from hourglass.operations.releases.schedule_checks import check_schedules
-from hourglass.operations.releases.starter_admission import admit_starters, open_listings
+from hourglass.operations.releases.starter_admission import Listing, admit_starters, open_listings
 from hourglass.operations.releases.switch_plan import plan_switch, routine_step
 from hourglass.operations.releases.switching import Switch, SwitchOptions, open_bus, switch_to
 from hourglass.operations.review.deployed_forwarders import review_deployed_forwarders
@@ -166,23 +166,22 @@ async def publish_project(
     if label is None and known is None:
         _note_other_projects(payer, announced)
 
-    needs_listing = False
+    listings: list[Listing] = []
 
     async def add_switch(connected: Sequence[WorkflowDefinition], plan: Plan) -> None:
-        nonlocal needs_listing
         for definition in connected:
             await check_schedules(payer, definition, plan, force=options.force)
         await plan_switch(payer, connected, options, plan)
         plan.steps[:0] = _plan_announcement(payer, switch, tuple(mirrors), known)
-        async with open_listings(payer, connected, plan.starters) as listings:
-            plan.steps += [each.to_step() for each in listings]
-        needs_listing = bool(listings)
+        async with open_listings(payer, connected, plan.starters) as (found, _):
+            listings.extend(found)
+        plan.steps += [each.to_step() for each in listings]
 
     async def apply_declarations() -> None:
         if declarations.removed:  # Another project may have taken a workflow over during the wait.
             declarations.removed = await find_removed()
-        if needs_listing:  # A listed successor lets this run end the schedule that it replaces.
-            await admit_starters(payer, definitions, switch.declared.starters)
+        if listings:  # A listed successor lets this run end the schedule that it replaces.
+            await admit_starters(payer, definitions, switch.declared.starters, listings)
         reviewed, switch.declared = switch.declared.steps, await declarations.apply()
         # The second plan lacks the steps of the switch.
         before = list(takewhile(lambda step: step.apply is None, reviewed))
@@ -211,7 +210,8 @@ async def publish_project(
     if switch.schedules:
         await _refresh_schedules(payer, switch)
     if switch.registrations:
-        switch.blockers = await _find_blockers(payer, folder, switch, definitions)
+        switch.blockers += await admit_starters(payer, definitions, switch.declared.starters, listings)
+        switch.blockers += await _find_blockers(payer, folder, switch, definitions)
         await batch_cancelling_steps(payer, switch.declared)
     await batch_cancellations(payer, switch.handovers)
     return switch
@@ -220,10 +220,8 @@ async def publish_project(
 async def _find_blockers(
     payer: Payer, folder: Path, switch: Switch, definitions: Sequence[WorkflowDefinition]
 ) -> list[Blocker]:
-    """Take the remaining steps of the starters' admission, and return what still keeps the workflows from acting."""
-    blockers = await admit_starters(payer, definitions, switch.declared.starters)
-    blockers += [each async for each in find_unfunded(payer, [each.overview for each in switch.schedules])]
-    blockers += [each async for each in find_unauthorized(payer, folder, definitions)]
+    """Return the targets that reject their forwarders, and the triggers that have no schedule."""
+    blockers = [each async for each in find_unauthorized(payer, folder, definitions)]
     # `hourglass dev` creates a local network's schedules.
     if (names := sorted(switch.declared.unscheduled)) and not await is_local_network(payer.chain):
         remedy = "Declare `funding.deposit`, or pass --deposit ETHER."
@@ -232,9 +230,11 @@ async def _find_blockers(
 
 
 async def _refresh_schedules(payer: Payer, switch: Switch) -> None:
-    """Read the schedules that later steps have sponsored, limited or started. A failed read changes no outcome."""
+    """Read the schedules after the last steps, and find the unfunded ones. A failed read changes no outcome."""
     try:
         switch.schedules = await reread_schedules(await open_schedule_account(payer), switch.schedules)
+        overviews = [each.overview for each in switch.schedules]
+        switch.blockers += [each async for each in find_unfunded(payer, overviews)]
     except ChainError as error:
         payer.progress.note(
             "! The schedules below may show an earlier state. Run `hourglass schedule list` for the current one. "

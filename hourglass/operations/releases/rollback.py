@@ -95,8 +95,8 @@ async def roll_back(payer: Payer, digest: str | None, project: str | None, optio
         starters = {
             name: Starters({each.schedule for each in active if each.workflow == name}) for name in versions
         }
-        # Without the source, nothing shows that the project declares these schedules.
-        switch.blockers = await admit_starters(payer, definitions, starters, may_send=False)
+        # Without the source, nothing shows that the project declares these schedules, so none is listed.
+        switch.blockers = await admit_starters(payer, definitions, starters)
         switch.blockers += [each async for each in find_unfunded(payer, active)]
     await batch_cancellations(payer, switch.handovers)
     return switch

@@ -3,7 +3,7 @@
 A consumer rejects the executions of an unlisted schedule after they were certified and charged.
 """
 
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence, Set
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 
@@ -34,11 +34,25 @@ class Listing:
     missing: Sequence[Address]
     replaced: Sequence[Address]
     """The schedules to remove in the same transaction, so that no event acts twice."""
+    listed: Set[Address]
+    """The starters that the policy lists already."""
+
+    def covers(self, later: "Listing") -> bool:
+        """Return True if consent to this step extends to a later listing, which undoes no removal since then."""
+        is_same_policy = str(self.found.policy) == str(later.found.policy)
+        return (
+            self.is_permitted
+            and is_same_policy
+            and all(
+                each in self.missing or (self.planned and each not in self.listed) for each in later.missing
+            )
+        )
 
     def to_step(self) -> Step:
         """Return the step of a plan. Listing an existing starter needs consent, because it may have been removed."""
         policy, starters = self.found.policy, " and ".join((*map(str, self.missing), *self.planned))
         text = f"the policy {policy.address} accept executions of {self.workflow} from {starters}"
+        text += "".join(f", and no longer from {each}" for each in self.replaced)
         if not self.is_permitted:
             text = f"Have its owner {self.owner} let {text}, with `hourglass policy allow-starter`."
         elif self.owner == self.found.payer.address:
@@ -84,48 +98,58 @@ async def open_listings(
     starters: Mapping[str, Starters],
     *,
     is_registered: bool = False,
-) -> AsyncIterator[list[Listing]]:
-    """Yield a listing for each policy, on any chain, that lacks a starter. Raises ChainError."""
-    listings = []
+) -> AsyncIterator[tuple[list[Listing], list[Blocker]]]:
+    """Yield a listing for each policy that lacks a starter, and what no listing can mend. Raises ChainError."""
+    listings, blockers, unread = list[Listing](), list[Blocker](), list[int]()
     async with AsyncExitStack() as stack:
-        for definition in (each for each in definitions if each.name in starters):
-            name, own = definition.name, starters[definition.name]
+        for definition in definitions:
+            name, own = definition.name, starters.get(definition.name, Starters())
+            if not (own.existing or own.planned):
+                continue
             consumers = consumers_in(definition)
             if is_registered and (latest := await payer.chain.latest_workflow(payer.address, name)):
                 # A definition does not name the feeds that were deployed after its registration.
                 consumers = await read_registered_consumers(payer.chain, payer.network, latest)
-            opening = open_policies(payer, name, consumers, is_strict=False)
+            opening = open_policies(payer, name, consumers, is_strict=False, unread=unread)
             for found in await stack.enter_async_context(opening):
                 if not await (policy := found.policy).read_one("listsStarters"):
                     continue
+                listed = {
+                    each for each in own.existing | own.replaced if await policy.read_one("isStarter", each)
+                }
+                missing = []
                 # A timelock finds its operation again only if the calls have the same order.
-                missing = [
-                    each
-                    for each in sorted(own.existing)
-                    if not await policy.read_one("isStarter", each)
-                    and not await objection_to_starter(payer.chain, each)
-                ]
+                for each in sorted(own.existing - listed):
+                    if objection := await objection_to_starter(payer.chain, each):
+                        blockers.append(Blocker(f"The policy {policy} must not list {each}. {objection}"))
+                    else:
+                        missing.append(each)
                 if missing or own.planned:
                     owner = await policy.read_one("owner")
                     is_permitted = await choose_owner(found.payer, [owner]) is not None
-                    replaced = [
-                        each for each in sorted(own.replaced) if await policy.read_one("isStarter", each)
-                    ]
-                    listings.append(Listing(found, name, owner, is_permitted, own.planned, missing, replaced))
-        yield listings
+                    replaced = sorted(own.replaced & listed)
+                    listings.append(
+                        Listing(found, name, owner, is_permitted, own.planned, missing, replaced, listed)
+                    )
+        blockers += [
+            Blocker(
+                f"The policies on chain {each} cannot be read, and may reject the schedules. Restore its endpoint."
+            )
+            for each in sorted(set(unread))
+        ]
+        yield listings, blockers
 
 
 async def admit_starters(
     payer: Payer,
     definitions: Sequence[WorkflowDefinition],
     starters: Mapping[str, Starters],
-    *,
-    may_send: bool = True,
+    reviewed: Sequence[Listing] = (),
 ) -> list[Blocker]:
-    """List the existing starters where the account may, and return what remains. Raises ConfigError or ChainError."""
-    async with open_listings(payer, definitions, starters, is_registered=True) as listings:
+    """List the starters that the `reviewed` steps cover, and return what remains. Raises ConfigError or ChainError."""
+    async with open_listings(payer, definitions, starters, is_registered=True) as (listings, blockers):
         with payer.progress.resumable():
-            outcomes = [
-                await each.advance(payer.chain.chain_id, may_send) for each in listings if each.missing
-            ]
-    return list(filter(None, outcomes))
+            for listing in (each for each in listings if each.missing):
+                may_send = any(each.covers(listing) for each in reviewed)
+                blockers += filter(None, [await listing.advance(payer.chain.chain_id, may_send)])
+    return blockers

@@ -652,7 +652,7 @@ async def test_a_forced_release_keeps_the_feed_on_an_unreachable_chain_connected
     assert author.sent == []
 
     author.source = SOURCE.replace('every("1d"', 'every("12h"')
-    answer = await author.user.run_json(*author.write(2), "--yes", "--skip-policies")
+    answer = await author.user.run_json(*author.write(2), "--yes", "--skip-policies", code=Exit.PENDING)
     assert feeds_of(answer) == {31_337: feeds[31_337]}
     assert await author.connected() == (2, feeds)
     # The unreadable policy may list only the old schedule.
