@@ -460,7 +460,7 @@ class SessionDriver:
         terms = self.session.terms
         slot, certificate = terms.slot, effect.certificate
         if is_stale(terms.phase.metadata, effect.result, self.session.chain_time or 0):
-            detail = "The calls were signed for an earlier attempt of a dependency, so the next attempt decides again."
+            detail = "The calls are not submitted, because the block that they were decided on is too old."
             self.put(SubmissionFailed(Reason.CALL_EXPIRED, detail))
             return
         call: Call

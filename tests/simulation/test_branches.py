@@ -35,7 +35,7 @@ async def audit(ctx: Context) -> str:
     return "paid"
 
 
-@flow.when(lambda ctx: at_time(len(ctx.result(dry))), timeout="1h")
+@flow.when(lambda ctx: at_time(len(ctx.result(dry))), after=[dry], timeout="1h")
 async def archive(ctx: Context) -> str:
     return "archived"
 

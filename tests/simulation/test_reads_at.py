@@ -16,14 +16,14 @@ FORWARDER = "0x" + "f0" * 20
 POOL = contract("0x" + "11" * 20, abi="function pause(uint256 block);")
 
 
-def build(condition=lambda price: price < 97, is_priced=None, attempts=1, **options):
+def build(condition=lambda price: price < 97, is_priced=None, tries=1, **options):
     guard = Workflow("guard", operator_set=1, threshold="66.67%")
 
     @guard.immediate(timeout="2m")
     async def other(ctx: Context) -> int:
         return 1
 
-    @guard.coordination(timeout="2m", attempts=attempts, reduce=stake_weighted_median)
+    @guard.coordination(timeout="2m", attempts=tries, reduce=stake_weighted_median)
     async def price(ctx: Context) -> int:
         await is_priced.wait()
         return 90
@@ -73,9 +73,7 @@ async def test_a_branch_that_was_signed_before_an_outage_acts_after_it(reads_ear
         await is_priced.wait()
         return 90
 
-    early = {"reads_at": price, "timeout": "1m", "attempts": 3} if reads_early else {}
-
-    @guard.when(price < 97, calls_expire="5m", deliver_to=FORWARDER, **early)
+    @guard.when(price < 97, calls_expire="5m", deliver_to=FORWARDER, reads_at=price if reads_early else None)
     async def pause(ctx: Context) -> Call:
         return POOL.pause(0)
 
@@ -95,6 +93,22 @@ async def test_a_branch_that_was_signed_before_an_outage_acts_after_it(reads_ear
     assert [call.value for call in calls] == [POOL.pause(0)]
 
 
+@on_virtual_time
+async def test_a_decision_that_an_outage_has_outlasted_fails_the_execution() -> None:
+    guard, price, pause = build(is_priced=(is_priced := asyncio.Event()), timeout="1m")
+    calls = []
+    async with memory_network(guard, weights=(1,), consumers={FORWARDER: calls.append}) as network:
+        execution = await network.execute()
+        network.ledger.advance(100)
+        is_priced.set()
+        await network.completed(execution, price)
+        for seconds in (300, 61, 61):
+            network.ledger.advance(seconds)
+            await asyncio.sleep(5)
+        assert (await network.ended(execution)).status.name == "FAILED"
+        assert (network.status(execution, pause.index).name, calls) == ("TIMED_OUT", [])
+
+
 def test_a_release_keeps_the_marker_and_other_metadata_has_none() -> None:
     definition = build()[0].compile()
     for phases in (definition.phases, with_release(definition, bytes(32)).phases):
@@ -107,7 +121,7 @@ def test_a_release_keeps_the_marker_and_other_metadata_has_none() -> None:
         ({"reads_at": 0}, "must name one of their phases"),
         ({"condition": lambda price: all_of(price < 97, at_time(1))}, "compares results only"),
         ({"condition": lambda price: lambda ctx: price < 97, "after": ["price"]}, "compares results only"),
-        ({"attempts": 2}, "give it at least two"),
+        ({"tries": 2, "attempts": 1}, "give it at least two"),
         ({"calls_expire": 179}, "a longer `calls_expire`"),
         ({"calls_expire": "2m"}, "a longer `calls_expire`"),
         ({"calls_expire": "never"}, "a longer `calls_expire`"),

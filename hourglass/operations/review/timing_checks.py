@@ -7,7 +7,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.upgrades import VERSIONS
 from hourglass.project.contract_addresses import LOCAL_SOURCE_CHAINS
 from hourglass.workflow.conditions.trigger_conditions import HasResult
-from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.definition import FailurePolicy, WorkflowDefinition
 from hourglass.workflow.identifiers import BlockNumber, PhaseIndex
 from hourglass.workflow.review.definition_warnings import Finding, Severity, leaf_conditions
 from hourglass.workflow.review.timing_warnings import MIN_CONFIRMATIONS, find_timing_warnings
@@ -45,7 +45,7 @@ async def check_timeouts(
 
 
 async def check_skips(chain: EvmChain, definition: WorkflowDefinition) -> list[Finding]:
-    """Return a warning for each phase that this state machine cannot skip with its branch. Raises ChainError."""
+    """Return a finding for each phase that this state machine cannot skip with its branch. Raises ChainError."""
     followers = [
         PhaseIndex(index)
         for index, phase in enumerate(definition.phases)
@@ -56,8 +56,14 @@ async def check_skips(chain: EvmChain, definition: WorkflowDefinition) -> list[F
     (version,) = await chain.view(chain.machine, chain.state_machine, "version")
     text = (
         f"It follows a branch, but the state machine has version {version}, which skips it only at its deadline, and "
-        "also if its handler fails. The AVS's owner should run `hourglass deploy upgrade`."
+        "also if its handler fails, without `attempts` or `on_failure`. The AVS's owner should run "
+        "`hourglass deploy upgrade`."
     )
-    return [
-        Finding(Severity.WARNING, "late_skip", text, index) for index in followers if version in LATE_SKIPPERS
-    ]
+    findings = []
+    for index in followers if version in LATE_SKIPPERS else ():
+        options = definition.phases[index].options
+        loses_options = options.max_attempts > 1 or options.on_failure is not FailurePolicy.FAIL_EXECUTION
+        findings.append(
+            Finding(Severity.ERROR if loses_options else Severity.WARNING, "late_skip", text, index)
+        )
+    return findings

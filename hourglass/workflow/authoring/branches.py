@@ -32,6 +32,8 @@ from hourglass.workflow.phase_arguments import Duration, parse_consumers, return
 from hourglass.workflow.streams.actions import CALLS, calls_codec_of
 
 DEFAULT_FORWARDER = "Forwarder"
+EARLY_TIMEOUT, EARLY_ATTEMPTS = "1m", 3
+"""The defaults with `reads_at`. Operators that have restarted, or have signed an older call, cannot sign attempt 1."""
 LIST_GAS, OWED_LIST_GAS = 3_000_000, 6_000_000
 """The default gas limits of a list of calls. Only used gas is charged, but an aggregator advances the whole limit, so a
 higher one is held back at a lower gas price. Owed calls can wait for that. 40 payouts take 5 million after the
@@ -56,10 +58,10 @@ class BranchPhases(ConditionalPhases):
     ) -> ResultDecorator:
         """Add a branch: a CONDITIONAL phase that runs if the condition holds, and is otherwise skipped.
 
-        The branch runs after the phases that its condition names, and those that its handler passes to `ctx.result` by
-        name. It is skipped if one of them is, and the phases that follow it are skipped with it. If the handler returns
-        calls, `deliver_to` defaults to the project's `Forwarder`. A list of calls gets 3,000,000 gas by default, or
-        twice that with `calls_expire="never"`.
+        The branch runs after the phases that its condition names, and is skipped with them and with those in `after`.
+        It also waits for the phases that its handler passes to `ctx.result` by name. The phases that follow it are
+        skipped with it. If the handler returns calls, `deliver_to` defaults to the project's `Forwarder`. A list of
+        calls gets 3,000,000 gas by default, or twice that with `calls_expire="never"`.
 
         Args:
             condition: A comparison such as `price < 97`, a `bool` phase, any other condition, or a deterministic
@@ -69,7 +71,8 @@ class BranchPhases(ConditionalPhases):
             timeout: The time limit of each attempt, including any wait for the condition. Defaults to five minutes if
                 earlier results decide the condition.
             reads_at: A phase that the condition compares. `ctx.chain` then reads the block in which that phase started,
-                so both can complete in one block. `calls_expire` counts from that block, and is required.
+                so both can complete in one block. `calls_expire` counts from that block, and is required. The branch
+                then defaults to three attempts of a minute.
             **common: The other phase options listed under `Workflow`.
 
         Returns:
@@ -171,6 +174,8 @@ class BranchPhases(ConditionalPhases):
                     f"{where}: its condition names a phase of workflow {leaf.workflow!r}: test that result in a phase "
                     "of this workflow."
                 )
+        if reads_at is not None:
+            timeout, common = timeout or EARLY_TIMEOUT, {"attempts": EARLY_ATTEMPTS, **common}
         if timeout is None and (
             isinstance(given, NonEmptyResult) or (leaves and not any(map(is_awaited, leaves)))
         ):
@@ -179,6 +184,8 @@ class BranchPhases(ConditionalPhases):
         phase = self._build_conditional(
             handler, given, operator_set, threshold, timeout, WaitOptions(), common
         )
+        if reads_at is not None:
+            phase = with_reads_at(phase, reads_at)
         own = None if is_else else stored_condition(phase)
         settings = phase.settings
         if _is_left_to_operators(own) and (settings.attempts > 1 or settings.on_failure != "fail"):
@@ -186,8 +193,6 @@ class BranchPhases(ConditionalPhases):
                 f"{where}: only operators can check its condition, so a missed deadline skips it, and `attempts` and "
                 "`on_failure` would have no effect. Give it a longer `timeout`, or use `conditional`."
             )
-        if reads_at is not None:
-            phase = with_reads_at(phase, reads_at)
         phase = self._add_phase(_as_branch(phase, own, previous))
         if reads_at is not None:
             _check_read_dependency(phase, reads_at, self.phases)

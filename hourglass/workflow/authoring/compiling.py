@@ -8,7 +8,7 @@ from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring.authored_phase import FixedCondition, Phase
 from hourglass.workflow.authoring.gates import check_gates
 from hourglass.workflow.authoring.triggers import to_condition
-from hourglass.workflow.conditions.trigger_conditions import Condition, alarm_phases_in
+from hourglass.workflow.conditions.trigger_conditions import Always, Condition, Not, alarm_phases_in
 from hourglass.workflow.conditions.trigger_encoding import (
     decode,
     decode_filtered_condition,
@@ -130,7 +130,7 @@ def validate_dynamic_condition(given: Any, phase: Phase[Any], definition: Workfl
     Raises DefinitionError if the condition is invalid.
     """
     try:
-        condition = to_condition(given)
+        condition = (Always() if given else Not(Always())) if isinstance(given, bool) else to_condition(given)
         decode_filtered_condition(
             *encode_filtered_condition(condition), definition.phases[phase.index].dependencies
         )

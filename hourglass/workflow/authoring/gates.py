@@ -49,7 +49,7 @@ def add_gates(phase: Phase[Any], earlier: Phases) -> Phase[Any]:
     branch, conditions = phase._branch or Branch(), [_condition_for_exclusion(other) for other in earlier]
     whole = [*branch.path, *conjuncts(stored_condition(phase))]
     negated = _tested_phases(phase, whole)[1]
-    phase, optional = _with_derived_dependencies(phase, negated, earlier, conditions)
+    phase, optional = _with_derived_dependencies(phase, negated, earlier)
     ungated = replace(phase, trigger_condition=_encode_terms(phase, whole), _branch=None)
     gates = [gate for gate in ignored_gates(ungated, earlier) if gate not in optional]
     # The state machine cannot see what only code tests, so it would wait for the deadline.
@@ -64,13 +64,13 @@ def add_gates(phase: Phase[Any], earlier: Phases) -> Phase[Any]:
         either = [
             HasResult(other.index) if other.index in negated else _taken(other, earlier)
             for other in gates
-            if other is gate or other in _alternatives(gate, gates, conditions)
+            if other is gate or exclude_each_other(gate.index, other.index, conditions)
         ]
         terms += [AnyOf(tuple(either))] if len(either) > 1 else conjuncts(either[0])
     if are_contradictory([*terms, *whole], conditions):
         raise DefinitionError(
             f"phase {phase.name!r} could never run, because its condition contradicts itself or the branches that it "
-            "follows. An alternative must not list its own branch in `after`, or read that branch's result."
+            "follows. An alternative must not list its own branch in `after`."
         )
     tested = set.union(*_tested_phases(phase, terms))
     return replace(
@@ -83,20 +83,19 @@ def add_gates(phase: Phase[Any], earlier: Phases) -> Phase[Any]:
 
 
 def _with_derived_dependencies(
-    phase: Phase[Any], negated: set[PhaseIndex], earlier: Phases, conditions: Sequence[Condition | None]
+    phase: Phase[Any], negated: set[PhaseIndex], earlier: Phases
 ) -> tuple[Phase[Any], Phases]:
     """Return the phase with its whole `after`, and those of its dependencies whose own skip does not stop it.
 
     Raises DefinitionError unless all phases before it are defined, so that no gate can appear later.
     """
-    read, checked = results_used_by(phase, earlier)
-    needed = [each for each in earlier if each in read - checked or each.index in negated]
-    # A handler that checks for one alternative and else reads another needs either.
-    needed += [each for each in earlier if each in checked and _alternatives(each, needed, conditions)]
-    needed += resolve_phases(phase.settings.after, earlier)
+    listed = resolve_phases(phase.settings.after, earlier)
+    needed = [each for each in earlier if each in listed or each.index in negated]
     previous = phase._branch.previous if phase._branch else None
     inherited = resolve_phases(previous.settings.after, earlier) if previous else []
-    optional = [each for each in earlier if each in (*checked, *inherited) and each not in needed]
+    # A handler may read a result on only some of its paths. If it reads a missing one, it fails visibly.
+    awaited = (*results_used_by(phase, earlier), *inherited)
+    optional = [each for each in earlier if each in awaited and each not in needed]
     phase = with_dependencies(phase, [*needed, *optional])
     names = {"fail", "continue", *(other.name for other in earlier)}
     for other in _predecessors(phase, earlier):
@@ -124,13 +123,11 @@ def _branch_before(phase: Phase[Any], phases: Phases) -> Phase[Any] | None:
     return next((other for other in candidates if other._branch), None)
 
 
-def _alternatives(phase: Phase[Any], others: Phases, conditions: Sequence[Condition | None]) -> Phases:
-    return [other for other in others if exclude_each_other(phase.index, other.index, conditions)]
-
-
 def _taken(gate: Phase[Any], phases: Phases) -> Condition:
     """Return the condition that a gate is not skipped. With `on_failure="continue"`, it may still have no result."""
-    condition = stored_condition(gate)
+    condition = (
+        stored_condition(gate) if gate._branch else None
+    )  # any other gate may wait for a trigger source
     if condition is not None and _may_fail(gate, phases) and not any(map(is_awaited, leaves_of(condition))):
         return condition
     return HasResult(gate.index)
@@ -194,16 +191,19 @@ def check_gates(phases: Phases) -> None:
     for phase in phases:
         if phase._branch or (branch := _branch_before(phase, phases)) is None:
             continue
-        settings = phase.settings
+        settings, ignores_gate = phase.settings, bool(ignored_gates(phase, phases))
         if phase.trigger_condition and not phase.skip_if_unmet and settings.on_failure == "fail":
             outcome = "fail the execution"
-        elif (settings.consumer or settings.remote_consumers) and ignored_gates(phase, phases):
+        elif ignores_gate and (settings.consumer or settings.remote_consumers):
             outcome = "deliver its result"
+        elif ignores_gate and phase.trigger_condition:
+            outcome = "wait for its condition"
         else:
             continue
         raise DefinitionError(
             f"phase {phase.name!r}: it can {outcome} even if {branch.name!r} is skipped. Make it an `immediate` or "
-            f"`when` phase that is defined after {branch.name!r}, or add `run_if_skipped=True`."
+            f"`when` phase that is defined after {branch.name!r}, repeat that branch's condition instead of following "
+            "it, or add `run_if_skipped=True`."
         )
 
 

@@ -11,14 +11,12 @@ from typing import Any
 from hourglass.workflow.authoring.authored_phase import Phase
 
 
-def results_used_by(
-    phase: Phase[Any], earlier: Sequence[Phase[Any]]
-) -> tuple[set[Phase[Any]], set[Phase[Any]]]:
+def results_used_by(phase: Phase[Any], earlier: Sequence[Phase[Any]]) -> set[Phase[Any]]:
     """Return the earlier phases in calls of `result` and of `has_result`, if a global or enclosing name gives them.
 
     The definition's hash depends on the outcome, so it must be the same with every version of Python.
     """
-    used: dict[str, set[Phase[Any]]] = {"result": set(), "has_result": set()}
+    used: set[Phase[Any]] = set()
     for function in (phase.handler, phase.watch, phase.when):
         unwrapped = function and inspect.unwrap(function)
         if not isinstance(unwrapped, FunctionType):
@@ -28,10 +26,10 @@ def results_used_by(
             with suppress(ValueError):  # the variable has no value yet
                 scopes["LOAD_DEREF"][name] = cell.cell_contents
         for method, argument in _instruction_pairs(unwrapped.__code__):
-            if method.opname in ("LOAD_METHOD", "LOAD_ATTR") and method.argval in used:
+            if method.opname in ("LOAD_METHOD", "LOAD_ATTR") and method.argval in ("result", "has_result"):
                 named = scopes[argument.opname].get(argument.argval) if argument.opname in scopes else None
-                used[method.argval].update(other for other in earlier if other is named)
-    return used["result"], used["has_result"]
+                used.update(other for other in earlier if other is named)
+    return used
 
 
 def _instruction_pairs(code: CodeType) -> Iterator[tuple[dis.Instruction, dis.Instruction]]:

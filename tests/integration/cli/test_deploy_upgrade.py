@@ -43,8 +43,9 @@ from hourglass.workflow.phases import PhaseType
 pytestmark = pytest.mark.usefixtures("cached_reads")
 
 MACHINE = load_contract("WorkflowStateMachine")
-AFTER_GATE = build_phase_definition("pay", 0, kind=PhaseType.CONDITIONAL, condition=encode(HasResult(FIRST)))
-FOLLOWER = WorkflowDefinition("follower", (build_phase_definition("gate"), AFTER_GATE))
+GATED = {"kind": PhaseType.CONDITIONAL, "condition": encode(HasResult(FIRST))}
+AFTER_GATE = [build_phase_definition(f"pay{n}", 0, max_attempts=n, **GATED) for n in (0, 3)]
+FOLLOWER = WorkflowDefinition("follower", (build_phase_definition("gate"), *AFTER_GATE))
 
 
 @dataclass(frozen=True)
@@ -95,8 +96,8 @@ async def test_running_execution_continues_after_an_upgrade_and_rollback_steps_a
 
         assert await it.run() == Exit.USAGE
         assert await it.version() == version
-        (late,) = await check_skips(evm(it.world), FOLLOWER)
-        assert (late.rule, late.phase) == ("late_skip", SECOND)
+        late = await check_skips(evm(it.world), FOLLOWER)
+        assert [(each.phase, each.severity.value) for each in late] == [(1, "warning"), (2, "error")]
 
         told = await it.run("--yes")
         assert await check_skips(evm(it.world), FOLLOWER) == []

@@ -24,6 +24,7 @@ from hourglass import (
     result_equals,
 )
 from hourglass.errors import DefinitionError
+from hourglass.workflow.authoring.compiling import validate_dynamic_condition
 from hourglass.workflow.conditions.exclusion import exclude_each_other
 from hourglass.workflow.conditions.trigger_encoding import decode
 from hourglass.workflow.conditions.trigger_rules import evaluate_from_results
@@ -289,8 +290,10 @@ def test_a_payout_follows_its_gate_through_any_two_phases(first):
                 number
             )
         plain(flow, "payout", last, deliver_to=SINK)
-        if ("strict", "fail") in links:
-            with pytest.raises(DefinitionError, match="can fail the execution even if"):
+        if ("strict", "fail") in links or (first, second) == ("coordination", "strict"):
+            with pytest.raises(
+                DefinitionError, match=r"can (fail the execution|wait for its condition) even if"
+            ):
                 flow.compile()
             continue
         values = {"gate": 1, "link0": 1, "link1": 1}
@@ -331,6 +334,43 @@ def test_a_delivery_after_a_fallback_that_is_a_later_branch_is_refused():
     flow.when(price < 97, name="second_try")(text)
     with pytest.raises(DefinitionError, match="can deliver its result even if 'second_try' is skipped"):
         flow.compile()
+
+
+def test_a_sign_off_that_nobody_triggered_is_not_taken_for_its_condition():
+    flow, price = new_flow()
+    options = {"triggered_by": "source", "skip_if_unmet": True, "on_failure": "continue", "timeout": "1h"}
+    sign_off = flow.conditional(when=price > 50, name="sign_off", **options)(text)
+    flow.when(price > 0, after=[sign_off], name="payout")(text)
+    assert run(flow, price=80, sign_off=None) == []
+
+
+def test_a_wait_that_cannot_be_skipped_with_its_branch_is_refused():
+    flow, price = new_flow()
+    large = flow.when(price > 50, name="large")(text)
+    flow.conditional(when=at_time(1), after=[large], triggered_by="source", skip_if_unmet=True, timeout="1d")(
+        text
+    )
+    with pytest.raises(DefinitionError, match="can wait for its condition even if 'large' is skipped"):
+        flow.compile()
+
+
+def test_a_read_on_one_path_of_a_handler_does_not_skip_it_and_gets_a_warning():
+    flow, price = new_flow()
+    bonus = flow.when(price > 80, name="bonus")(number)
+
+    @flow.when(price > 50)
+    async def pay(ctx: Context) -> int:
+        return ctx.result(bonus) if ctx.result(price) > 80 else 0
+
+    assert run(flow, price=60) == ["pay"]
+    assert rules(flow) == ["result_may_be_missing"]
+
+
+def test_a_function_may_return_a_bool():
+    flow, price = new_flow()
+    pay = flow.when(lambda ctx: ctx.result(price) > 50, timeout="1m")(text)
+    conditions = [validate_dynamic_condition(given, pay, flow.compile()) for given in (True, False)]
+    assert [evaluate_from_results(condition, ()) for condition in conditions] == [True, False]
 
 
 def test_a_check_for_one_result_keeps_the_gates_before_it():
@@ -377,13 +417,13 @@ def test_a_branch_runs_after_the_phases_that_its_code_names():
         said = ctx.result(note) if ctx.has_result(note) else ctx.payload.pay
         return f"{[ctx.result(volume) for _ in said]}"
 
-    @flow.when(price < 97)
+    @flow.when(price < 97, after=[pay])
     async def repeat(ctx: Context) -> str:
         return ctx.result(pay)
 
     phases = flow.compile().phases
     assert phases[act.index].dependencies == (price.index, volume.index, note.index)
-    assert phases[repeat.index].dependencies == (price.index, pay.index)
+    assert phases[repeat.index].dependencies == (pay.index, price.index)
     assert run(flow, price=90, volume=1) == ["volume", "act"]
 
 
