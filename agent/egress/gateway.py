@@ -4,14 +4,14 @@ import asyncio
 import random
 import time
 import traceback
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from contextlib import asynccontextmanager
 from dataclasses import replace
 from functools import partial
 from typing import Self
 
 from agent.egress.cache import ResponseCache
 from agent.egress.config import EgressConfig
-from agent.egress.limits import RequestLimits
 from agent.egress.mock_hosts import MockHostSender
 from agent.egress.placement import insert_secrets
 from agent.egress.requests import Request, Response, canonical_name, parse_request
@@ -30,6 +30,34 @@ from hourglass.workflow.handler.permissions import Permissions, covers
 
 RANGE_HEADERS = frozenset({"range", "if-range", "request-range", "x-range", "x-ms-range"})
 STEPS_PER_TURN = 32
+
+
+class RequestLimits:
+    """Limits the number of concurrent HTTP requests and the request rate. `CallServer` limits how many requests can
+    wait.
+    """
+
+    def __init__(self, max_concurrent: int, per_second: float) -> None:
+        self._slots = asyncio.Semaphore(max_concurrent)
+        self._bucket = asyncio.Lock()
+        self._interval_s = 1 / per_second
+        self._burst_s = max(0.0, 1 - self._interval_s)
+        self._next_at = float("-inf")
+
+    @asynccontextmanager
+    async def slot(self) -> AsyncIterator[None]:
+        """Wait until a request may be sent, and count it as in flight."""
+        async with self._slots:
+            await self.count()
+            yield
+
+    async def count(self) -> None:
+        """Wait until the rate allows another request, and count it."""
+        clock = asyncio.get_running_loop().time
+        async with self._bucket:
+            if (wait_s := self._next_at - self._burst_s - clock()) > 0:
+                await asyncio.sleep(wait_s)
+            self._next_at = max(self._next_at, clock()) + self._interval_s
 
 
 class Gateway:

@@ -5,25 +5,29 @@ tidy the folder, so that a rejection waits for neither the RPC endpoint nor file
 """
 
 import asyncio
+import json
+import time
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
 from agent.host.client import HostedRpc
 from agent.reading.other_endpoints import other_chain
+from agent.releases.acceptance import ACCEPTED_AUTOMATICALLY
 from agent.releases.config import CreatorConfig, ReleasesConfig
-from agent.releases.decision_log import record_decisions
 from agent.releases.following import AnnouncementFollower
 from agent.releases.jobs import Runtime, Sources
 from agent.releases.port import CreatorSummary, ReleaseReport
 from agent.releases.preparing import Preparer
-from agent.releases.retries import Retries
 from agent.releases.serving import ReleaseCalls
-from agent.releases.state import CreatorState
+from agent.releases.state import CreatorState, Retries
 from agent.releases.tidying import FolderKeeper
 from hourglass.chain.client import EvmChain
+from hourglass.common.timestamps import format_timestamp
 from hourglass.secrets.known import KnownSecrets
 from messages.releases import ReleaseState
+
+AUTOMATIC = ("", ACCEPTED_AUTOMATICALLY)
 
 
 class CreatorReleases:
@@ -166,3 +170,33 @@ class CreatorReleases:
                 )
         if states != self.advertised:
             self.advertised = states
+
+
+def record_decisions(state: CreatorState) -> None:
+    """Log each changed decision, copy it to the release's record, and queue the operator's for the history file.
+
+    The file omits automatic acceptances, so that a creator cannot make it grow.
+    """
+    if not state.has_read:
+        return
+    acceptance, now = state.acceptance, int(time.time())
+    for digest, record in list(state.records.items()):
+        if (decision := acceptance.label(digest)) == record.decision:
+            continue
+        is_by_operator = decision not in AUTOMATIC or record.decision not in AUTOMATIC
+        announcement = state.announced.get(digest)
+        if announcement is None and not is_by_operator:
+            continue
+        baseline = acceptance.baseline_of(digest) if decision == ACCEPTED_AUTOMATICALLY else None
+        entry = {
+            "project": None if announcement is None else announcement.project,
+            "digest": f"0x{digest.hex()}",
+            "decision": decision or None,
+            "earlier_decision": record.decision or None,
+        }
+        state.log.info(
+            "the decision on a release changed", **entry, baseline=baseline and f"0x{baseline.hex()}"
+        )
+        state.update(digest, decision=decision, decided_at=now)
+        if is_by_operator:
+            state.unsaved_history.append(json.dumps({"time": format_timestamp(now), **entry}))

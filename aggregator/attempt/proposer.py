@@ -1,20 +1,23 @@
 """Decides when this aggregator proposes a value for a slot, and which observations it proposes. Performs no I/O."""
 
+from collections.abc import Iterable, Set
 from functools import partial
 
 from aggregator.attempt.events import Effects, ProposedSeries, PublishRequest, SignProposal, SignSeries
-from aggregator.attempt.key_quorums import should_wait_for_keys
 from aggregator.attempt.pacing import GracePeriod
 from aggregator.attempt.responses import AgreementMode, SlotResponses
 from aggregator.attempt.rounds import LeaderRounds
 from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.tree_recovery import TreeRecovery
+from hourglass.certificate.digests import SignedObservation
+from hourglass.certificate.keyed_reduction import could_gain_key, decode_reports, reporter_sets
 from hourglass.certificate.slots import ObservationSlot
-from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
+from hourglass.certificate.stake_tally import FULL_BASIS_POINTS, quorum_reached
 from hourglass.reasons import Reason
 from hourglass.workflow.execution.aggregator_order import ROUND_LOOK_AHEAD
 from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND
-from hourglass.workflow.identifiers import Round
+from hourglass.workflow.identifiers import Address, Round, StakeWeight
+from hourglass.workflow.streams.phase_tolerance import key_tolerance_of
 from messages.types import Proposal, SeriesProposal
 
 USED_ROUND_STAKE_DIVISOR = 3
@@ -154,4 +157,31 @@ def _is_round_used(responses: SlotResponses, round: Round) -> bool:
     return any(
         stake * USED_ROUND_STAKE_DIVISOR > total and stake * FULL_BASIS_POINTS >= byzantine_bps * total
         for stake in stakes
+    )
+
+
+def should_wait_for_keys(
+    terms: AttemptContext, observations: Iterable[SignedObservation], awaited: Set[Address]
+) -> bool:
+    """Return True if the tick should wait for the observations of `awaited`.
+
+    An observation counts toward the tick's quorum whatever keys it has, so a quorum of observations may give few keys a
+    quorum. Waiting has a price too: an operator that a key depends on can delay every tick by always being late. That
+    delay is bounded, whereas a key that is dropped from a tick is lost. Every tick therefore waits, even for a single
+    key.
+
+    Without a tolerance, a key counts only if half of a quorum has reported it, so that invented keys cause no wait.
+    """
+    table, threshold = terms.table, terms.phase.consensus_threshold
+    reports = decode_reports(observations, table)
+    if (tolerance := key_tolerance_of(terms.phase)) is not None:
+        return could_gain_key(reports, table, threshold, tolerance, awaited)
+
+    def has_quorum(operators: Set[Address], factor: int = 1) -> bool:
+        weights = [StakeWeight(factor * weight) for weight in table.weight_of(operators)]
+        return quorum_reached(weights, table.total_weights, threshold)
+
+    return any(
+        not has_quorum(reporters) and has_quorum(reporters, factor=2) and has_quorum(reporters | awaited)
+        for reporters in reporter_sets(reports)
     )

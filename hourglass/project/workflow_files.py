@@ -7,6 +7,7 @@ handler process, where the project's modules take precedence. Both execute each 
 import ast
 import importlib
 import importlib.util
+import shlex
 import sys
 import traceback
 from collections.abc import Callable, Iterator
@@ -20,7 +21,6 @@ from hourglass.project.contract_addresses import PROJECT, project_folder, reques
 from hourglass.project.contract_objects import requested_abi_files
 from hourglass.project.executed_files import ExecutedFiles, UncachedLoader
 from hourglass.project.handler_sources import exception_text
-from hourglass.project.missing_modules import missing_module_advice
 from hourglass.project.name_clashes import INTERNAL_PACKAGES
 from hourglass.project.trusted_files import require_trusted_owner
 from hourglass.reasons import Reason
@@ -256,3 +256,26 @@ def _prefer_project_modules(folders: list[str], package: str) -> Iterator[None]:
         sys.meta_path.remove(Finder)
         pop_shadowed_modules()
         sys.modules.update(original_modules)
+
+
+def missing_module_advice(error: BaseException, folder: Path) -> str:
+    """Return the remedy for a missing package, with a leading space, or "" for any other error.
+
+    The remedy installs what the project declares. It never guesses a package from the module's name, because anyone
+    can publish a package under that name.
+
+    Args:
+        error: The exception from importing a project's file.
+        folder: The folder of that file.
+    """
+    if not isinstance(error, ModuleNotFoundError) or not error.name or "." in error.name:
+        return ""
+    cause = f" This command imports the code in its own environment, {sys.prefix}."
+    pyproject = project_folder(folder) / "pyproject.toml"
+    if not pyproject.is_file():
+        return f"{cause} If the module belongs to a package, install the package there."
+    install = shlex.join(("uv", "pip", "install", "--python", sys.executable, "-r", str(pyproject)))
+    return (
+        f"{cause} `uv add` installs a package only into the project's: after it, run `{install}`, or put `uv run` "
+        "before the command."
+    )

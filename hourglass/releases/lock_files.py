@@ -2,7 +2,9 @@
 entries.
 """
 
+import re
 import tomllib
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
@@ -15,7 +17,6 @@ from packaging.version import Version
 
 from hourglass.errors import ReleaseError
 from hourglass.reasons import Reason
-from hourglass.releases.group_markers import resolve_groups
 from hourglass.releases.limits import MAX_MARKER_LENGTH
 from hourglass.releases.manifest import Dependency
 from hourglass.releases.requirements import OWN_PACKAGE, REQUIREMENTS, parse_requirements
@@ -31,6 +32,12 @@ MAX_ALTERNATIVES = 64
 Table = Mapping[str, Any]
 Condition = frozenset[str]
 """Environment markers that must all hold."""
+_OPERAND = r"""(?:'[^']*'|"[^"]*"|\b[a-z_.]+\b)"""
+_COMPARISON = re.compile(rf"({_OPERAND})\s*([<>=!~]+|\bin\b|\bnot\s+in\b)\s*({_OPERAND})")
+_TOKEN = re.compile(rf"\b(?:and|or)\b|{_COMPARISON.pattern}|\S")
+
+Selection = Mapping[str, set[str]]
+"""The selected names, by marker variable."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -221,3 +228,61 @@ def _too_complex(name: str) -> ReleaseError:
 
 def _not_locked(detail: str) -> ReleaseError:
     return ReleaseError(Reason.REQUIREMENTS_NOT_LOCKED, detail)
+
+
+def resolve_groups(marker: str, default_groups: Iterable[str]) -> str | None:
+    """Select the default groups and no extras, as an installer does by default.
+
+    Agents know neither variable, so a manifest may keep only the tests of the platform. Those are kept as written,
+    because they are part of the digest and the normal form of `packaging` depends on its version.
+
+    Returns:
+        The rest of the marker, which is empty if the package is always needed, or None if the package is never needed.
+
+    Raises:
+        ValueError: The marker is malformed.
+    """
+    if "dependency_groups" not in marker and "extras" not in marker:
+        return marker
+    selection: Selection = {"dependency_groups": set(map(canonicalize_name, default_groups)), "extras": set()}
+    tokens = deque(match[0] for match in _TOKEN.finditer(marker))
+    rest = _disjunction(tokens, selection)
+    if tokens:
+        raise ValueError(f"Expected the end of the marker, not {tokens[0]!r}.")
+    return rest
+
+
+def _disjunction(tokens: deque[str], selection: Selection) -> str | None:
+    terms = [_conjunction(tokens, selection)]
+    while _consume(tokens, "or"):
+        terms.append(_conjunction(tokens, selection))
+    return "" if "" in terms else " or ".join(filter(None, terms)) or None
+
+
+def _conjunction(tokens: deque[str], selection: Selection) -> str | None:
+    terms = [_term(tokens, selection)]
+    while _consume(tokens, "and"):
+        terms.append(_term(tokens, selection))
+    return None if None in terms else " and ".join(filter(None, terms))
+
+
+def _term(tokens: deque[str], selection: Selection) -> str | None:
+    if _consume(tokens, "("):
+        inner = _disjunction(tokens, selection)
+        if not _consume(tokens, ")"):
+            raise ValueError("Expected a closing parenthesis.")
+        return inner and f"({inner})"
+    if not tokens or (comparison := _COMPARISON.fullmatch(tokens.popleft())) is None:
+        raise ValueError("Expected a comparison.")
+    left, operator, right = comparison.groups()
+    if left not in selection and right not in selection:
+        return comparison[0]
+    if left[0] not in "'\"" or not operator.endswith("in"):
+        raise ValueError(f"Expected a test such as `'name' in extras`, not {comparison[0]!r}.")
+    return "" if (canonicalize_name(left[1:-1]) in selection[right]) == (operator == "in") else None
+
+
+def _consume(tokens: deque[str], expected: str) -> bool:
+    if is_next := bool(tokens) and tokens[0] == expected:
+        tokens.popleft()
+    return is_next

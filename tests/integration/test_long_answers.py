@@ -3,8 +3,12 @@
 from aiohttp import ClientSession
 from support.waiting import eventually
 
-from hourglass.devtools.bench.console import largest_execution_pages, measure_loop_stalls, steps
-from hourglass.devtools.bench.largest_execution import add_largest_execution
+from hourglass.devtools.bench.console import (
+    add_largest_execution,
+    largest_execution_pages,
+    measure_loop_stalls,
+    steps,
+)
 from hourglass.testing.network import memory_network
 
 OPERATORS = 256

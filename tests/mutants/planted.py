@@ -27,7 +27,7 @@ EXIT_CODES = "hourglass/cli/common/exit_codes.py"
 RELEASE_POLICY = "agent/releases/policy.py"
 CONFINEMENT, GATEWAY = "agent/sandbox/confinement.py", "agent/egress/gateway.py"
 TRUST_POLICY = "hourglass/extensions/delivery/contracts/trust_policy.py"
-ATTENDANCE = "aggregator/extensions/fees/earlier/attendance.py"
+PAID_STREAM = "aggregator/extensions/fees/earlier/paid_stream.py"
 FORWARDER = "hourglass/testing/fakes/chain/forwarder_rules.py"
 """The forwarder's rules, which a test compares with the contract's."""
 WATCHES = "tests/simulation/test_simulated_watches.py"
@@ -661,7 +661,7 @@ MUTANTS = (
     Mutant(
         "stream fees count absences in settled periods",
         "an operator loses fees twice for one missed tick",
-        ATTENDANCE,
+        PAID_STREAM,
         "max(first - self._first, 0), min(",
         "0, min(",
         test="tests/unit/aggregator/extensions/fees/test_attendance.py::test_only_a_periods_own_ticks_count",
@@ -669,7 +669,7 @@ MUTANTS = (
     Mutant(
         "stream fees are corrected only if every absence is overstated",
         "an aggregator can withhold one operator's fees",
-        ATTENDANCE,
+        PAID_STREAM,
         "        excess = max(",
         "        excess = min(",
         test="tests/unit/aggregator/extensions/fees/test_attendance.py::test_only_an_overstatement_above_one_percent_is_corrected",

@@ -13,7 +13,7 @@ from aggregator.attempt.tree_recovery import TreeRecovery
 from aggregator.streams.latest import Streams
 from hourglass import Context, Workflow
 from hourglass.certificate import keyed_reduction
-from hourglass.cli.executions.recorder import record
+from hourglass.cli.executions.export import record
 from hourglass.devtools.simulator import workflows
 from hourglass.devtools.simulator.network import SimulatedNetwork
 from hourglass.devtools.simulator.plan import (

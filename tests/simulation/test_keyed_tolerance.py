@@ -22,7 +22,7 @@ from support.waiting import on_virtual_time
 from agent.rules.fallback_hold import MAX_SENDERS, TickSenders
 from aggregator.attempt.responses import SlotResponses
 from hourglass import Context, Workflow
-from hourglass.cli.executions.recorder import record
+from hourglass.cli.executions.export import record
 from hourglass.devtools.bench.distant_network import BLOCK_S
 from hourglass.localnet.node_files import new_account
 from hourglass.operations.project.templates import TEMPLATES

@@ -7,7 +7,7 @@ from simulation.test_replay import running
 from support.waiting import eventually, on_virtual_time
 
 from hourglass import Call, Context, ContractError, Workflow, contract
-from hourglass.cli.executions.recorder import record
+from hourglass.cli.executions.export import record
 from hourglass.common.keccak import keccak
 from hourglass.records.bus import read_execution_messages
 from hourglass.records.stream_health import describe_problems

@@ -12,7 +12,7 @@ from support.waiting import eventually, on_virtual_time
 
 from agent.handlers import Handlers
 from hourglass import Context, Weighed, Workflow, always, chain_event, reducer, stake_weighted_median
-from hourglass.cli.executions.recorder import record
+from hourglass.cli.executions.export import record
 from hourglass.replay.findings import ReplayedAttempt, ReplayFinding, ReplayVerdict
 from hourglass.replay.new_code import rerun
 from hourglass.replay.operator_results import ReplayTools

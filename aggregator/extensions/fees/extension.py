@@ -1,26 +1,87 @@
 """The aggregator extension that keeps the accounts of fee vaults up to date."""
 
-from collections.abc import Iterable, Mapping, Sequence
+import asyncio
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
 from functools import partial
+from typing import Any, Self
 
 from prometheus_client.metrics_core import Metric as Family
 
 from aggregator.attempt.session import PhaseSession
 from aggregator.extension import Extension, Job, NodeCore
 from aggregator.extensions.fees import calls
+from aggregator.extensions.fees.attendance import Attendance
+from aggregator.extensions.fees.corrections import CorrectionWork
 from aggregator.extensions.fees.earlier.calls import CloseBill, CorrectPeriod, MeterCall, SettlePeriod
 from aggregator.extensions.fees.earlier.refunds import RefundWork
 from aggregator.extensions.fees.earlier.settlements import SettlementWork
-from aggregator.extensions.fees.jobs import VaultJobs
 from aggregator.extensions.fees.metrics import overdue_family
+from aggregator.extensions.fees.payouts import PayoutWork
 from aggregator.extensions.fees.record_store import RecordStore
 from aggregator.extensions.fees.records import FeeRecords
+from aggregator.extensions.fees.recounts import RecountWork
+from aggregator.extensions.fees.refunds import LockRefundWork
+from aggregator.extensions.fees.tick_recorder import TickRecorder
+from aggregator.extensions.fees.vault_watch import VaultWatch
+from aggregator.leader_rotation import LeaderRotation
+from aggregator.session_driver import SendCall, SessionDependencies
+from aggregator.work.ticking_streams import TickingStreams
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.calls import Call
+from hourglass.chain.port import Chain
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.extensions.fees.earlier.meters import Meters
 from hourglass.workflow.execution.events import PhaseCompleted
 from hourglass.workflow.identifiers import Tick
+
+
+@dataclass(frozen=True, slots=True)
+class VaultJobs:
+    """The jobs of one aggregator."""
+
+    watch: VaultWatch
+    recounts: RecountWork
+    refunds: LockRefundWork
+    payouts: PayoutWork
+    corrections: CorrectionWork
+
+    @classmethod
+    def build(
+        cls,
+        *,
+        chain: Chain,
+        turns: LeaderRotation,
+        edges: SessionDependencies,
+        send: SendCall,
+        ticking: TickingStreams,
+        find_session: Callable[[PhaseCompleted], PhaseSession | None],
+        records: FeeRecords,
+        stopping: asyncio.Event,
+    ) -> Self:
+        """Build the jobs. Pass the streams' attestations and decisions to `recounts.recorder`."""
+        common: dict[str, Any] = {"chain": chain, "turns": turns, "stopping": stopping}
+        watch = VaultWatch(attendance=Attendance(records, chain, edges, find_session), **common)
+        recounts = RecountWork(
+            watch=watch,
+            recorder=TickRecorder(records, edges),
+            find_session=find_session,
+            send=send,
+            ticking=ticking,
+            **common,
+        )
+        refunds = LockRefundWork(recounts=recounts, send=send, **common)
+        payouts = PayoutWork(watch=watch, send=send, **common)
+        corrections = CorrectionWork(watch=watch, send=send, **common)
+        watch.refund_found.connect(refunds.add_lock)
+        watch.pool_found.connect(payouts.add_pool)
+        watch.report_found.connect(corrections.add_report)
+        return cls(watch, recounts, refunds, payouts, corrections)
+
+    @property
+    def all(self) -> Sequence[Job]:
+        """The jobs, for `Extension.jobs`."""
+        return self.watch, self.recounts, self.refunds, self.payouts, self.corrections
 
 
 class FeesExtension(Extension):

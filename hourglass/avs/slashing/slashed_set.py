@@ -7,8 +7,13 @@ from dataclasses import dataclass, field
 from hourglass.avs.log_cache import LogCache
 from hourglass.avs.networks import stake_settings
 from hourglass.avs.slashing.exposure import Exposure, list_exposures
-from hourglass.avs.slashing.payouts import Payout, read_payouts
-from hourglass.avs.slashing.slash_record import SlashRecord, first_recent_block, read_slash_record
+from hourglass.avs.slashing.slash_record import (
+    Payout,
+    SlashRecord,
+    first_recent_block,
+    read_payouts,
+    read_slash_record,
+)
 from hourglass.avs.slashing.slasher import Slash, SlashingScope
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig, EigenLayerConfig

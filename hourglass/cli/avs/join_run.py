@@ -18,14 +18,16 @@ from hourglass.avs.slashing.exposure import Exposure, read_exposures
 from hourglass.avs.slashing.slasher import SlashingScope
 from hourglass.bls.signatures import default_backend
 from hourglass.bus.config import BusConfig
+from hourglass.bus.nats import NatsBus
 from hourglass.bus.node_keys import public_key
+from hourglass.bus.server_version import UPGRADE_ADVICE, describe_outdated
 from hourglass.certificate.key_registration import KeyRegistration, bn254_registration, ecdsa_registration
 from hourglass.chain.calls import SigningAccount
 from hourglass.chain.client import EvmChain
+from hourglass.chain.config import ConnectionConfig
 from hourglass.chain.endpoints.opening import open_endpoints
 from hourglass.chain.tables.operator_sets import operator_set_state, require_table
 from hourglass.chain.transactions.account import load_account
-from hourglass.cli.avs.join_probes import try_bus, warn_about_endpoints
 from hourglass.cli.avs.operator_calls import send_with_consent
 from hourglass.cli.avs.operator_folder import Given, OperatorFolder
 from hourglass.cli.common.node_network import find_account_key
@@ -33,7 +35,7 @@ from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import create_payer
 from hourglass.common.terminal_text import sanitize_for_terminal
-from hourglass.errors import ChainError
+from hourglass.errors import ChainError, HourglassError
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.progress import Progress
 from hourglass.operations.safe.simulation import is_safe
@@ -46,6 +48,7 @@ REHEARSAL_HINT = (
 )
 ROUNDS = 3
 """The account, the keys and allocations, and the membership. Each round's calls depend on the previous round."""
+BUS_TIMEOUT_S = 3.0
 
 
 @dataclass(slots=True)
@@ -256,3 +259,20 @@ def _bus_request(bus: BusConfig, operator: Address) -> str:
         "to `hourglass bus init` once you are in the table. You need only their confirmation back. "
         f"Never send {bus.nkey_seed_file.name}."
     )
+
+
+async def warn_about_endpoints(needs: EndpointNeeds, other_chains: Sequence[ConnectionConfig]) -> None:
+    """Print a warning for all history that the role reads and its endpoints do not serve."""
+    for warning in await needs.list_warnings(other_chains):
+        print_note(sanitize_for_terminal(f"! {warning}"))
+
+
+async def try_bus(config: BusConfig) -> str | None:
+    """Return the reason why the bus does not accept the party, or None if it does. Warns of an outdated server."""
+    try:
+        async with NatsBus.connect(config.model_copy(update={"connect_timeout_s": BUS_TIMEOUT_S})) as bus:
+            if warning := describe_outdated(bus.client.connected_server_version):
+                print_note(f"! {warning} → {UPGRADE_ADVICE}")
+            return None
+    except HourglassError as error:
+        return f"Connecting to {config.url} failed: {error.detail or error.reason.summary}"

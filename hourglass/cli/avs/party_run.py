@@ -15,8 +15,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.roles import ROLES
 from hourglass.chain.transactions.account import open_account
 from hourglass.chain.transactions.account_config import KeyConfig
-from hourglass.cli.avs.join_probes import try_bus, warn_about_endpoints
-from hourglass.cli.avs.join_run import verify_state_machine
+from hourglass.cli.avs.join_run import try_bus, verify_state_machine, warn_about_endpoints
 from hourglass.cli.avs.operator_folder import Given
 from hourglass.cli.avs.party_folder import PartyFolder
 from hourglass.cli.common.screen import print_note

@@ -25,12 +25,14 @@ from hourglass.extensions.insurance.contract import (
     CoverOffer,
     EvmCover,
 )
-from hourglass.operations.insurance.offers import close_offers, make_offer, renew_offer
-from hourglass.operations.insurance.payouts import collect_fee_refunds, settle_execution, withdraw_owed
-from hourglass.operations.insurance.refused_executions import (
+from hourglass.operations.insurance.offers import (
+    close_offers,
+    make_offer,
+    renew_offer,
     require_no_event,
     warn_about_streams,
 )
+from hourglass.operations.insurance.payouts import collect_fee_refunds, settle_execution, withdraw_owed
 from hourglass.operations.payer import Payer
 from hourglass.operations.releases.insurance import warn_about_withdrawn
 from hourglass.reasons import Reason

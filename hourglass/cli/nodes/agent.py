@@ -1,6 +1,7 @@
 """`hourglass agent`: run one operator's agent."""
 
 from contextlib import AsyncExitStack
+from dataclasses import dataclass
 from pathlib import Path
 
 import typer
@@ -16,6 +17,7 @@ from agent.node_io import Connections
 from agent.performers.code_files import CodeFiles
 from agent.performers.opening import open_performer
 from agent.reading.other_endpoints import connect_other_chains
+from agent.releases.config import ReleasesConfig
 from agent.releases.local_waiver import find_local_waiver
 from agent.releases.opening import follow_releases
 from agent.self_check.watch import run_self_checks
@@ -32,13 +34,52 @@ from hourglass.chain.tasks.mailbox import open_mailbox
 from hourglass.cli.common.arguments import ConfigFile
 from hourglass.cli.common.signals import ShutdownRequest, print_ready, run_node
 from hourglass.cli.nodes import agent_releases
-from hourglass.cli.nodes.node_start import prepare_node
-from hourglass.cli.nodes.release_settings import SettingsFile
+from hourglass.cli.nodes.node_start import prepare_node, register_secrets_for_redaction
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.schedules.contracts.client import open_schedules
+from hourglass.settings.loading import load_node_settings
 from hourglass.workflow.identifiers import ChainId
 
 app = typer.Typer()
+
+
+@dataclass(slots=True)
+class SettingsFile:
+    """The settings file of a running agent."""
+
+    path: Path | None
+    latest: ReleasesConfig | None
+    _previous: bytes | None = None
+    _applied: bytes | None = None
+    _failed: bytes | None = None
+
+    def changed_releases(self) -> ReleasesConfig | None:
+        """Return the new `releases` setting if the settings file has changed, and otherwise None.
+
+        Each change is returned only once. Raises ConfigError, also once, if the new settings are invalid. Later calls
+        try them again, because the cause may be temporary.
+        """
+        if self.path is None or self.latest is None or not self.path.is_file():
+            return None
+        try:
+            content = self.path.read_bytes()
+        except OSError:
+            return None
+        previous, self._previous = self._previous, content
+        # Wait until the file is stable for one poll: half of `delay_s: 24h` is also valid.
+        if content != previous or content == self._applied:
+            return None
+        try:
+            config = load_node_settings(self.path, AgentConfig)
+        except Exception:
+            if content == self._failed:
+                return None
+            self._applied, self._failed = None, content
+            raise
+        self._applied, self._failed = content, None
+        self.latest = config.releases or self.latest.model_copy(update={"creators": ()})
+        register_secrets_for_redaction(self.latest)
+        return self.latest
 
 
 @app.command()

@@ -3,7 +3,8 @@
 import asyncio
 import json
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated, Any, TypeVar
 
@@ -27,14 +28,15 @@ from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.output import Format, Output, print_rows, print_wrapped
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.nodes.node_start import register_secrets_for_redaction
-from hourglass.cli.nodes.remote_releases import RemoteAgent
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ConfigError, HourglassError
-from hourglass.releases.bundle import Bundle, parse_digest
+from hourglass.releases.bundle import Bundle, open_bundle, parse_digest
 from hourglass.releases.text import escaped
+from hourglass.runtime.http_fetch import Request, fetch
 from hourglass.settings.loading import load_node_settings
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.identifiers import Address
+from hourglass.workflow.identifiers import Address, ChainTime
+from messages.releases import ReleaseState, ReleaseStatus
 
 Report = TypeVar("Report", bound=ReleaseReport)
 
@@ -63,6 +65,67 @@ UrlOption = Annotated[
         help="Read from a running agent's status API (`api`) instead of the settings file. Works on any machine.",
     ),
 ]
+SILENCE_TIMEOUT_S, TOTAL_TIMEOUT_S = 30.0, 90.0
+
+
+@dataclass(frozen=True, slots=True)
+class RemoteAgent:
+    """A client for one agent's status API. All methods block."""
+
+    url: str
+
+    def releases(self) -> list[ReleaseReport]:
+        """Return the agent's releases, each creator's oldest first. Raises ConfigError."""
+        try:
+            rows = json.loads(self._get("/status"))["releases"]
+            announced = {(row["creator"], row["digest"]): _parse_announcement(row) for row in rows}
+            return [
+                ReleaseReport(
+                    announced[row["creator"], row["digest"]],
+                    ReleaseState(ReleaseStatus(row["state"]), str(row["detail"]), row["until"]),
+                    announced.get((row["creator"], row["compared_with"])),
+                    str(row["decision"] or ""),
+                    int(row["decided_at"] or 0),
+                )
+                for row in reversed(rows)
+            ]
+        except OSError as error:
+            raise invalid_config_error(
+                f"--url: cannot read the agent's status: {error}. Give the address of its `api` setting, such as "
+                "http://127.0.0.1:9000."
+            ) from None
+        except (ValueError, TypeError, KeyError, RecursionError):
+            raise invalid_config_error(
+                "--url: the response is not the status of an agent, or that agent has version 0.6.0 or earlier."
+            ) from None
+
+    def bundle(self, announcement: Announcement) -> Bundle:
+        """Download a bundle and check its digest. Raises ConfigError or ReleaseError."""
+        digest = f"0x{announcement.digest.hex()}"
+        try:
+            data = self._get(f"/releases/{announcement.creator}/{digest}")
+        except OSError as error:
+            raise invalid_config_error(
+                f"The agent did not send the bundle of {digest}: {error}. It may not have downloaded the bundle yet. "
+                "`hourglass agent releases` shows a failed download."
+            ) from None
+        return open_bundle(data, announcement.digest)
+
+    def bundle_if_available(self, announcement: Announcement | None) -> Bundle | None:
+        """Return the bundle, or None if the agent does not send it. Raises ReleaseError for the wrong bytes."""
+        try:
+            return None if announcement is None else self.bundle(announcement)
+        except ConfigError:
+            return None
+
+    def _get(self, path: str) -> bytes:
+        return fetch(Request(self.url.rstrip("/") + path), SILENCE_TIMEOUT_S, TOTAL_TIMEOUT_S)
+
+
+def _parse_announcement(row: Mapping[str, Any]) -> Announcement:
+    """Return the announcement without its size and mirrors, which the status omits."""
+    creator, digest = Address.parse(row["creator"]), parse_digest(row["digest"])
+    return Announcement(creator, str(row["project"]), digest, 0, (), ChainTime(int(row["announced_at"])))
 
 
 async def releases(config: ConfigFile = None, output: Output = Format.table, url: UrlOption = None) -> None:

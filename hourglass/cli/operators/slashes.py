@@ -7,8 +7,7 @@ import typer
 
 from hourglass.avs.log_cache import LogCache
 from hourglass.avs.slashing.enforcing import execute_due_slashes, veto_slashes
-from hourglass.avs.slashing.payouts import Payout
-from hourglass.avs.slashing.slash_record import SlashRecord
+from hourglass.avs.slashing.slash_record import Payout, SlashRecord
 from hourglass.avs.slashing.slashed_set import SlashedSet
 from hourglass.chain.contracts.slashing import ExecutedSlash, read_leave_deadline
 from hourglass.cli.common.arguments import parse_operator_set

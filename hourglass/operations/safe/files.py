@@ -1,22 +1,64 @@
-"""Writes a Safe's batches as files for its Transaction Builder."""
+"""Writes a Safe's batches as files for its Transaction Builder, with caveats on state that can change meanwhile."""
 
 import json
 import time
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from hourglass.chain.contracts.phase_guard import PHASE_GUARD
 from hourglass.chain.contracts.safe import SafeCall, builder_file
 from hourglass.common.keccak import keccak
 from hourglass.common.terminal_text import sanitize_for_terminal
 from hourglass.errors import HourglassError
 from hourglass.operations.progress import Progress
-from hourglass.operations.safe.caveats import caveats_of
 from hourglass.operations.safe.simulation import Batch, Simulation
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
 
 NAME_HASH_BYTES = 4
+_CAVEATS = {
+    ("registerWorkflow", "registerWorkflowWithOptions"): (
+        "The workflow's ID contains its version number. If the Safe registers another version of this workflow "
+        "first, the later calls configure that version instead: discard this batch and run the command again."
+    ),
+    (
+        "executeWorkflow",
+    ): "The batch executes today's version of the workflow, even if a newer one exists by then.",
+    ("create", "createForEvents", "createForEventsFrom"): (
+        "A schedule's address and first run were computed from today's state. Execute this batch before the Safe "
+        "creates another schedule, and check the result with `hourglass schedule list`."
+    ),
+    ("executeWorkflow", "startNow", "startOnly"): (
+        "An execution's ID depends on the number of earlier executions, so the real ID may differ from the simulated "
+        "one. `hourglass status` lists it."
+    ),
+    ("propose",): "The trust policy's delay starts when the Safe executes this batch.",
+    ("revoke",): (
+        "The batch reverts if the policy has dropped or retired the definition by then. Run the command again then, "
+        "because the veto is also missing."
+    ),
+    ("deploy",): (
+        "Anyone can deploy the same contract first. The batch then reverts: run the command again for the rest."
+    ),
+    (
+        "setAggregators",
+    ): "The batch replaces the whole list of aggregators, including changes made until then.",
+    (PHASE_GUARD,): (
+        "The batch reverts if an execution that it restarts has stopped waiting by then, so that no action is cut off "
+        "or repeated. Run the command again in that case."
+    ),
+    ("trigger", "cancel", "cancelExecution", "deliver", "settle"): (
+        "The batch reverts if the execution has moved on by then, or if a deadline has passed."
+    ),
+    (
+        "upgradeToAndCall",
+    ): "The storage was found compatible today. Run the command again just before executing.",
+    ("scheduleBatch",): "The timelock's delay starts when the Safe executes this batch.",
+}
+_PAYMENT = (
+    "The Safe must hold the ether that the batch sends. The batch reverts if a fee rises above that amount."
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,3 +162,11 @@ def write_batch(batch: Batch, safe: Address, file: Path) -> SafeBatch:
     return SafeBatch(
         batch.chain_id, file, calldata_file, tuple(batch.calls), tuple(caveats), batch.block, batch.gas
     )
+
+
+def caveats_of(calls: Iterable[SafeCall]) -> list[str]:
+    """Return the caveats that apply to these calls."""
+    calls = list(calls)
+    functions = {call.function for call in calls}
+    found = [text for names, text in _CAVEATS.items() if functions.intersection(names)]
+    return found + ([_PAYMENT] if any(call.value_wei for call in calls) else [])

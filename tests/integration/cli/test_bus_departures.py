@@ -15,7 +15,7 @@ from typer.testing import CliRunner
 from hourglass.chain.calls import CancelExecution, ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
-from hourglass.cli.bus import operators
+from hourglass.cli.bus import members
 from hourglass.cli.executions.own_advice import without_self_reference
 from hourglass.errors import ChainError, ConfigError
 from hourglass.localnet.anvil import Anvil
@@ -137,7 +137,7 @@ async def test_nobody_is_removed_if_the_running_executions_cannot_be_read(
     async def fail(*_: object) -> None:
         raise ChainError(Reason.RATE_LIMITED)
 
-    monkeypatch.setattr(operators, "find_open_attempts", fail)
+    monkeypatch.setattr(members, "find_open_attempts", fail)
     before = avs.bus_keys()
     with pytest.raises(ChainError, match="--operator"):
         await avs.init()

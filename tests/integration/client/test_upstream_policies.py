@@ -13,7 +13,7 @@ from hourglass import Context, Workflow
 from hourglass.chain.calls import CallContract, ExecuteWorkflow
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.executions.authorization import Authorization
-from hourglass.checks.avs.starters import check_listed_schedules
+from hourglass.checks.avs.workflows import check_listed_schedules
 from hourglass.checks.results import CheckStatus
 from hourglass.client import Client
 from hourglass.common.keccak import keccak

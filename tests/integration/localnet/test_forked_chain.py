@@ -9,7 +9,7 @@ from support.chain.shared_chain import SharedChain, evm
 from support.servers.faulty_endpoint import faulty_endpoint
 from support.waiting import eventually
 
-from hourglass.chain.anvil.system_slots import BLOCK_HASHES
+from hourglass.chain.anvil.relay import BLOCK_HASHES
 from hourglass.chain.endpoints.http import open_rpc
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.cli.local.fork import ForkOptions, open_fork

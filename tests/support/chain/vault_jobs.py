@@ -19,7 +19,7 @@ from aggregator.attempt.events import (
 )
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.terms import AttemptContext
-from aggregator.extensions.fees.jobs import VaultJobs
+from aggregator.extensions.fees.extension import VaultJobs
 from aggregator.extensions.fees.record_store import MemoryStore, RecordStore
 from aggregator.extensions.fees.records import FeeRecords
 from aggregator.leader_rotation import LeaderRotation, TimingConfig

@@ -5,8 +5,7 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from hourglass.chain.calls import CancelExecution, CheckPhaseTimeout, Trigger
-from hourglass.chain.events.execution_events import events_of_execution
-from hourglass.chain.events.missing_events import ScannedBlocks
+from hourglass.chain.events.execution_events import ScannedBlocks, events_of_execution
 from hourglass.devtools.bench.long_chain import CountingChain, LongLedger
 from hourglass.testing.chain_under_test import (
     FIRST,

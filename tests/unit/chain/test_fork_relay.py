@@ -6,13 +6,14 @@ from typing import Any
 import pytest
 from support.waiting import on_virtual_time
 
-from hourglass.chain.anvil.relay import RETRY_S, read_for_fork
-from hourglass.chain.anvil.system_slots import (
+from hourglass.chain.anvil.relay import (
     BEACON_ROOTS,
     BLOCK_HASHES,
     EMPTY_SLOT,
     HISTORY_WINDOW,
+    RETRY_S,
     OverwrittenHashes,
+    read_for_fork,
 )
 from hourglass.chain.endpoints.rpc import RateLimitedError, RpcRefusedError
 from hourglass.chain.loop_time import loop_time

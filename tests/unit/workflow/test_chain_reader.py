@@ -24,8 +24,12 @@ from hourglass import (
     contract,
 )
 from hourglass.reasons import Reason
-from hourglass.runtime.remote_reads import MAX_OPEN_SINGLE_CALLS, RemoteChainSource, serve_chain_read
-from hourglass.runtime.request_queue import RequestQueue
+from hourglass.runtime.remote_reads import (
+    MAX_OPEN_SINGLE_CALLS,
+    RemoteChainSource,
+    RequestQueue,
+    serve_chain_read,
+)
 from hourglass.testing.handlers import context_for, logged
 from hourglass.workflow.encoding import abi
 from hourglass.workflow.encoding.abi_signatures import parse_function_signature

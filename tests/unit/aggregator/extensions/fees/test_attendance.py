@@ -5,7 +5,7 @@ from typing import Any
 from support.samples import SLOT, TABLE, attestation
 
 from aggregator.attempt.events import Decision
-from aggregator.extensions.fees.earlier.attendance import Attendance
+from aggregator.extensions.fees.earlier.paid_stream import Attendance
 from aggregator.extensions.fees.late_signatures import LATE_S, MAX_RECENT_ATTESTATIONS
 from hourglass.extensions.fees.earlier.meter import Period
 from hourglass.workflow.identifiers import Digest, Round, Tick
