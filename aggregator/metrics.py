@@ -234,11 +234,6 @@ class MonitoredAttempt(Protocol):
         ...
 
     @property
-    def seconds_since_close(self) -> float:
-        """Seconds since the session closed, or 0 while it is open."""
-        ...
-
-    @property
     def inbox_size(self) -> int:
         """The number of events in the session's inbox."""
         ...

@@ -42,7 +42,7 @@ class Certifier:
             return ()
         if not _is_signature_collection_done(responses, now):
             return ()
-        if not _is_grace_period_over(responses, digest, now, clock):
+        if not _is_grace_period_over(responses, now, clock):
             return (
                 (ReadProofCost(),)
                 if not responses.slot.tick and responses.timers.should_read_proof_cost()
@@ -159,7 +159,7 @@ def _is_signature_collection_done(responses: SlotResponses, now: float) -> bool:
     return everybody or responses.timers.has_grace_period_expired(GracePeriod.ANYBODY, now)
 
 
-def _is_grace_period_over(responses: SlotResponses, digest: Digest, now: float, clock: float) -> bool:
+def _is_grace_period_over(responses: SlotResponses, now: float, clock: float) -> bool:
     """Return True if the grace period for late signatures is over, or if waiting would save no gas."""
     table = responses.terms.table
     if table.curve is not CurveType.BN254 or not responses.terms.phase.consensus_threshold:

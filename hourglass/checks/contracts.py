@@ -124,7 +124,7 @@ async def check_contracts(
         *((source_chain.chain_id, address) for address in await _find_fee_contracts(source_chain)),
         *extra,
     ]
-    survey = _ContractScanner(source_chain, config, destinations)
+    survey = _ContractScanner(source_chain, destinations)
     async for result in survey.check(configured):
         yield result
     try:
@@ -175,7 +175,6 @@ class _ContractScanner:
     """Identifies each contract once by bytecode, and collects unknown and up-to-date contracts for a summary."""
 
     source_chain: EvmChain
-    config: ChainConfig
     destinations: Sequence[WatchedChainConfig]
     current: list[str] = field(default_factory=list)
     unknown: list[str] = field(default_factory=list)

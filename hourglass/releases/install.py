@@ -55,7 +55,6 @@ async def install_dependencies(
     folder: Path,
     index: str | Path | None,
     limits: InstallLimits | None = None,
-    on_progress: Callable[[Dependency], None] = lambda _: None,
     work: Work | None = None,
     request: RequestIndex = request_index,
 ) -> tuple[str, ...]:
@@ -70,7 +69,6 @@ async def install_dependencies(
         index: The operator's index: the HTTP(S) URL of a Simple Repository API, or a folder of wheels. With None, only
             a release without dependencies can be installed.
         limits: The limits on time, size and file count.
-        on_progress: Called before each dependency is downloaded.
         work: The threads and the budget for all downloading, parsing and unpacking.
         request: Sends the requests to an HTTP(S) index.
 
@@ -90,7 +88,6 @@ async def install_dependencies(
     try:
         async with deadline:
             for dependency in needed:
-                on_progress(dependency)
                 await installation.add(dependency, _source(index or "", request, work))
             await installation.flush()
         installation.staging.commit()

@@ -283,14 +283,14 @@ async def require_latest_workflow(chain: "Chain", creator: Address, name: str) -
     return workflow
 
 
-def parse_payload(text: str, option: str = "--input") -> bytes:
+def parse_payload(text: str) -> bytes:
     """Parse a payload given as UTF-8 text, 0x-prefixed hex or @FILE. Raises ConfigError(INVALID_CONFIG)."""
     try:
         if text.startswith("@"):
             return Path(text[1:]).read_bytes()
         return bytes.fromhex(text[2:]) if text.startswith("0x") else text.encode("utf-8")
     except (OSError, ValueError) as error:
-        raise invalid_config_error(f"{option} {text}: {error}.") from error
+        raise invalid_config_error(f"--input {text}: {error}.") from error
 
 
 def parse_keys(keys: Iterable[str]) -> Mapping[bytes, str]:

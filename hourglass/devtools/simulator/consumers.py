@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from hourglass.chain.calls import CallContract
-from hourglass.chain.encoding.codec import load_contract
+from hourglass.extensions.delivery.contracts.consumers import build_set_consumer_call
 from hourglass.testing.fakes.chain.consumers import ConsumerReverted, MemoryConsumer, ReportedResult
 from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
 from hourglass.testing.fakes.chain.ledger import Ledger
@@ -48,7 +48,4 @@ class Consumers:
 
 def set_consumer_call(workflow_id: WorkflowId, phase: PhaseIndex, consumer: Consumer) -> CallContract:
     """Build the `setConsumer` call with which a workflow's creator sets a phase's consumer."""
-    data = load_contract("Deliveries").encode_call(
-        "setConsumer", workflow_id, phase, str(consumer.account), consumer.gas_limit
-    )
-    return CallContract(DELIVERIES, data)
+    return build_set_consumer_call(DELIVERIES, workflow_id, phase, consumer)

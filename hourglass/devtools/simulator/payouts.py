@@ -26,12 +26,12 @@ async def run_payouts(world: SimulatedNetwork) -> None:
     for aggregator in world.aggregators:
         if random.random() < RESTART_PROBABILITY:
             aggregator.kill(0)
-    await _skip(world, PAYOUT_WAIT_S)
+    await _skip(PAYOUT_WAIT_S)
     await _wait_while(vault.unpaid_pools)
     # An idle aggregator searches for the others' reports once an hour.
     for seconds in (HOUR_S, CORRECTION_WAIT_S):
         if vault.open_reports():
-            await _skip(world, seconds)
+            await _skip(seconds)
             await _wait_while(vault.open_reports)
     world.checker.check_payouts()
 
@@ -43,6 +43,6 @@ async def _wait_while(is_pending: Callable[[], object]) -> None:
         await asyncio.sleep(BLOCK_S)
 
 
-async def _skip(world: SimulatedNetwork, seconds: int) -> None:
+async def _skip(seconds: int) -> None:
     cast("VirtualTimeLoop", asyncio.get_running_loop()).skip(seconds, grace_s=BLOCK_S)
     await asyncio.sleep(2 * BLOCK_S)

@@ -69,7 +69,7 @@ class ScheduleChecker:
             self.report_violation(f"A schedule never started an execution for {description}.")
         for address, schedule in self._creator_schedules():
             if isinstance(schedule.kind, TimedScheduleState):
-                self._check_occurrences(address, schedule, schedule.kind)
+                self._check_occurrences(address, schedule.kind)
             else:
                 self._check_events(address, schedule)
             self._check_daily_limit(address)
@@ -92,9 +92,7 @@ class ScheduleChecker:
         self.counts[EVENT_STARTS_LABEL] += real
         self.counts[FALSE_EVENT_STARTS_LABEL] += len(started) - real
 
-    def _check_occurrences(
-        self, address: Address, schedule: StoredSchedule, times: TimedScheduleState
-    ) -> None:
+    def _check_occurrences(self, address: Address, times: TimedScheduleState) -> None:
         """Check that each occurrence was started, skipped or missed exactly once, in order, and as configured."""
         terms = times.schedule
         left = list(range(terms.first_at, terms.ends_at, terms.interval_s))

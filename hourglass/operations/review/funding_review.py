@@ -203,12 +203,8 @@ class FundingReview:
         }
 
 
-async def forecast_on_network(
-    vault: AtCostVault, services: Sequence[Service], phase_fee: int | None = None
-) -> Forecast:
-    """Forecast services at the chain's current prices. `phase_fee` is a pricer's price. Raises ChainError."""
+async def forecast_on_network(vault: AtCostVault, services: Sequence[Service]) -> Forecast:
+    """Forecast services at the chain's current prices. Raises ChainError."""
     fees, storage = await vault.chain.fees(), await read_storage_prices_or_default(vault.chain.rpc)
     tariff = Tariff.at_cost(await vault.terms(), storage)
-    if phase_fee is not None:
-        tariff = replace(tariff, phase_fee=phase_fee)
     return forecast(services, tariff, fees.base_fee_wei, fees.priority_fee_wei)

@@ -272,13 +272,6 @@ EventLike = AbiSource | EventSignature
 """An event in any form that `parse_event_signature` accepts."""
 
 
-def topics_match(topics: Sequence[bytes], wanted: Sequence[bytes | None]) -> bool:
-    """Return True if the topics match an `eth_getLogs` filter. None matches any topic; extra topics are allowed."""
-    return len(topics) >= len(wanted) and all(
-        expected is None or expected == topic for expected, topic in zip(wanted, topics, strict=False)
-    )
-
-
 def parse_function_signature(source: FunctionLike) -> FunctionSignature:
     """Parse one function, such as "balanceOf(address)(uint256)". Raises ValueError if it is invalid."""
     if isinstance(source, FunctionSignature):

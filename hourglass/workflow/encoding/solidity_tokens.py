@@ -53,9 +53,9 @@ class Tokens:
         if not self.accept(token):
             raise self.error(f"expected {token!r}")
 
-    def is_at_name(self, ahead: int = 0) -> bool:
-        """Return True if the token is an identifier or a keyword."""
-        return IDENTIFIER.fullmatch(self.peek(ahead)) is not None
+    def is_at_name(self) -> bool:
+        """Return True if the next token is an identifier or a keyword."""
+        return IDENTIFIER.fullmatch(self.peek()) is not None
 
     def is_at_line_start(self) -> bool:
         """Return True if a line break precedes the next token."""

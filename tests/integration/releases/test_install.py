@@ -59,11 +59,7 @@ async def test_wheels_are_importable_and_none_of_their_code_runs(wheels: Path, s
     alpha = write_wheel(wheels, "alpha", {"alpha/__init__.py": "VALUE = 1", **dict.fromkeys(hooks, hook)})
     beta = write_wheel(wheels, "Be_ta", {"Be_ta-1.0.data/platlib/beta.py": "VALUE = 2"})
     elsewhere = Dependency("absent", "1.0", ("a" * 64,), "sys_platform == 'plan9'")
-    seen: list[Dependency] = []
-    await install_dependencies(
-        [elsewhere, locked(alpha), locked(beta)], site, wheels, on_progress=seen.append
-    )
-    assert seen == [locked(alpha), locked(beta)]
+    await install_dependencies([elsewhere, locked(alpha), locked(beta)], site, wheels)
     assert names_in(site) == {"alpha", "beta.py", "alpha-1.0.dist-info", "Be_ta-1.0.dist-info"}
     assert names_in(site.parent) == {"site"}
     assert python_output(site, "import alpha, beta; print(alpha.VALUE, beta.VALUE)") == "1 2\n"

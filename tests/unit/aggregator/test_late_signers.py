@@ -128,7 +128,7 @@ def test_an_ecdsa_set_pays_for_each_signer_so_it_waits_for_none() -> None:
         RoundSchedule(samples.STARTED_AT, 600),
         0.0,
     )
-    assert _is_grace_period_over(made, Digest(bytes(32)), LATER, samples.STARTED_AT)
+    assert _is_grace_period_over(made, LATER, samples.STARTED_AT)
 
 
 def test_a_certificate_that_stays_off_the_chain_waits_for_nobody() -> None:
@@ -137,7 +137,7 @@ def test_a_certificate_that_stays_off_the_chain_waits_for_nobody() -> None:
     made = ResponseCollector(
         ticking, PACE, slot, AgreementMode.OBSERVATIONS, RoundSchedule(samples.STARTED_AT, 600), 0.0
     )
-    assert _is_grace_period_over(made, Digest(bytes(32)), LATER, samples.STARTED_AT)
+    assert _is_grace_period_over(made, LATER, samples.STARTED_AT)
 
 
 def test_where_any_stake_suffices_there_was_a_moment_already() -> None:

@@ -11,6 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from random import Random
 
+from agent.rules.checks import observation_slot_of
 from aggregator.extensions.fees.calls import VaultCall
 from aggregator.extensions.fees.earlier.calls import MeterCall, SettlePeriod
 from hourglass.certificate.digests import SignedObservation
@@ -23,7 +24,6 @@ from hourglass.devtools.simulator.adversary.coalition import (
     Outgoing,
     corrupt_result,
     encode_outgoing,
-    observation_slot_for,
 )
 from hourglass.devtools.simulator.adversary.fees import FeeAttacker
 from hourglass.devtools.simulator.adversary.keyed import falsify_keyed_observation
@@ -240,7 +240,7 @@ class ByzantineAggregator:
     def _build_proposal(self, target: Target) -> Message | None:
         """Propose a random selection of honest observations together with the coalition's own."""
         request, coalition, own = target.request, self.coalition, self._next_leader_slot(target)
-        seen = coalition.observations[observation_slot_for(own)]
+        seen = coalition.observations[observation_slot_of(own)]
         honest = [
             observed.observation for operator, observed in seen.items() if operator not in coalition.operators
         ]

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field, replace
 from random import Random
 from typing import NamedTuple, TypeVar
 
+from agent.rules.checks import observation_slot_of
 from agent.signer.signer import OperatorKeys
 from hourglass.bls.curve import G1Point
 from hourglass.certificate.certificates import certify
@@ -25,14 +26,13 @@ from hourglass.certificate.ecdsa import EcdsaSigner
 from hourglass.certificate.ecdsa_table import EcdsaCertificate, EcdsaOperatorTable, certify_ecdsa
 from hourglass.certificate.observations import ObservationKey
 from hourglass.certificate.phase_certificates import PhaseCertificate
-from hourglass.certificate.slots import SPECULATIVE_OBSERVATION_TICK, ObservationSlot, Slot, phase_slot
+from hourglass.certificate.slots import ObservationSlot, Slot, phase_slot
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.certificate.ticks import CertifiedTick, encode_bitmap
 from hourglass.chain.calls import Account
 from hourglass.devtools.simulator.adversary.moves import Mutation, Mutator
 from hourglass.errors import DecodeError
 from hourglass.testing.fakes.chain.ledger import ECDSA_DOMAIN_SEPARATOR, Ledger
-from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND
 from hourglass.workflow.identifiers import (
     Address,
     BasisPoints,
@@ -175,7 +175,7 @@ class Coalition:
         keys = self.operators.get(signed.operator)
         if keys is None:
             return signed
-        slot = observation_slot_for(message.slot) if isinstance(message, Proposal) else message.slot
+        slot = observation_slot_of(message.slot) if isinstance(message, Proposal) else message.slot
         operator_set = message.operator_set
         key: EcdsaSigner | ObservationKey | None = keys.account or keys.ecdsa.get(operator_set)
         if key is None and operator_set in keys.bls:
@@ -295,14 +295,6 @@ class Coalition:
         if claim is None:
             return tick
         return self.certified_tick(claim._replace(slot=claim.slot._replace(tick=tick.tick))) or tick
-
-
-def observation_slot_for(slot: Slot) -> ObservationSlot:
-    """Return the slot of the observations on which a proposal in `slot` is based."""
-    observed = slot.observation_slot
-    return (
-        observed.at_tick(SPECULATIVE_OBSERVATION_TICK) if slot.round >= FIRST_SPECULATIVE_ROUND else observed
-    )
 
 
 def encode_outgoing(*messages: Message) -> Outgoing:

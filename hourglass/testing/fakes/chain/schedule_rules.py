@@ -26,7 +26,7 @@ from hourglass.testing.fakes.chain.schedule_state import (
     TimedScheduleState,
 )
 from hourglass.testing.fakes.chain.transitions import CallState
-from hourglass.workflow.encoding.abi_signatures import topics_match
+from hourglass.workflow.encoding.log_filters import matches_topics
 from hourglass.workflow.encoding.topics import from_stored_filter
 from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus, PhaseStatus
@@ -400,7 +400,7 @@ def _topics_match(topic_filter: tuple[bytes, ...], topics: tuple[bytes, ...]) ->
     encodings.
     """
     is_canonical = len(topics) <= max(len(topic_filter), MAX_LOG_TOPICS)
-    return is_canonical and topics_match(topics, from_stored_filter(topic_filter))
+    return is_canonical and matches_topics(topics, from_stored_filter(topic_filter))
 
 
 def _meets_minimum(at_least: int, data: bytes) -> bool:

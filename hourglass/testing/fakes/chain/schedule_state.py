@@ -7,7 +7,6 @@ from hourglass.common.keccak import keccak
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
-    WORD_BYTES,
     Address,
     BlockNumber,
     ExecutionId,
@@ -20,7 +19,6 @@ SCHEDULES = Address(b"\x5c" * ADDRESS_BYTES)
 """The address of the fake `Schedules` contract."""
 RENEWALS = Address(b"\x4e" * ADDRESS_BYTES)
 """The address of the fake `Renewals` contract."""
-NO_EXECUTION = ExecutionId(bytes(WORD_BYTES))
 
 
 @dataclass(frozen=True, slots=True)
