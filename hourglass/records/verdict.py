@@ -3,6 +3,7 @@
 A verdict never guesses. If no source has the operators' responses, the cause is `forgotten`.
 """
 
+import re
 from collections import Counter
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
@@ -20,7 +21,6 @@ from hourglass.records.answers import (
     Source,
 )
 from hourglass.records.attempt import PhaseAttempt
-from hourglass.records.data_sources import advise_on_data_source
 from hourglass.records.story import INCONCLUSIVE_CODES
 from hourglass.records.stream_health import STOPPED_REASONS, StreamHealth, describe_problems
 from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND, format_round
@@ -59,6 +59,17 @@ ADVICE_AFTER_END = {
     Reason.SPEND_CAPPED: f"Raise the node's budget, {RERUN_ADVICE}",
 }
 """The advice to show once an attempt has ended, by reason. It replaces default advice that tells the user to wait."""
+HOST = r"(?P<host>[A-Za-z0-9._:-]{1,253})"
+RETRY = "Check that API, or read a second one as a fallback."
+DIAGNOSES = {
+    rf"The request to {HOST} took over (?P<cause>[0-9.e+-]{{1,9}}) s": "{host} did not respond within {cause} s. "
+    f"{RETRY} A request's own `timeout` and the operators' `egress.timeout_s` limit the wait.",
+    rf"ConnectError: {HOST}: (?P<cause>the [A-Za-z ]{{1,40}})\.": "{host} is unreachable: {cause}. " + RETRY,
+    rf"ReadError: {HOST} sent no valid response": "{host} sent no valid response. " + RETRY,
+    rf"error '(?P<cause>429|5[0-9][0-9])[^']*' for url 'https?://{HOST}": "{host} responded with HTTP {cause}. "
+    + RETRY,
+}
+"""The advice for each message of the agent's gateway, and of httpx's `raise_for_status`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -378,3 +389,11 @@ def add_tick_verdicts(verdict: Verdict, ticks: Sequence[Verdict]) -> Verdict:
     codes = Counter(tick.code for tick in missed or open_ticks if tick.code)
     code = codes.most_common(1)[0][0] if codes else ""
     return replace(combined, code=code, cause=reason_by_code(code))
+
+
+def advise_on_data_source(exception: str) -> str:
+    """Return the advice for an exception's untrusted text, or "" if no data source caused it."""
+    for pattern, advice in DIAGNOSES.items():
+        if match := re.search(pattern, exception):
+            return advice.format_map(match.groupdict())
+    return ""

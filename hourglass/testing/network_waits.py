@@ -11,10 +11,10 @@ from hourglass.certificate.ticks import CertifiedTick
 from hourglass.chain.port import ExecutionView
 from hourglass.chain.tasks.values import TaskHash, TaskStatus, TaskView
 from hourglass.testing.failing_handlers import waiting
+from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.mailbox import MemoryMailbox
 from hourglass.testing.memory_nodes import POLL_S
 from hourglass.testing.network_state import NetworkState
-from hourglass.testing.phase_waits import parse_status, wait_for_status
 from hourglass.workflow.authoring.authored_phase import Phase
 from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import (
@@ -35,6 +35,8 @@ TIMEOUT_S = 30.0
 CLOCK_HINT = (
     "The chain's clock does not follow real time: call `network.ledger.advance(seconds)` to advance it."
 )
+FINAL_STATUSES = (PhaseStatus.COMPLETED, PhaseStatus.SKIPPED)
+"""The statuses that a phase never leaves. TIMED_OUT is not among them, because the phase may be retried."""
 
 
 class NetworkWaits(NetworkState):
@@ -297,3 +299,34 @@ class NetworkWaits(NetworkState):
         for index in needed:
             needed += [dependency for dependency in phases[index].dependencies if dependency not in needed]
         return other in needed
+
+
+def parse_status(status: PhaseStatus | str) -> PhaseStatus:
+    """Return the status with this name. Raises ValueError for an unknown name."""
+    if isinstance(status, PhaseStatus):
+        return status
+    if status.upper() not in PhaseStatus.__members__:
+        raise ValueError(f"{status!r} is not a phase status: use one of {', '.join(PhaseStatus.__members__)}")
+    return PhaseStatus[status.upper()]
+
+
+async def wait_for_status(
+    ledger: Ledger, execution: ExecutionId, phase: PhaseIndex, status: PhaseStatus
+) -> bool:
+    """Wait until the phase has this status in some block, and return True. Return False if the phase can no longer
+    reach the status.
+    """
+    number = 0
+    while True:
+        # A reorg can shorten the chain.
+        number = min(number, ledger.head.number + 1)
+        while (block := ledger.get_block(number)) is not None:
+            number += 1
+            if (state := block.state.executions.get(execution)) is None:
+                continue
+            current = state.phase(phase).status
+            if status in (current, state.status_of(phase, block.header.timestamp)):
+                return True
+            if current in FINAL_STATUSES or state.status is not ExecutionStatus.RUNNING:
+                return False
+        await asyncio.sleep(POLL_S)

@@ -12,7 +12,6 @@ from hourglass.cli.common.arguments import parse_address_argument, resolve_execu
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.delivery_states import DeliveryState
 from hourglass.cli.common.open_records import find_task_attempt, open_records
-from hourglass.cli.executions.own_advice import without_self_reference
 from hourglass.cli.executions.story import NameReader, Story
 from hourglass.cli.executions.story_lines import tell_story
 from hourglass.errors import ChainError
@@ -34,6 +33,16 @@ from hourglass.workflow.starting_event import decode_event_payload
 ADDRESS_PATTERN = re.compile(r"0x[0-9a-fA-F]{40}")
 """Matches an Ethereum address. `hourglass why` treats such an argument as a schedule's address."""
 EMPTY_EXECUTION_FIELDS = {"execution": None, "phase": None, "attempt": None, "ticks": (), "proofs": ()}
+REWORDED = {
+    "Read the traceback in `hourglass why EXECUTION`": "Read the traceback",
+    "Compare the observations with `hourglass why`": "Compare the observations",
+    "Run `hourglass why EXECUTION`, and contact the operators that it names": "Contact the missing operators",
+    "Run `hourglass why EXECUTION` to see the operators' reasons": "Resolve the operators' reasons",
+    " `hourglass why EXECUTION` names them.": "",
+    "the items that `hourglass why EXECUTION` names": "the dropped items",
+    "`hourglass why EXECUTION` and the agent's log show it": "The agent's log also shows it",
+}
+"""Each phrase in the advice of a `Reason` that names the command, and its replacement."""
 
 
 async def explain(
@@ -181,3 +190,10 @@ def explanation_to_json(explanation: Explanation, names: dict[str, str]) -> dict
         **({"tracebacks": list(verdict.tracebacks)} if verdict.tracebacks else {}),
         "proofs": VerdictText(verdict, names).detail_rows(),
     }
+
+
+def without_self_reference(advice: str) -> str:
+    """Return the advice without its references to `hourglass why`."""
+    for phrase, replacement in REWORDED.items():
+        advice = advice.replace(phrase, replacement)
+    return advice

@@ -2,6 +2,7 @@
 
 from collections.abc import AsyncIterator, Iterable
 from dataclasses import dataclass, replace
+from itertools import zip_longest
 
 from hourglass.chain.fees.gas_deposits import GasDeposits
 from hourglass.chain.port import ChainLog
@@ -14,16 +15,18 @@ from hourglass.extensions.delivery.contracts.forwarder import (
 from hourglass.extensions.delivery.contracts.measured_gas import ACTION
 from hourglass.extensions.delivery.contracts.reimbursement import Offer, Reimbursements
 from hourglass.extensions.services.consumers import ConsumerReader
-from hourglass.extensions.services.facts import FeedFacts, Obstacle, Receiver
+from hourglass.extensions.services.facts import FeedFacts, Obstacle, Receiver, Retirement
 from hourglass.extensions.services.health import ServiceEffect
 from hourglass.extensions.services.probes import probe_delivery, probe_forwarder, probe_idle_tick, probe_read
-from hourglass.extensions.services.retirement import find_retirement
+from hourglass.extensions.services.sources import Window, fields_of
 from hourglass.reasons import Reason
 from hourglass.records.typed_results import format_scaled
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, PhaseIndex
+from hourglass.workflow.schedules.terms import DAY_S
 from hourglass.workflow.streams.series import decode_continuous_metadata, keyed_plan_of, sends_calls
 
 FEED = "GuardedStreamFeed"
+POLICY = "TrustPolicy"
 
 
 def _refusal_of(offer: Offer, least_gas: int) -> str:
@@ -260,3 +263,25 @@ class ReceiverReader(ConsumerReader):
             "" if rule is None else await deposits.explain_low_reserve(self.latest.creator, feed, rule.keys)
         )
         return replace(receiver, last_effect=effect, feed=FeedFacts(heartbeat_s, is_halted, reserve))
+
+
+async def find_retirement(window: Window, policy: Address, definition: bytes) -> Retirement | None:
+    """Return the retirement that the proposals of other definitions have scheduled. Raises ChainError."""
+    current, pending = [await window.view(POLICY, policy, view) for view in ("current", "pending")]
+    if pending is None or (current == definition and not any(pending[0])):
+        return None
+    *_, delay_s, overlap_s, _ = await window.view(POLICY, policy, "rules")
+    window, found = await Window.open(window.cache, (delay_s + overlap_s) // DAY_S + 1), None
+    events = [
+        log for name in ("DefinitionProposed", "Vetoed") for log in await window.logs(POLICY, policy, name)
+    ]
+    events.sort(key=lambda log: (log.block, log.log_index))
+    for log, following in zip_longest(events, events[1:]):
+        admitted_at = fields_of(POLICY, log).get("admittedAt", 0)
+        # A veto or the next proposal drops a pending one.
+        is_dropped = following is not None and await window.time_of(following.block) < admitted_at
+        if admitted_at + overlap_s > window.head.timestamp and not is_dropped:
+            # The definition's own proposal renews the trust, unless that ends first.
+            is_renewed = log.topics[1] == definition and (found is None or admitted_at <= found.retired_at)
+            found = None if is_renewed else found or Retirement(policy, admitted_at, admitted_at + overlap_s)
+    return found if await window.view(POLICY, policy, "isTrusted", definition) else None

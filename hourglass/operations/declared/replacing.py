@@ -6,19 +6,26 @@ put on hold, its successor is created, the creator starts the events from before
 A Safe's batch is one transaction, so it needs no hold.
 """
 
-from collections.abc import Mapping
+from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
 
+from hourglass.chain.calls import CallContract
 from hourglass.chain.contracts.schedule_marks import ScheduleMark
-from hourglass.extensions.schedules.contracts.holds import is_held
-from hourglass.extensions.schedules.contracts.port import ScheduleOverview
+from hourglass.chain.encoding.codec import load_contract
+from hourglass.errors import RevertedError
+from hourglass.extensions.schedules.contracts.calls import encode_start
+from hourglass.extensions.schedules.contracts.holds import HELD_GAS_PRICE_WEI, is_held
+from hourglass.extensions.schedules.contracts.port import (
+    EventSchedule,
+    Occurrence,
+    ScheduleOverview,
+    SpendingLimits,
+)
 from hourglass.operations.cancelling import cancel_if_running
 from hourglass.operations.closing.stopping import plan_schedule_end
-from hourglass.operations.declared.holds import end_hold, put_on_hold
 from hourglass.operations.declared.inheritance import Inheritance, inherit
 from hourglass.operations.declared.listings import StarterListings
-from hourglass.operations.declared.pending_events import MAX_STARTS, start_pending_events
 from hourglass.operations.declared.plan import Plan, Step
 from hourglass.operations.declared.successors import find_successor, inherit_funding, plan_successor
 from hourglass.operations.declared.triggers import (
@@ -30,8 +37,16 @@ from hourglass.operations.declared.triggers import (
 from hourglass.operations.releases.handover import StreamMover
 from hourglass.operations.safe_mode import is_for_safe
 from hourglass.operations.schedules.account import ScheduleAccount
+from hourglass.operations.schedules.creating import parse_sponsored_limits
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution.watching import starts_by_watching
+from hourglass.workflow.identifiers import Address, BlockNumber
+from hourglass.workflow.starting_event import (
+    max_start_delay_s,
+)
+
+MAX_STARTS = 32
+"""The most events that are started for one schedule. Anyone may emit them, and the creator pays the gas."""
 
 
 @dataclass(slots=True)
@@ -269,3 +284,83 @@ def _describe_kept(old: OldSchedule) -> str:
         "schedule, it can make one event or occurrence act twice. The chain does not show whether it was made by "
         f"hand. {remedy}"
     )
+
+
+async def put_on_hold(account: ScheduleAccount, schedule: Address) -> None:
+    """Keep a schedule from starting anything, without losing its events. Raises ChainError."""
+    await _set_gas_price(account, schedule, HELD_GAS_PRICE_WEI)
+
+
+async def end_hold(account: ScheduleAccount, schedule: Address, chosen: SpendingLimits | None) -> None:
+    """Restore the gas price limit that the owner had chosen, or else the default. Raises ChainError."""
+    # An earlier step may have set a declared limit.
+    if is_held(await account.schedules.limits(schedule)):
+        wei = (chosen or parse_sponsored_limits(account.network)).max_gas_price_wei
+        await _set_gas_price(account, schedule, wei)
+
+
+async def _set_gas_price(account: ScheduleAccount, schedule: Address, wei: int) -> None:
+    limits = replace(await account.schedules.limits(schedule), max_gas_price_wei=wei)
+    await account.send_owner_call(schedule, "setLimits", limits.as_tuple())
+
+
+async def start_pending_events(account: ScheduleAccount, old: EventSchedule, new: EventSchedule) -> None:
+    """Start the old schedule's events that match the new one, and precede its block. Raises ChainError."""
+    started, left, excluded, cause = 0, 0, 0, f"Only {MAX_STARTS} are started."
+    # The old schedule starts the new code, which must get only what its own trigger lets through.
+    matching = {_identity(each) async for each in _scan(account, replace(new, since=old.since), new.since)}
+    async for occurrence in _find_pending(account, old, new.since):
+        if _identity(occurrence) not in matching:
+            excluded += 1
+        elif started == MAX_STARTS:
+            left += 1
+        else:
+            try:
+                await account.send(CallContract(old.address, encode_start(occurrence)), "Starting an event")
+                started += 1
+            except RevertedError as error:
+                if not await _has_started(account, occurrence):
+                    left, cause = left + 1, error.detail
+    for count, reason in ((excluded, "They do not match the new trigger."), (left, cause)):
+        if count:
+            account.progress.note(
+                f"! {count:,} of the events before block {new.since} got no execution of {old.workflow}. {reason}"
+            )
+
+
+async def _scan(
+    account: ScheduleAccount, schedule: EventSchedule, before: BlockNumber
+) -> AsyncIterator[Occurrence]:
+    """Yield the events that an aggregator would find."""
+    since = None
+    while since is None or since < before:
+        scan = await account.schedules.scan_events((schedule,), since)
+        for occurrence in scan.occurrences:
+            if occurrence.at < before:
+                yield occurrence
+        since = BlockNumber(scan.through + 1)
+
+
+async def _find_pending(
+    account: ScheduleAccount, schedule: EventSchedule, before: BlockNumber
+) -> AsyncIterator[Occurrence]:
+    """Yield the events that an aggregator would still start, and that operators would accept."""
+    oldest = (await account.chain.head()).timestamp - max_start_delay_s(schedule.topics)
+    async for occurrence in _scan(account, schedule, before):
+        if not await _has_started(account, occurrence):
+            block = await account.chain.block(BlockNumber(occurrence.at))
+            if block is not None and block.timestamp > oldest:
+                yield occurrence
+
+
+async def _has_started(account: ScheduleAccount, occurrence: Occurrence) -> bool:
+    event = occurrence.event
+    assert event is not None
+    log = event.transaction_hash, event.index, event.topics, event.data
+    starter, _ = await account.chain.view(load_contract("EventSchedule"), occurrence.schedule, "begun", log)
+    return any(starter)
+
+
+def _identity(occurrence: Occurrence) -> tuple[bytes, int]:
+    assert occurrence.event is not None
+    return occurrence.event.transaction_hash, occurrence.event.index

@@ -16,7 +16,7 @@ from hourglass.chain.calls import CancelExecution, ExecuteWorkflow, RegisterWork
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
 from hourglass.cli.bus import members
-from hourglass.cli.executions.own_advice import without_self_reference
+from hourglass.cli.executions.explaining import without_self_reference
 from hourglass.errors import ChainError, ConfigError
 from hourglass.localnet.anvil import Anvil
 from hourglass.reasons import Reason

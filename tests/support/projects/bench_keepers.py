@@ -22,7 +22,7 @@ from hourglass.devtools.bench import template_service
 from hourglass.devtools.bench.monthly_gas import MILLION, SCENARIOS, open_auction
 from hourglass.devtools.bench.template_service import GWEI, Execution, GasMarket, Step, TemplateService
 from hourglass.extensions.delivery.contracts.reimbursement import Reimbursements
-from hourglass.localnet.project.funding import fund_workflow
+from hourglass.localnet.project.schedules import fund_workflow
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.settings import load_project
 from hourglass.operations.schedules.account import open_schedule_account

@@ -1,7 +1,6 @@
 """The advice in the output of `hourglass why`."""
 
-from hourglass.cli.executions.explaining import explanation_to_json
-from hourglass.cli.executions.own_advice import REWORDED
+from hourglass.cli.executions.explaining import REWORDED, explanation_to_json
 from hourglass.reasons import Reason
 from hourglass.records.explanation import Explanation
 
