@@ -47,6 +47,13 @@ def is_wasted(transaction, receipt):
     )
 
 
+def use_allowance(counts, time):
+    """Take one from the count of a time span that contains `time`. Return False if no such count is left."""
+    if span := next((span for span in +counts if span[0] <= time <= span[1]), None):
+        counts[span] -= 1
+    return span is not None
+
+
 class Books:
     def __init__(self, world):
         self.world, self.chain, ledger = world, world.chain, world.chain.ledger
@@ -205,13 +212,14 @@ class Books:
         gaps = sorted(self.chain.dropped_slots)
         # A backup's turn has begun when a condition comes true or an alarm is certified, so both may send that result.
         late_results = len(state.executions) * (len(world.service.project.workflow.phases) > 1)
-        # Deliveries come first, because only the spans can excuse them.
+        void = Counter((slot, slot + world.service.within_s) for slot in world.slots_with_rival_calls)
+        # Deliveries come first, because only the spans can excuse them. The order adds no allowance.
         wasted = [each for each in self.sent if is_wasted(*each[1:])]
         for block, sent, _ in sorted(wasted, key=lambda each: type(each[1].call).__name__ != "DeliverResult"):
             time, kind = self.chain.time_of(block), type(sent.call).__name__
-            if span := next((span for span in +spare if span[0] <= time <= span[1]), None):
-                spare[span] -= 1
-            elif getattr(sent.call, "to", None) == sent.sender and gaps and gaps[0] < time:
+            if (kind == "DeliverResult" and use_allowance(void, time)) or use_allowance(spare, time):
+                continue
+            if getattr(sent.call, "to", None) == sent.sender and gaps and gaps[0] < time:
                 del gaps[0]
             elif kind in ("SubmitPhaseResult", "Batch") and late_results:
                 late_results -= 1

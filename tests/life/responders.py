@@ -139,7 +139,7 @@ class Guard(Responder):
 class DepegGuard(Guard):
     """The price recovers after a pause, and then the owner reopens the pool."""
 
-    calling_phase, is_api_down, _emitted_at = 1, False, 0
+    calling_phase, is_api_down, _event_slot = 1, False, None
     RECOVERY_S, REOPENING_S = 10 * MINUTE, 12 * MINUTE
 
     def load_project(self):
@@ -163,8 +163,9 @@ class DepegGuard(Guard):
 
     def emit(self, amount, is_orphaned=False):
         # A stated limit: two aggregators may each deliver the pause of one of a block's events, and one is void.
-        self.world.races += [now()] * (now() < self._emitted_at + BLOCK_S)
-        self.events, self._emitted_at = self.events + 1, now()
+        if self._event_slot == self.chain.next_slot:
+            self.world.slots_with_rival_calls.add(self._event_slot)
+        self.events, self._event_slot = self.events + 1, self.chain.next_slot
         self.chain.emit(self.code.pool, self.code.pool.LargeWithdrawal, amount, is_orphaned=is_orphaned)
 
     def describe(self, result):
