@@ -154,6 +154,9 @@ class SpeculativeExecutor:
                 )
             position = [*speculative.certified].index(call.phase_index)
             placed = replace(call, is_contested=batch.is_contested, place=position)
+            if any(each.is_deadline_near for each in speculative.certified.values()):
+                # If this result or one that it needs is mined too late, a companion reverts at this node's cost.
+                return await self.send(placed)
             # After a wait for confirmations, aggregators submit at the same moment, so their deliveries take turns.
             turn = min(len(self.source.turns.predecessors(call.execution_id)), MAX_HOOK_TURNS)
             delay_s = CONTESTED_HOOK_DELAY_S * (call.is_contested + turn * batch.is_contested)

@@ -26,10 +26,12 @@ from aggregator.extensions.delivery.jobs.pending_results import (
     WorkflowPhase,
 )
 from aggregator.leader_rotation import (
+    DAY_S,
     DELIVERY_RETRY_POLICY,
     MAX_UNSPONSORED_REVERTS,
     TERMINAL_STATES,
     TOP_UP_POLL_S,
+    AddressBackoff,
     RetryPolicy,
     RetryState,
     WorkState,
@@ -71,6 +73,10 @@ INITIAL_BACKFILL = BlockSpan(1_000, 1_000)
 This range is enough to find most pending deliveries.
 """
 MAX_RECEIPTS = 2_048
+SAME_BLOCK_BACKOFF_S = 60.0
+"""Initial seconds without same-block delivery to a consumer after such a delivery has reverted."""
+RECENT_RESULT_S = 3_600
+"""The age at startup up to which a result raises an alert although this node never had a chance to deliver it."""
 
 log = structlog.get_logger(__name__)
 
@@ -128,6 +134,10 @@ class DeliveryWork(Work[PendingDelivery]):
     """
     _in_flight_wei: Counter[Address] = field(default_factory=Counter)
     """The wei that each payer must still reimburse for this node's deliveries that are not mined yet."""
+    _same_block_backoff: AddressBackoff = field(
+        default_factory=lambda: AddressBackoff(SAME_BLOCK_BACKOFF_S, DAY_S)
+    )
+    """Suspends same-block delivery to a consumer after a revert, which costs this node gas but may be a mere race."""
     _needs_lookup: asyncio.Event = field(default_factory=asyncio.Event)
     """An `asyncio.Event` that wakes the task that reads missing data about results from the contracts."""
 
@@ -440,32 +450,36 @@ class DeliveryWork(Work[PendingDelivery]):
         arguments = self.pending.same_block_delivery(
             (submitted.execution_id, submitted.phase_index), submitted.result
         )
-        if arguments is None:
+        if arguments is None or (workflow := arguments.workflow_id) is None:
+            return
+        consumer = self.pending.get_consumer(workflow, arguments.phase_index)
+        if consumer is None or self.now < self._same_block_backoff.retry_at(consumer.account):
             return
         try:
-            if await self._may_be_void(arguments):
+            if await self._may_be_void(arguments, workflow, consumer.account):
                 return
             for _ in range(MEMPOOL_POLLS):
                 prepared = await self.deliveries.prepare_delivery(arguments, self.turns.me, after_pool=True)
                 if isinstance(prepared, DeliverResult) and prepared.is_checked_on_chain:
                     self._record_receipt((await send(prepared)).block, arguments)
                     self._record_subsidy(prepared)
+                    self._same_block_backoff.record_success(consumer.account)
                     return
                 if isinstance(prepared, DeliveryRefusal) and prepared.reason in TRUST_REASONS:
                     return
                 await asyncio.sleep(MEMPOOL_POLL_INTERVAL_S)
         except ChainError as error:
-            if isinstance(error, RevertedError) and error.was_mined and arguments.workflow_id is not None:
-                self.pending.same_block_disabled.add((arguments.workflow_id, arguments.phase_index))
+            if isinstance(error, RevertedError) and error.was_mined:
+                self._same_block_backoff.record_failure(consumer.account, self.now)
 
-    async def _may_be_void(self, arguments: DeliveryArguments) -> bool:
+    async def _may_be_void(
+        self, arguments: DeliveryArguments, workflow: WorkflowId, consumer: Address
+    ) -> bool:
         """Return True if another execution has lately delivered. Only the mined result shows what its operators saw."""
-        workflow, started = arguments.workflow_id, self.pending.start_block(arguments.execution_id)
-        consumer = workflow and self.pending.get_consumer(workflow, arguments.phase_index)
-        if self.decisions is None or not (workflow and consumer):
+        if self.decisions is None:
             return False
-        since = max(started, self._head - self.pending.rewind_blocks)
-        others = self.decisions.delivered_after(consumer.account, since)
+        since = max(self.pending.start_block(arguments.execution_id), self._head - self.pending.rewind_blocks)
+        others = self.decisions.delivered_after(consumer, since)
         return bool(others) and await self.decisions.may_be_void(workflow, arguments.result)
 
     def _reject_if_stale(
@@ -552,7 +566,7 @@ class DeliveryWork(Work[PendingDelivery]):
         if (progress.state, progress.error) == before:
             return
         is_given_up = progress.state is WorkState.GIVEN_UP
-        self.given_up += is_given_up
+        self.given_up += is_given_up and not self._was_lost_before_startup(delivery)
         event = {
             WorkState.GIVEN_UP: "a delivery is given up",
             WorkState.DECLINED: "the consumer does not need this result",
@@ -562,6 +576,11 @@ class DeliveryWork(Work[PendingDelivery]):
         is_named = refusal.reason in (*TRUST_REASONS, Reason.CALL_EXPIRED)
         reason = refusal.reason if is_named else Reason.CONSUMER_FAILED
         self.log_event(delivery, event, reason, refusal.error, is_given_up)
+
+    def _was_lost_before_startup(self, delivery: PendingDelivery) -> bool:
+        """Return True if an old result failed for good at its first try. Every restart finds such a result again."""
+        age_s = (self.pending.first - delivery.completed) * self.turns.pace.block_s
+        return age_s > RECENT_RESULT_S and delivery.progress.tries + delivery.progress.delays == 1
 
     def log_fields(self, delivery: PendingDelivery) -> dict[str, object]:
         """Return the log fields that identify the delivery."""

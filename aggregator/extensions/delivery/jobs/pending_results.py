@@ -190,11 +190,6 @@ class PendingDeliveries:
     A finished delivery is kept as long as a reorg could undo it.
     """
     sponsorship: SponsorshipCache = field(default_factory=SponsorshipCache)
-    same_block_disabled: set[WorkflowPhase] = field(default_factory=set)
-    """The phases for which same-block delivery is turned off, because such a delivery has reverted.
-
-    Their results are delivered only after the results have been mined.
-    """
     rewind_blocks: int = field(default=MAX_REWIND_BLOCKS, kw_only=True)
     """The depth of reorgs that can be undone."""
     dropped: BoundedCache[ResultKey, None] = field(
@@ -478,16 +473,13 @@ class PendingDeliveries:
         - The phase has no consumer.
         - The execution is unsponsored.
         - An earlier result is still waiting for delivery.
-        - A same-block delivery for this phase has reverted before.
         """
         started = self._started.get(key[0])
         if started is None or started.initiator is None or self.started_before is None:
             return None
         place = started.workflow_id, key[1]
         is_unsponsored = self.sponsorship.is_unsponsored((started.workflow_id, started.initiator))
-        if self.get_consumer(*place) is None or is_unsponsored or place in self.same_block_disabled:
-            return None
-        if self.waiting_for(place):
+        if self.get_consumer(*place) is None or is_unsponsored or self.waiting_for(place):
             return None
         return DeliveryArguments(*key, self.started_before + started.number, result, started.workflow_id)
 

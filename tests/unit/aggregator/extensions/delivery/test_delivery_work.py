@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import replace
 from functools import partial
 from typing import Any
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from structlog.testing import capture_logs
@@ -13,7 +14,7 @@ from aggregator.console import delivery_notes
 from aggregator.event_dispatcher import EventDispatcher
 from aggregator.extensions.delivery.console_notes import describe_deliveries
 from aggregator.extensions.delivery.jobs import pending_results
-from aggregator.extensions.delivery.jobs.deliveries import DeliveryWork
+from aggregator.extensions.delivery.jobs.deliveries import SAME_BLOCK_BACKOFF_S, DeliveryWork
 from aggregator.leader_rotation import (
     MAX_UNSPONSORED_REVERTS,
     TOP_UP_POLL_S,
@@ -21,7 +22,7 @@ from aggregator.leader_rotation import (
     TimingConfig,
     WorkState,
 )
-from hourglass.chain.calls import Call, Receipt
+from hourglass.chain.calls import Call, Receipt, SubmitPhaseResult
 from hourglass.chain.events.past_events import AllEvents
 from hourglass.chain.port import Block
 from hourglass.errors import ChainError, RevertedError
@@ -159,7 +160,7 @@ class Chain:
         ]
 
     async def prepare_delivery(
-        self, arguments: DeliveryArguments, sender: Address
+        self, arguments: DeliveryArguments, sender: Address, after_pool: bool = False
     ) -> DeliverResult | DeliveryRefusal:
         await asyncio.sleep(0.05)
         if arguments.number in self.delivered():
@@ -430,6 +431,52 @@ def test_third_party_results_have_lower_priority_and_are_dropped_without_an_aler
     assert work.given_up == 0
     refused = [delivery for delivery in work.pending.deliveries.values() if delivery.arguments.number == 2]
     assert [delivery.progress.state for delivery in refused] == [WorkState.DECLINED]
+
+
+@pytest.mark.parametrize(
+    ("age_s", "earlier_tries", "alerts"),
+    [
+        pytest.param(600, [], 1, id="expired during a short outage"),
+        pytest.param(7_200, [], 0, id="expired long ago"),
+        pytest.param(7_200, [DeliveryRefusal(RefusalOutcome.TRY_AGAIN, "paused")], 1, id="still retried"),
+        pytest.param(7_200, [ChainError(Reason.DELIVERY_UNPAID)], 1, id="still unpaid"),
+    ],
+)
+def test_a_restart_repeats_no_alert_for_a_result_that_was_lost_long_before(
+    age_s: int, earlier_tries: list[DeliveryRefusal | ChainError], alerts: int
+) -> None:
+    async def story(chain: Chain) -> None:
+        (work,) = chain.works
+        work.turns.set_block_time(12)
+        chain.complete(1)
+        chain.blocks += [chain.pool, *([] for _ in range(age_s // 12))]
+        expired = DeliveryRefusal(RefusalOutcome.HOPELESS, "ResultExpired(1, 300)")
+        chain.pool, chain.trouble = [], Mock(side_effect=[*earlier_tries, expired])
+        await asyncio.sleep(60)
+        assert [each.progress.state for each in work.pending.deliveries.values()] == [WorkState.GIVEN_UP]
+        assert work.given_up == alerts
+
+    play(story, AGGREGATORS[:1])
+
+
+def test_same_block_delivery_resumes_after_a_revert_and_backs_off_while_reverts_continue() -> None:
+    execution, void = ExecutionId((1).to_bytes(32, "big")), RevertedError(Reason.CALL_REFUSED, "CallVoid")
+    void.was_mined = True
+    submitted = SubmitPhaseResult(execution, PHASE, Round(0), b"", Mock())
+
+    async def story(chain: Chain) -> None:
+        async def is_sent_after(backoffs: float, error: RevertedError | None = void) -> bool:
+            await asyncio.sleep(backoffs * SAME_BLOCK_BACKOFF_S)
+            send = AsyncMock(side_effect=error)
+            await chain.works[0].deliver_in_same_block(send, submitted)
+            return send.called
+
+        chain.pool.append(WorkflowExecutionStarted(execution, WORKFLOW, FEED, b""))
+        assert [await is_sent_after(wait) for wait in (0.2, 0.9, 0.2, 1.9)] == [True, False, True, False]
+        assert [await is_sent_after(wait, error=None) for wait in (0.2, 0)] == [True, True]
+        assert [await is_sent_after(wait) for wait in (0, 1.1)] == [True, True], "successes undo the doubling"
+
+    play(story, AGGREGATORS[:1])
 
 
 def test_a_consumer_that_spends_gas_on_strangers_results_gets_no_more_of_them() -> None:

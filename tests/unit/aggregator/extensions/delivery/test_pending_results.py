@@ -282,9 +282,6 @@ def test_a_consumer_may_act_in_the_very_block_of_a_result_unless_that_breaks_the
     chain.owed.sponsorship.record_sponsorship((WORKFLOW, STRANGER), is_own=False)
     assert expected(3) is None, "a stranger's result waits"
 
-    chain.owed.same_block_disabled.add((WORKFLOW, PHASE))
-    assert expected(1) is None
-
 
 @pytest.mark.parametrize("first", [2, 3, 4, 5])
 @pytest.mark.parametrize("first_removed", [5, 6, 7])
