@@ -133,7 +133,7 @@ tests:
           - exp_labels: {severity: warning, instance: a, call: submit_phase_result, outcome: strangers_capped}
             exp_annotations:
               summary: "a has reached its daily spending limit for unsponsored (third-party) executions."
-              description: "Sponsored executions continue, but paid ones, feed updates and actions of keepers may wait too. For who is affected and what to do, see docs/operators/run-an-aggregator.md#spending-limit-for-third-party-executions."
+              description: "Sponsored executions continue, but paid ones, feed updates and actions of keepers may wait too. For who is affected and what to do, see the manual's page operators/run-an-aggregator#spending-limit-for-third-party-executions."
 
   - name: one operator of two is silent, a phase has no quorum, an account runs dry
     interval: 1m
@@ -168,7 +168,7 @@ tests:
           - exp_labels: {severity: warning, instance: a, operator: "0xbb"}
             exp_annotations:
               summary: "a is temporarily ignoring operator 0xbb, which sends too many messages."
-              description: "Responses of other operators are still processed. Ask the operator to check for a send loop or a stolen key. To block the operator from the bus, see docs/operators/secure-the-bus.md#flood-protection."
+              description: "Responses of other operators are still processed. Ask the operator to check for a send loop or a stolen key. To block the operator from the bus, see the manual's page operators/secure-the-bus#flood-protection."
       - eval_time: 15m
         alertname: HourglassPhaseAtRisk
         exp_alerts:
@@ -196,7 +196,7 @@ tests:
           - exp_labels: {severity: critical, instance: a}
             exp_annotations:
               summary: "a has evidence that an operator signed two results for one slot."
-              description: "Fetch the evidence with `GET /evidence`. See docs/developers/slashing-and-rewards.md for how to use it."
+              description: "Fetch the evidence with `GET /evidence`. The manual's page developers/slashing-and-rewards explains it."
       - {eval_time: 61m, alertname: HourglassEvidenceFound, exp_alerts: []}
 
   - name: an agent names an equivocating aggregator until an hour after its last conflict
@@ -628,7 +628,7 @@ tests:
           - exp_labels: {severity: warning, instance: agent-1, reason: bus_full}
             exp_annotations:
               summary: "agent-1 is losing messages: bus_full."
-              description: "Lost messages are resent. Look up the reason code in docs/reasons.md for advice."
+              description: "Lost messages are resent. Look up the reason code in the manual's page reasons for advice."
       - eval_time: 15m
         alertname: HourglassWouldEquivocate
         exp_alerts:

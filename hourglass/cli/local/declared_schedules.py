@@ -1,15 +1,13 @@
 """Creates and starts the schedules that a workflow's code declares, on a local network."""
 
 from collections.abc import Collection
-from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from hourglass.cli.common.schedule_rows import schedule_row
 from hourglass.cli.common.sending import open_silent_payer
-from hourglass.errors import RevertedError
 from hourglass.localnet.project.feeds import register_with_feeds
 from hourglass.localnet.project.schedules import restart_workflow_streams, start_schedules
-from hourglass.operations.cancelling import cancel, find_running
+from hourglass.operations.cancelling import cancel_if_running, find_running
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.schedules.account import open_schedule_account
 from hourglass.workflow.authoring.workflow import Workflow
@@ -40,17 +38,11 @@ async def start_declared_schedules(
 
 async def cancel_outdated(network: NetworkConfig, name: str, schedules: Collection[str]) -> list[ExecutionId]:
     """Cancel and return the executions whose definition is not the workflow's latest. Raises HourglassError."""
-    cancelled = []
     async with open_silent_payer(network) as payer:
         latest = await payer.chain.latest_workflow(payer.address, name)
         current, starters = latest and latest.definition, {payer.address, *map(Address.parse, schedules)}
-        for execution in await find_running(
-            payer, payer.address, name, starters, lambda each: each != current
-        ):
-            with suppress(RevertedError):  # the execution has just ended
-                await cancel(payer.chain, payer.sender, execution)
-                cancelled.append(execution)
-    return cancelled
+        outdated = await find_running(payer, payer.address, name, starters, lambda each: each != current)
+        return [execution for execution in outdated if await cancel_if_running(payer, execution)]
 
 
 async def restart_streams(network: NetworkConfig, name: str, schedules: Collection[str]) -> None:
