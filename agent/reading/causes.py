@@ -15,6 +15,7 @@ from agent.verification.pipeline import ExecutionOrigin, VerifiedEvent
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.endpoints.shared_reads import CoalescedReads
 from hourglass.chain.executions.authorization import Authorization
+from hourglass.chain.executions.retries import Repetition
 from hourglass.chain.executions.starting_event import locate_starting_event
 from hourglass.chain.port import Chain, ExecutionView
 from hourglass.common.bounded_cache import BoundedCache
@@ -122,7 +123,8 @@ class CauseChecks:
         if event is not None and (not started_by_creator or upstream_trust_of(event.topics) is not None):
             upstream = await self.authorization.find_unauthorized_upstream(creator, event)
             if upstream is not None and upstream.policy_objection:
-                return Rejection(Reason.START_UNAUTHORIZED, str(upstream))
+                waits = upstream.repetition is Repetition.UNDECIDED
+                return Rejection(Reason.PHASE_NOT_OPEN if waits else Reason.START_UNAUTHORIZED, str(upstream))
             if upstream is not None:
                 return self._unauthorized_rejection(str(upstream))
         # An event-triggered execution cannot be replaced once any phase has a result, so check all of its phases.

@@ -7,6 +7,7 @@ node is needed.
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from agent.rules.checks import Rejection, ReportSnapshot
@@ -14,17 +15,17 @@ from hourglass.certificate.report_expiry import signable_reports
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.encoding.decoding import format_contract_error
 from hourglass.chain.executions.report_finality import is_completed_by_block, last_final_block
-from hourglass.chain.executions.retries import find_retried, objection_to_retry
+from hourglass.chain.executions.retries import find_retried, objection_to_retry, read_consumed
 from hourglass.chain.port import Chain, PhaseView
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import BlockNumber, PhaseIndex, ReferenceTimestamp, WorkflowId
+from hourglass.workflow.identifiers import BlockNumber, ReferenceTimestamp
 from messages.types import ReportRequest
 
 CONSUMER, CERTIFIED = 1, 3
 """Field positions in the contract's `Report`."""
-NAMED_AT, CONFIRMATIONS, PHASE_STARTED_AT, PAYLOAD, RESULT = 2, 3, 9, 10, 11
+CONFIRMATIONS, PHASE_STARTED_AT, PAYLOAD, RESULT = 3, 9, 10, 11
 """Field positions in the contract's `Consumer` and `CertifiedResult` structs."""
 
 
@@ -49,8 +50,11 @@ class ReportReader:
         if isinstance(found, Rejection):
             return found
         report, fields = found
-        if rejection := await self._check_retry(request, fields[CERTIFIED][PAYLOAD]):
-            return rejection
+        # An operator does not know the destination chains when it signs a retry's phase.
+        retried = await find_retried(self.chain, fields[CERTIFIED][PAYLOAD])
+        find_consumed = partial(read_consumed, self.chain, request.slot.state_machine, request.chain_id)
+        if objection := await objection_to_retry(self.chain, retried, find_consumed):
+            return Rejection(Reason.START_UNAUTHORIZED, objection)
         required = fields[CONSUMER][CONFIRMATIONS]
         if required or self.confirmations:
             if rejection := await self._check_finality(request, view, required):
@@ -67,21 +71,6 @@ class ReportReader:
             fields[CERTIFIED][PAYLOAD],
             (view.block, view.as_of),
         )
-
-    async def _check_retry(self, request: ReportRequest, payload: bytes) -> Rejection | None:
-        """Apply the rule for retries to the report's chain, which an operator does not know when it signs a phase."""
-        contract = load_contract("Reports")
-
-        async def has_had_consumer(workflow_id: WorkflowId, index: PhaseIndex) -> bool:
-            data = contract.encode_call("consumerOf", workflow_id, index, request.chain_id)
-            response = await self.chain.call_latest(request.slot.state_machine, data)
-            return bool(contract.decode_result("consumerOf", response)[0][NAMED_AT])
-
-        for failed in await find_retried(self.chain, payload):
-            if objection := await objection_to_retry(self.chain, failed, has_had_consumer):
-                detail = f"It retries execution 0x{failed.execution_id.hex()}, which {objection}."
-                return Rejection(Reason.START_UNAUTHORIZED, detail)
-        return None
 
     async def _fetch_report(self, request: ReportRequest) -> tuple[bytes, Sequence[Any]] | Rejection:
         """Return the report at the latest block, encoded and decoded. Raises ChainError."""

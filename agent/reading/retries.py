@@ -16,7 +16,7 @@ from hourglass.chain.executions.retries import (
 from hourglass.chain.port import ExecutionView
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, BlockNumber
-from hourglass.workflow.starting_event import EventPosition, StartingEvent
+from hourglass.workflow.starting_event import EventPosition, StartingEvent, max_start_delay_s
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,6 +41,9 @@ class RetryChecks:
         rejection = await self.events.check(root.execution_id, original, at.block, head)
         if rejection is None and not retried:
             return None
+        age_s = execution.started_at - at.time
+        if rejection and age_s > max_start_delay_s(event.topics, is_retry=True):
+            return rejection  # The age bounds the search for the first execution.
         if accounts is None:
             return rejection or Rejection(Reason.STARTERS_UNKNOWN, "The execution is a retry.")
         owner = await accounts.owner_of(schedule)
@@ -52,17 +55,16 @@ class RetryChecks:
             detail = "Only the owner of a schedule that the creator trusts may start a retry."
             return rejection or Rejection(Reason.START_UNAUTHORIZED, detail)
         # No earlier check is relied on, because the creator can register a version whose quorum checks nothing.
+        if objection := await objection_to_retry(chain, retried, accounts.find_consumed):
+            return Rejection(Reason.START_UNAUTHORIZED, objection)
         for failed in retried:
-            objection = await objection_to_retry(chain, failed, accounts.has_had_consumer)
             # Without a result it can also be restarted, and another schedule can retry its own executions too.
-            if not objection and (failed.initiator != schedule or not await completed_phases(chain, failed)):
-                objection = "has no result, or belongs to another schedule"
-            if objection:
-                detail = f"It retries execution 0x{failed.execution_id.hex()}, which {objection}."
+            if failed.initiator != schedule or not await completed_phases(chain, failed):
+                detail = f"Execution 0x{failed.execution_id.hex()} has no result, or another schedule."
                 return Rejection(Reason.START_UNAUTHORIZED, detail)
         first = await find_first_execution(chain, root, original, at)
         if rejection := await self.events.check(first.execution_id, original, at.block, head):
             return rejection
         version = await fetch_execution_workflow(chain, execution.execution_id)
-        detail = await objection_to_age(chain, first, event, execution.started_at - at.time, version)
+        detail = await objection_to_age(chain, first, event, age_s, version)
         return Rejection(Reason.EVENT_TOO_OLD, detail) if detail else None

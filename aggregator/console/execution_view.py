@@ -30,7 +30,13 @@ from hourglass.reasons import Reason
 from hourglass.records.approvals import approval_states, parse_approvals
 from hourglass.records.names import NO_NAMES, Names
 from hourglass.records.result_text import DecodedResult
-from hourglass.records.status_answers import Snapshot, best_snapshot_per_phase, decode_hex, describe_progress
+from hourglass.records.status_answers import (
+    Snapshot,
+    best_snapshot_per_phase,
+    decode_hex,
+    describe_progress,
+    is_event_confirmed,
+)
 from hourglass.records.story import Gate
 from hourglass.records.typed_results import decode_payload, decode_result
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
@@ -101,6 +107,7 @@ class ExecutionPage:
     failing: tuple[PhaseSection, ...] = ()
     """The open phases, other than streams, whose quorum is out of reach."""
     event: StartingEvent | None = None
+    is_event_confirmed: bool = False
     names: Names = NO_NAMES
 
     @property
@@ -197,6 +204,9 @@ def execution_page(
         )
 
     sections = tuple(phase(PhaseIndex(index), state) for index, state in enumerate(states))
+    denials = [
+        row.reason == Reason.EVENT_UNSEEN.summary for last in remembered[-1:] for row in last.chart.rows
+    ]
     stuck = [index for index in failing if not (definition and definition.phases[index].is_stream)]
     return ExecutionPage(
         execution_id=execution.execution_id,
@@ -206,6 +216,7 @@ def execution_page(
         execution=execution,
         payload=decode_payload(execution.payload, authored),
         event=decode_event_payload(execution.payload),
+        is_event_confirmed=is_event_confirmed(execution, denials),
         names=authored,
         started=started,
         ended=ended,

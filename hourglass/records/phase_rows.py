@@ -5,12 +5,13 @@ from typing import Any
 
 from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
 from hourglass.chain.tasks.values import TaskStatus, TaskView
-from hourglass.reasons import reason_by_code
+from hourglass.reasons import Reason, reason_by_code
 from hourglass.records.names import NO_NAMES, Names
 from hourglass.records.status_answers import (
     Snapshot,
     best_snapshot_per_phase,
     describe_progress,
+    is_event_confirmed,
     operator_codes,
     tally_snapshot,
 )
@@ -51,12 +52,14 @@ def phase_rows(
     for logged in events:
         if (index := getattr(logged.event, "phase_index", None)) is not None:
             events_by_phase.setdefault(index, []).append(logged)
+    denials = [code == Reason.EVENT_UNSEEN.code for code in operator_codes(snapshots)]
     rows = []
     for index, phase in enumerate(definition.phases):
         row = _chain_columns(index, phase, execution, events_by_phase.get(index, ()), now)
         is_undecided = PhaseStatus[row["status"]] in UNDECIDED
         gate = Gate(execution, definition, PhaseIndex(index), delivered_at or {}, authored)
         row |= _story_columns(gate, operator_codes(each for each in snapshots if each["phase"] == index))
+        row["event confirmed"] = bool(row["event"]) and is_event_confirmed(execution, denials)
         snapshot = None if row["status"] == PhaseStatus.INTERRUPTED.name else snapshot_by_phase.get(index)
         rows.append(row | _aggregator_columns(snapshot, names or {}, is_undecided))
     return rows

@@ -15,7 +15,7 @@ from hourglass.records.answers import (
     merge_responses,
 )
 from hourglass.records.attempt import PhaseAttempt
-from hourglass.workflow.execution.state import PhaseStatus
+from hourglass.workflow.execution.state import ExecutionState, PhaseStatus
 from hourglass.workflow.identifiers import Address, Digest, Round, Tick
 from hourglass.workflow.streams.series import MAX_TICKS, TickValue
 
@@ -64,6 +64,11 @@ def operator_codes(snapshots: Iterable[Snapshot]) -> list[str]:
         if entry["reason"] != Reason.NO_ANSWER.code or entry["operator"] not in codes:
             codes[entry["operator"]] = entry["reason"] or Reason.NOT_MINED.code
     return list(codes.values())
+
+
+def is_event_confirmed(execution: ExecutionState, denials: Sequence[bool]) -> bool:
+    """Return True if a phase has a result, and most operators do not deny the event. Anyone can claim an event."""
+    return any(phase.completed for phase in execution.phases.values()) and 2 * sum(denials) <= len(denials)
 
 
 def describe_progress(snapshot: Snapshot) -> str:

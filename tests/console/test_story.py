@@ -4,7 +4,7 @@ import json
 import re
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import pytest
@@ -18,7 +18,7 @@ from hourglass.releases.names import extract_names
 from hourglass.testing.network import MemoryNetwork, memory_network
 from hourglass.workflow.encoding.abi_signatures import parse_event_signature
 from hourglass.workflow.identifiers import Address, ExecutionId
-from hourglass.workflow.starting_event import decode_event_payload
+from hourglass.workflow.starting_event import decode_event_payload, encode_event_payload
 
 POOL, FORWARDER = Address(b"\xc0" * 20), Address(b"\xf0" * 20)
 ABI = "event LargeWithdrawal(uint256 amount); function pause(); event Note(string text);"
@@ -141,6 +141,18 @@ async def test_a_missed_phase_is_a_failure_and_a_cancelled_one_is_not_active(
         assert not re.search(r'class="[^"]*\brunning\b| left<', await console.page(cancelled, "Cancelled"))
     cause = text_of(page.partition('id="why"')[2].partition("</section>")[0])
     assert ("pause" in cause, "a bug" in cause) == (True, True)
+
+
+async def test_a_fabricated_event_is_only_claimed(monkeypatch: pytest.MonkeyPatch) -> None:
+    async with open_console(monkeypatch, project()) as console:
+        network = console.network
+        real = await network.execute_on(pool, pool.LargeWithdrawal, 10_000)
+        assert "<dt>Event</dt>" in await console.page(real, "Completed")
+        event = decode_event_payload((await network.chain.execution(real)).payload)
+        false = await network.execute(encode_event_payload(replace(event, transaction_hash=bytes(32))))
+        executions = network.aggregator_nodes[0].source.history.executions
+        await eventually(lambda: false in executions, "the execution")
+        assert "<dt>Claimed event</dt>" in await console.get(f"/console/executions/0x{false.hex()}")
 
 
 async def test_a_retry_links_to_the_failed_execution(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,15 +1,17 @@
 """Looks up accounts that start executions: their owners, whether a creator trusts them, and whether they paid."""
 
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Protocol
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.executions.retries import VersionPhase, read_consumed
 from hourglass.chain.executions.starting_event import find_starting_event
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId, PhaseIndex, WorkflowId
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId
 from hourglass.workflow.starting_event import StartingEvent
 
 
@@ -72,12 +74,11 @@ class EvmInitiators:
             raise
         return Address.parse(starter)
 
-    async def has_had_consumer(self, workflow_id: WorkflowId, index: PhaseIndex) -> bool:
-        """Return True if the phase has ever had a consumer on the source chain. A removal keeps `namedAt` set."""
+    async def find_consumed(self, phases: Sequence[VersionPhase]) -> VersionPhase | None:
+        """Return one of the phases that has ever had a consumer on the source chain, or None."""
         if self.deliveries is None:
             raise ChainError(Reason.STARTERS_UNKNOWN, "A retry cannot be checked without `chain.deliveries`.")
-        contract = load_contract("Deliveries")
-        return any(await self.chain.view(contract, self.deliveries.address, "namedAt", workflow_id, index))
+        return await read_consumed(self.chain, self.deliveries.address, None, phases)
 
     async def has_paid(self, execution_id: ExecutionId) -> bool:
         """Return True if the execution paid a fee into the state machine's current fee vault."""

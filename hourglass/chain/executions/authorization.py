@@ -5,17 +5,17 @@ before they sign. Aggregators apply the same rules so that they do not request, 
 reject.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
-from hourglass.chain.executions.retries import repeats_result
+from hourglass.chain.executions.retries import Repetition, VersionPhase, find_repetition
 from hourglass.chain.executions.starting_event import find_starting_event
 from hourglass.chain.executions.upstream_policy import lists_starters, objection_to_execution
 from hourglass.chain.port import Chain, ExecutionView
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, ExecutionId, PhaseIndex, WorkflowId
+from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, ExecutionId, PhaseIndex
 from hourglass.workflow.starting_event import (
     LOGGED_TOPIC_COUNT,
     PHASE_COMPLETED_TOPIC,
@@ -49,8 +49,8 @@ class Accounts(Protocol):
         """Return the account that last started the schedule for this event, or None if it is not an event schedule."""
         ...
 
-    async def has_had_consumer(self, workflow_id: WorkflowId, index: PhaseIndex) -> bool:
-        """Return True if the phase has ever had a consumer on the source chain."""
+    async def find_consumed(self, phases: Sequence[VersionPhase]) -> VersionPhase | None:
+        """Return one of the phases that has ever had a consumer on the source chain, or None."""
         ...
 
 
@@ -61,6 +61,7 @@ class UnauthorizedUpstream:
     execution: ExecutionView
     policy_objection: str = ""
     """The objection of a trust policy or of the rule for retries, or "" if no creator authorized the initiator."""
+    repetition: Repetition | None = None
 
     def __str__(self) -> str:
         problem = self.policy_objection or f"was started by {self.execution.initiator}"
@@ -146,8 +147,10 @@ class Authorization:
             if starting_event is None:
                 return None
             machine = self.chain.for_state_machine(event.emitter)
-            if await repeats_result(machine, upstream, PhaseIndex(int.from_bytes(event.topics[2]))):
-                return UnauthorizedUpstream(upstream, "is a retry, and may repeat an earlier result")
+            if repetition := await find_repetition(
+                machine, upstream, PhaseIndex(int.from_bytes(event.topics[2]))
+            ):
+                return UnauthorizedUpstream(upstream, repetition.value, repetition)
             found = await find_starting_event(machine, starting_event)
             if found is None:
                 return UnauthorizedUpstream(upstream)

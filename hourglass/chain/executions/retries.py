@@ -5,10 +5,12 @@ its own, which names the failed execution. The schedule's contract allows one su
 apply the rules here, so that the owner's key cannot repeat an action, and the command applies them before it sends.
 """
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
+from enum import Enum
 from functools import partial
 
+from hourglass.chain.encoding.call_batches import CallOutcome
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.block_ranges import Read, read_in_ranges, sparse_search_range_size
 from hourglass.chain.executions.execution_workflow import fetch_execution_workflow, versions_back_from
@@ -18,7 +20,7 @@ from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
-from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, WorkflowId
+from hourglass.workflow.identifiers import WORD_BYTES, Address, ExecutionId, PhaseIndex, WorkflowId
 from hourglass.workflow.release import release_of
 from hourglass.workflow.starting_event import (
     MAX_EVENT_AGE_S,
@@ -35,7 +37,16 @@ MAX_RETRIES = 8
 MAX_VERSIONS = 1_000
 """The last version whose executions are retried. All versions are read, or new ones could displace those that count."""
 
-HasHadConsumer = Callable[[WorkflowId, PhaseIndex], Awaitable[bool]]
+VersionPhase = tuple[WorkflowId, PhaseIndex]
+FindConsumed = Callable[[Sequence[VersionPhase]], Awaitable[VersionPhase | None]]
+
+
+class Repetition(Enum):
+    """The reason why a retry's result starts no workflow, as a clause."""
+
+    SAME = "is a retry, and repeats an earlier result"
+    POSSIBLE = "is a retry that has not reproduced every earlier result, and may act in place of one"
+    UNDECIDED = "is a retry that has yet to reproduce an earlier result"
 
 
 def started_logs_reader(chain: Chain, schedule: Address, event: StartingEvent) -> Read[tuple[ChainLog, ...]]:
@@ -88,27 +99,10 @@ async def objection_to_age(
     """
     if age_s > (limit_s := max_start_delay_s(event.topics, is_retry=True)):
         return f"The event is {age_s} s old; the limit is {limit_s} s."
-    known = {old.definition_hash for old in await _versions_up_to(chain, first)}
+    known = {old.definition_hash for old in await versions_up_to(chain, first)}
     if age_s > MAX_EVENT_AGE_S and release_of(version.definition) and version.definition_hash in known:
         return f"The event is {age_s} s old; without a new release, the limit is {MAX_EVENT_AGE_S} s."
     return ""
-
-
-async def _is_delivering_phase(
-    chain: Chain, execution: ExecutionView, index: PhaseIndex, has_had_consumer: HasHadConsumer
-) -> bool:
-    """Return True if the phase has had a consumer in this version or an earlier one. Raises ChainError.
-
-    The creator's key can register a version without consumers and set them later, but cannot erase earlier versions.
-    A phase is recognized by its name or, once that name is gone, by its index, which a guarded consumer pins.
-    """
-    names = await _phase_names(chain, execution)
-    for old in await _versions_up_to(chain, execution):
-        for each, phase in enumerate(old.definition.phases):
-            is_same = phase.name == names[index] if phase.name in names else each == index
-            if is_same and await has_had_consumer(old.workflow_id, PhaseIndex(each)):
-                return True
-    return False
 
 
 async def completed_phases(chain: Chain, execution: ExecutionView) -> dict[PhaseIndex, PhaseView]:
@@ -117,25 +111,68 @@ async def completed_phases(chain: Chain, execution: ExecutionView) -> dict[Phase
     return {index: phase for index, phase in phases.items() if phase.status is PhaseStatus.COMPLETED}
 
 
-async def objection_to_retry(chain: Chain, execution: ExecutionView, has_had_consumer: HasHadConsumer) -> str:
-    """Return why the execution must not run again, as a clause, or "". Raises ChainError."""
-    if execution.status is ExecutionStatus.RUNNING:
-        return "is still running"
-    for index, phase in (await completed_phases(chain, execution)).items():
-        # The creator can still give calls a consumer. A result that the endpoint has pruned may be calls.
-        if (
-            await _is_delivering_phase(chain, execution, index, has_had_consumer)
-            or (result := await read_phase_result(chain, execution.execution_id, index, phase)) is None
-            or holds_calls(result)
+async def read_consumed(
+    chain: Chain, address: Address, chain_id: int | None, phases: Sequence[VersionPhase]
+) -> VersionPhase | None:
+    """Return a phase whose `namedAt` is set in `Reports`, or in `Deliveries` if `chain_id` is None. Raises ChainError.
+
+    A removal keeps `namedAt`. An answer holds for only one block, because a consumer can be set at any time.
+    """
+    if chain_id is None:
+        word, data = 0, [load_contract("Deliveries").encode_call("namedAt", *each) for each in phases]
+    else:
+        word, data = (
+            2,
+            [load_contract("Reports").encode_call("consumerOf", *each, chain_id) for each in phases],
+        )
+    head, outcomes = await chain.head(), list[CallOutcome | None]()
+    while rest := data[len(outcomes) :]:
+        outcomes += await chain.call_batch([(address, call) for call in rest], head)
+    for phase, call, outcome in zip(phases, data, outcomes, strict=True):
+        answer = (
+            outcome.data
+            if outcome and not outcome.has_reverted
+            else await chain.call_at_block(address, call, head)
+        )
+        if answer[word * WORD_BYTES :][:WORD_BYTES] != bytes(WORD_BYTES):
+            return phase
+    return None
+
+
+async def objection_to_retry(
+    chain: Chain, executions: Sequence[ExecutionView], find_consumed: FindConsumed
+) -> str:
+    """Return why the event of these executions must not run again, as a sentence, or "". Raises ChainError.
+
+    A phase acts if it has had a consumer in its version or an earlier one, which the creator's key cannot erase. It is
+    recognized by its name or, once that name is gone, by its index, which a guarded consumer pins.
+    """
+    objections = dict[VersionPhase, str]()
+    for execution in executions:
+        subject = f"Execution 0x{execution.execution_id.hex()} of the event"
+        if execution.status is ExecutionStatus.RUNNING:
+            return f"{subject} is still running."
+        names, versions = await _phase_names(chain, execution), await versions_up_to(chain, execution)
+        for index, phase in (await completed_phases(chain, execution)).items():
+            objection = (
+                f"{subject} has a result of phase {names[index]!r} that a consumer of any version may accept."
+            )
+            # The creator can still give calls a consumer. A result that the endpoint has pruned may be calls.
+            result = await read_phase_result(chain, execution.execution_id, index, phase)
+            if result is None or holds_calls(result):
+                return objection
+            for version in versions:
+                for each, old in enumerate(version.definition.phases):
+                    if old.name == names[index] if old.name in names else each == index:
+                        objections[version.workflow_id, PhaseIndex(each)] = objection
+        # The chain cannot tell a handler that kept raising from a condition that stayed unmet until the deadline.
+        if execution.status is ExecutionStatus.COMPLETED and not any(
+            phase.status is PhaseStatus.FAILED
+            or (phase.started_at and phase.status is not PhaseStatus.COMPLETED)
+            for phase in (await read_final_phases(chain, execution)).values()
         ):
-            name = (await _phase_names(chain, execution))[index]
-            return f"has a result of phase {name!r} that was delivered, or that a consumer of any version may accept"
-    # The chain cannot tell a handler that kept raising from a condition that stayed unmet until the deadline.
-    has_failed = execution.status is not ExecutionStatus.COMPLETED or any(
-        phase.status is PhaseStatus.FAILED or (phase.started_at and phase.status is not PhaseStatus.COMPLETED)
-        for phase in (await read_final_phases(chain, execution)).values()
-    )
-    return "" if has_failed else "has completed, and no phase failed"
+            return f"{subject} has completed, and no phase failed."
+    return objections[found] if objections and (found := await find_consumed(list(objections))) else ""
 
 
 async def find_retried(chain: Chain, payload: bytes) -> list[ExecutionView]:
@@ -144,21 +181,35 @@ async def find_retried(chain: Chain, payload: bytes) -> list[ExecutionView]:
     return [] if event is None else (await trace_retries(chain, event))[1]
 
 
-async def repeats_result(chain: Chain, execution: ExecutionView, index: PhaseIndex) -> bool:
-    """Return True if a retry's result must not start a workflow, as an earlier result may have. Raises ChainError.
+async def find_repetition(chain: Chain, execution: ExecutionView, index: PhaseIndex) -> Repetition | None:
+    """Return why a retry's result must not start a workflow, or None if it may. Raises ChainError.
 
-    The result counts only if one execution could have produced it beside all earlier results: other phases of the retry
-    must have reproduced those. This excludes the same phase, a renamed one, a fallback and another branch.
+    An execution counts once it has reproduced the results of the last one that counted, and only its further results
+    start workflows. One execution has thus produced all results that did, which excludes a fallback and another branch.
     """
-    for earlier in await find_retried(chain, execution.payload):
-        names, old_names = await _phase_names(chain, execution), await _phase_names(chain, earlier)
-        others = {names[each] for each in await completed_phases(chain, execution) if each != index}
-        if not others.issuperset(old_names[each] for each in await completed_phases(chain, earlier)):
-            return True
-    return False
+    counted = set[str]()
+    for earlier in reversed(await find_retried(chain, execution.payload)):
+        if (completed := await _completed_names(chain, earlier)) >= counted:
+            counted = completed
+    if not counted:
+        return None
+    names = await _phase_names(chain, execution)
+    if names[index] in counted:
+        return Repetition.SAME
+    if not (missing := counted - await _completed_names(chain, execution)):
+        return None
+    undecided = {name for each, name in enumerate(names) if each not in execution.resolved}
+    is_running = execution.status is ExecutionStatus.RUNNING
+    return Repetition.UNDECIDED if is_running and missing <= undecided else Repetition.POSSIBLE
 
 
-async def _versions_up_to(chain: Chain, execution: ExecutionView) -> list[RegisteredWorkflow]:
+async def _completed_names(chain: Chain, execution: ExecutionView) -> set[str]:
+    names = await _phase_names(chain, execution)
+    return {names[index] for index in await completed_phases(chain, execution)}
+
+
+async def versions_up_to(chain: Chain, execution: ExecutionView) -> list[RegisteredWorkflow]:
+    """Return the execution's version and all earlier ones, latest first. Raises ChainError."""
     last = await fetch_execution_workflow(chain, execution.execution_id)
     if last.version > MAX_VERSIONS:
         raise ChainError(Reason.START_UNAUTHORIZED, f"No execution after version {MAX_VERSIONS} is retried.")

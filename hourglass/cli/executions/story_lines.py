@@ -14,9 +14,10 @@ Row = Mapping[str, Any]
 def describe_start(rows: Sequence[Row]) -> str:
     """Return the event that started the execution, or "" if none did."""
     row = rows[0] if rows else {}
+    verb = "Started" if row.get("event confirmed") else "Claims to be started"
     if row.get("retry of"):
-        return f"Started by {row['event']}, as a retry of execution {row['retry of']}"
-    return f"Started by {row['event']} in transaction {row['event transaction']}" if row.get("event") else ""
+        return f"{verb} by {row['event']}, as a retry of execution {row['retry of']}"
+    return f"{verb} by {row['event']} in transaction {row['event transaction']}" if row.get("event") else ""
 
 
 def describe_contracts(rows: Sequence[Row]) -> str:

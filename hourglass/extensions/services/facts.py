@@ -99,6 +99,8 @@ class Trigger:
     due: PossibleStart | None = None
     refusal: str = ""
     """The contract error with which the due occurrence would fail to start."""
+    lost: str = ""
+    """The reason why the latest upstream result starts nothing, although its work may be owed."""
 
 
 @dataclass(frozen=True, slots=True)

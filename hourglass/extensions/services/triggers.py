@@ -83,8 +83,8 @@ async def read_trigger(
             return trigger
         occurrence = occurrences[-1]
         authorization = Authorization(sources.chain, sources.initiators)
-        if await check_upstream(authorization, latest.creator, occurrence) is not None:
-            return trigger
+        if rejection := await check_upstream(authorization, latest.creator, occurrence):
+            return replace(trigger, lost=rejection.detail) if rejection.is_abandoned else trigger
         due = PossibleStart(await window.time_of(occurrence.at), occurrence.at)
     elif (at := schedule.due_at or schedule.next_at) is not None and at <= now:
         occurrence, due = Occurrence(schedule.schedule, at), PossibleStart(at)

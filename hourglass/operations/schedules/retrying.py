@@ -1,16 +1,22 @@
 """Runs a failed execution's event again through its schedule, with the workflow's latest version."""
 
+from collections.abc import Sequence
+from functools import partial
+
 from hourglass.chain.calls import CallContract
 from hourglass.chain.contracts.initiators import EvmInitiators
 from hourglass.chain.executions.execution_workflow import fetch_execution_workflow
 from hourglass.chain.executions.retries import (
     MAX_RETRIES,
+    VersionPhase,
     as_retry_of,
     completed_phases,
     find_first_execution,
     objection_to_age,
     objection_to_retry,
+    read_consumed,
     trace_retries,
+    versions_up_to,
 )
 from hourglass.chain.executions.starting_event import locate_starting_event
 from hourglass.chain.port import ExecutionView
@@ -25,7 +31,7 @@ from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import unknown_name_error
 from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.execution.state import ExecutionStatus
-from hourglass.workflow.identifiers import WORD_BYTES, ExecutionId, PhaseIndex, WorkflowId
+from hourglass.workflow.identifiers import WORD_BYTES, ExecutionId
 from hourglass.workflow.starting_event import (
     StartingEvent,
     decode_event_payload,
@@ -39,15 +45,17 @@ async def retry_event(account: ScheduleAccount, execution_id: ExecutionId) -> Ex
 
     If the event has already run again, its latest execution is retried. Raises ConfigError or ChainError.
     """
-    failed = await _find_latest(account, execution_id)
+    executions = await _find_executions(account, execution_id)
+    failed, ended = (
+        executions[-1],
+        [each for each in executions if each.status is not ExecutionStatus.RUNNING],
+    )
     schedule, label = failed.initiator, f"0x{failed.execution_id.hex()}"
-    subject = "It" if failed.execution_id == execution_id else f"Its event's latest execution, {label},"
+    if objection := await objection_to_retry(account.chain, ended, partial(_find_consumed, account, failed)):
+        raise _refusal(objection, Reason.RETRY_REFUSED.advice)
     if failed.status is ExecutionStatus.RUNNING:
         remedy = f"Wait for its end, or run `hourglass workflow cancel {label}` and then retry."
-        raise _refusal(f"{subject} is still running.", remedy)
-    if objection := await _find_objection(account, failed):
-        remedy = f"`hourglass status {label}` shows what has acted. If any work remains, do it by hand."
-        raise _refusal(f"{subject} {objection}.", remedy)
+        raise _refusal(f"Execution {label} of the event is still running.", remedy)
     event = await _require_event(account, failed)
     if await completed_phases(account.chain, failed):
         data = encode_start(Occurrence(schedule, 0, as_retry_of(failed.execution_id, event)))
@@ -57,45 +65,43 @@ async def retry_event(account: ScheduleAccount, execution_id: ExecutionId) -> Ex
     return next(each.execution_id for each in events if isinstance(each, WorkflowExecutionStarted))
 
 
-async def _find_latest(account: ScheduleAccount, execution_id: ExecutionId) -> ExecutionView:
-    """Return the last of the restarts and retries that followed an execution, or the execution itself."""
+async def _find_executions(account: ScheduleAccount, execution_id: ExecutionId) -> list[ExecutionView]:
+    """Return the initiator's executions of the event that have results, and then its latest execution."""
     chain = account.chain
     if (execution := await chain.execution(execution_id)) is None:
         raise unknown_name_error(f"The chain has no execution 0x{execution_id.hex()}.")
-    if (event := decode_event_payload(execution.payload)) is None:
-        return execution
+    if (claimed := decode_event_payload(execution.payload)) is None:
+        return [execution]
+    # Anyone can start a retry's payload, so the search starts at the event.
+    event, located = (await trace_retries(chain, claimed))[0], await locate_starting_event(chain, claimed)
+    since = execution.started_at if located is None else min(execution.started_at, located[1].time)
     initiator = None, None, [execution.initiator.rjust(WORD_BYTES, b"\0")]
-    logs = events_since(chain, execution.started_at, "WorkflowExecutionStarted", initiator, account.progress)
+    logs = events_since(chain, since, "WorkflowExecutionStarted", initiator, account.progress)
     latest = {
         logged.event.payload: logged.event.execution_id
         async for logged in logs
         if isinstance(logged.event, WorkflowExecutionStarted)
     }
-    payload = execution.payload
-    while payload in latest:
-        execution = await chain.execution(latest[payload]) or execution
-        if execution.status is ExecutionStatus.RUNNING or not await completed_phases(chain, execution):
+    found, payload = list[ExecutionView](), encode_event_payload(event)
+    while payload in latest and (each := await chain.execution(latest.pop(payload))):
+        found.append(each)
+        if each.status is ExecutionStatus.RUNNING or not await completed_phases(chain, each):
             break
-        payload = encode_event_payload(as_retry_of(execution.execution_id, event))
-    return execution
+        payload = encode_event_payload(as_retry_of(each.execution_id, event))
+    return found or [execution]
 
 
-async def _find_objection(account: ScheduleAccount, failed: ExecutionView) -> str:
-    """Apply the operators' rule, and also count the consumers on destination chains."""
+async def _find_consumed(
+    account: ScheduleAccount, latest: ExecutionView, phases: Sequence[VersionPhase]
+) -> VersionPhase | None:
+    """Return a phase that has had a consumer on the source chain or on a destination chain."""
     chain, config = account.chain, account.network.chain
-    source, reports = (
-        EvmInitiators(chain, await open_deliveries(chain, config)),
-        await open_reports(chain, config),
-    )
-    destinations = set() if reports is None else await reports.destinations_of(failed.workflow_id)
-
-    async def has_had_consumer(workflow_id: WorkflowId, index: PhaseIndex) -> bool:
-        for chain_id in destinations:
-            if reports and (await reports.consumer_registration(workflow_id, index, chain_id)).named_at:
-                return True
-        return await source.has_had_consumer(workflow_id, index)
-
-    return await objection_to_retry(chain, failed, has_had_consumer)
+    found = await EvmInitiators(chain, await open_deliveries(chain, config)).find_consumed(phases)
+    if not found and (reports := await open_reports(chain, config)):
+        versions = (each.workflow_id for each in reversed(await versions_up_to(chain, latest)))
+        for chain_id in await reports.destinations_of(*versions):
+            found = found or await read_consumed(chain, reports.address, chain_id, phases)
+    return found
 
 
 async def _require_event(account: ScheduleAccount, failed: ExecutionView) -> StartingEvent:
@@ -108,6 +114,8 @@ async def _require_event(account: ScheduleAccount, failed: ExecutionView) -> Sta
     command = f"hourglass workflow execute {name} --input 0x{root.payload.hex()}"
     by_hand = f"To start an unrelated execution, run `{command}`."
     if (owner := await account.schedules.owner_of(schedule)) == schedule:
+        if event is not None:
+            by_hand = "A schedule may have run the same event, so retry that schedule's execution."
         raise _refusal(f"It was started by {schedule}, which is not one of the network's schedules.", by_hand)
     if owner != account.address:
         raise _refusal(

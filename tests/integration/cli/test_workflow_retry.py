@@ -119,10 +119,18 @@ async def test_an_old_event_runs_again_with_the_latest_version_until_a_phase_has
     assert (await insurer.world.chain.execution(retried)).workflow_id == insurer.version
     assert await insurer.verdict(retried, event) is None
     await insurer.fail(retried, RAINFALL, PAYOUT)
-    assert f"0x{retried.hex()}, has a result of phase 'payout'" in await author.refusal(first)
+    assert f"0x{retried.hex()} of the event has a result of phase 'payout'" in await author.refusal(first)
     why = json.loads((await author.run("why", f"0x{retried.hex()}")).stdout)
     assert "retry" not in why
     assert f"as a retry of execution 0x{restarted.hex()}" in str(why["story"])
+
+    # A third party's executions neither hide the payout, nor earn the advice to execute the event by hand.
+    await insurer.call("cancel", squatter := await insurer.retry(retried, event, THIRD_PARTY))
+    await insurer.call("cancel", detour := await insurer.retry(first, event, THIRD_PARTY))
+    for execution in (first, squatter, detour):
+        assert f"0x{retried.hex()} of the event has a result" in await author.refusal(execution)
+    direct = await insurer.fail(await insurer.world.execute(insurer.version, encode_event_payload(event)))
+    assert "workflow execute" not in await author.refusal(direct)
 
 
 async def test_a_safe_that_owns_the_schedule_gets_a_batch_that_starts_one_retry(author: Author) -> None:
@@ -162,6 +170,7 @@ async def test_a_consumer_on_a_destination_chain_rules_out_a_retry(author: Autho
     # The creator's key bypasses the command and registers no consumer, so operators must refuse the report.
     await insurer.register(cover())
     failed = await insurer.fail(await insurer.start(event := await insurer.emit()), RAINFALL)
+    assert "phase 'rain'" in await author.refusal(failed), "an earlier version names the chain"
     await insurer.complete(retry := await insurer.retry(failed, event), RAINFALL, b"paid")
     view = await insurer.world.view(retry, PAY)
     slot = report_slot(chain.chain_id, address, bytes(32), view.reference_timestamp)
@@ -169,6 +178,24 @@ async def test_a_consumer_on_a_destination_chain_rules_out_a_retry(author: Autho
         await set_consumer(PAY, chain_id, CONSUMER)
         request = ReportRequest(slot, view.operator_set, chain_id, retry, PAY, 3, b"paid", (), CONSUMER)
         assert getattr(await ReportReader(chain, 0).read(request), "reason", None) is expected
+
+
+async def test_consumers_of_many_versions_are_read_in_batches_and_again_after_a_change(
+    author: Author, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    insurer, chain = author.insurer, author.insurer.accounts.chain
+    phases = [*((number.to_bytes(32), RAIN) for number in range(600)), (insurer.version, RAIN)]
+    with monkeypatch.context() as patch:
+        patch.setattr(chain, "call_at_block", None)
+        assert await insurer.accounts.find_consumed(phases) is None
+        await insurer.set_consumer(RAIN, CONSUMER)
+        assert await insurer.accounts.find_consumed(phases) == phases[-1]
+
+    async def refuse_batch(*_: object) -> list[None]:
+        return [None]
+
+    monkeypatch.setattr(chain, "call_batch", refuse_batch)
+    assert await insurer.accounts.find_consumed(phases[-3:]) == phases[-1]
 
 
 async def test_an_execution_that_no_schedule_can_repeat_gets_another_remedy(author: Author) -> None:

@@ -2,14 +2,20 @@
 
 from collections.abc import AsyncIterator
 from dataclasses import replace
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
-from support.chain.retries import AUDIT, PAY, PAYOUT, RAIN, RAINFALL, UNLISTED, Insurer, cover
+from support.chain.retries import AUDIT, CONSUMER, PAY, PAYOUT, RAIN, RAINFALL, UNLISTED, Insurer, cover
 
 from hourglass import at_time, not_, result_above
+from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.executions.authorization import Authorization
 from hourglass.chain.executions.retries import MAX_RETRIES, as_retry_of
 from hourglass.errors import RevertedError
+from hourglass.extensions.schedules.contracts.port import Occurrence, StartRejection
+from hourglass.extensions.schedules.contracts.upstream import check_upstream
+from hourglass.extensions.services.triggers import read_trigger
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import THIRD_PARTY, build_phase_definition, open_memory_chain
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
@@ -26,6 +32,8 @@ from hourglass.workflow.starting_event import (
     PHASE_COMPLETED_TOPIC,
     StartingEvent,
     encode_event_payload,
+    encode_result_log_data,
+    origin_topics,
 )
 
 FLOODED = result_above(RAIN, 50)
@@ -274,9 +282,97 @@ async def test_a_retry_that_takes_the_other_branch_starts_no_workflow(insurer: I
     assert (await is_upstream(insurer, first, 1), await is_upstream(insurer, retry, 2)) == (True, False)
 
 
-async def is_upstream(insurer: Insurer, execution: ExecutionId, phase: int) -> bool:
-    """Return True if the phase's result may start another workflow."""
+@pytest.fixture
+async def approved(insurer: Insurer) -> tuple[ExecutionId, StartingEvent]:
+    """Return a retry that has fixed `approve`, and has yet to repeat the parallel `audit`, with its event."""
+    phases = build_phase_definition("audit"), build_phase_definition("approve")
+    await insurer.register(WorkflowDefinition("cover", phases))
+    event = await insurer.emit()
+    retry = await insurer.retry(await insurer.fail(await insurer.start(event), RAINFALL), event)
+    await insurer.world.send(await insurer.world.build_result_submission(retry, 1, b"approved"))
+    return retry, event
+
+
+async def test_a_fixed_phase_starts_its_workflow_once_a_parallel_phase_has_caught_up(
+    insurer: Insurer, approved: tuple[ExecutionId, StartingEvent]
+) -> None:
+    (retry, _), world, chain = approved, insurer.world, insurer.world.chain
+    topics, data = (PHASE_COMPLETED_TOPIC, retry, (1).to_bytes(32)), encode_result_log_data(b"approved")
+    chain.ledger.emit_log(chain.state_machine, topics, data)
+    topics += origin_topics(world.admin.address, "cover", "approve")
+    result = StartingEvent(chain.state_machine, chain.ledger.latest_block.logs[0].tx_hash, 0, topics, data)
+    receipt = await world.send(ExecuteWorkflow(insurer.version, encode_event_payload(result)), THIRD_PARTY)
+    payout = receipt.events[0].event.execution_id
+
+    assert not (await start_rejection(insurer, retry, 1)).is_over
+    assert await insurer.verdict(payout, result) is Reason.PHASE_NOT_OPEN
+    assert await lost_start(insurer, retry, 1) == ""
+    await insurer.complete(retry, RAINFALL)
+    assert await start_rejection(insurer, retry, 1) is None
+    assert await insurer.verdict(payout, result) is None
+    repeated = await start_rejection(insurer, retry, 0)
+    assert (repeated.is_over, repeated.is_abandoned, await lost_start(insurer, retry, 0)) == (True, False, "")
+
+
+async def test_a_refused_start_is_reported_and_the_next_retry_makes_it_once(
+    insurer: Insurer, approved: tuple[ExecutionId, StartingEvent]
+) -> None:
+    retry, event = approved
+    refused = await start_rejection(insurer, await insurer.fail(retry), 1)
+    assert (refused.is_over, refused.is_abandoned) == (True, True)
+    assert retry.hex() in await lost_start(insurer, retry, 1)
+    await insurer.register(cover("audit", "approve", "archive"))
+    for starts in (True, False):
+        retry = await insurer.fail(await insurer.retry(retry, event), RAINFALL, b"approved")
+        assert await is_upstream(insurer, retry, 1) is starts
+
+
+async def test_an_ancient_event_is_refused_without_a_log_search(
+    insurer: Insurer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    event = await insurer.emit()
+    monkeypatch.setattr("agent.reading.retries.find_first_execution", None)
+    await insurer.world.advance(MAX_RETRY_AGE_S + 1)
+    assert await insurer.verdict(await insurer.start(event), event) is Reason.EVENT_TOO_OLD
+
+
+async def test_one_search_covers_all_retries_and_sees_a_consumer_that_is_set_later(
+    insurer: Insurer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for _ in range(9):
+        await insurer.register(cover(), PAY)
+    execution = await insurer.start(event := await insurer.emit())
+    for _ in range(3):
+        execution = await insurer.retry(await insurer.fail(execution, RAINFALL), event)
+    search = AsyncMock(side_effect=insurer.accounts.find_consumed)
+    monkeypatch.setattr(MemoryInitiators, "find_consumed", search)
+    assert await insurer.verdict(execution, event) is None
+    assert [len(call.args[0]) for call in search.await_args_list] == [10]
+    await insurer.set_consumer(RAIN, CONSUMER)
+    assert await insurer.verdict(execution, event) is Reason.START_UNAUTHORIZED
+
+
+def occurrence_of(insurer: Insurer, execution: ExecutionId, phase: int) -> Occurrence:
     chain, me = insurer.world.chain, insurer.world.admin.address
     topics = PHASE_COMPLETED_TOPIC, execution, phase.to_bytes(32), me.rjust(32, b"\0"), bytes(32), bytes(32)
-    result = StartingEvent(chain.state_machine, bytes(32), 0, topics, b"")
-    return await Authorization(chain, insurer.accounts).find_unauthorized_upstream(me, result) is None
+    return Occurrence(insurer.schedule, 0, StartingEvent(chain.state_machine, bytes(32), 0, topics, b""))
+
+
+async def start_rejection(insurer: Insurer, execution: ExecutionId, phase: int) -> StartRejection | None:
+    """Return why aggregators do not start another workflow for the phase's result."""
+    rules = Authorization(insurer.world.chain, insurer.accounts)
+    return await check_upstream(rules, insurer.world.admin.address, occurrence_of(insurer, execution, phase))
+
+
+async def is_upstream(insurer: Insurer, execution: ExecutionId, phase: int) -> bool:
+    return await start_rejection(insurer, execution, phase) is None
+
+
+async def lost_start(insurer: Insurer, execution: ExecutionId, phase: int) -> str:
+    """Return the refusal that `hourglass status` reports for a schedule that awaits the phase's result."""
+    chain, schedules = insurer.world.chain, AsyncMock()
+    schedules.scan_events.return_value.occurrences = [occurrence_of(insurer, execution, phase)]
+    sources = SimpleNamespace(chain=chain, schedules=schedules, deliveries=None, initiators=insurer.accounts)
+    (overview,) = await insurer.schedules.list_served_schedules(for_events=True)
+    window = SimpleNamespace(head=await chain.head())
+    return (await read_trigger(sources, window, await chain.workflow(insurer.version), overview, ())).lost

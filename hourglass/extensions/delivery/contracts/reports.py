@@ -57,15 +57,16 @@ class EvmReports(FollowedContract[LoggedRemoteConsumerSet]):
         account, _, named_at, _ = found
         return ConsumerRegistration(account, named_at)
 
-    async def destinations_of(self, workflow_id: WorkflowId) -> set[ChainId]:
-        """Return the chains on which a workflow version has ever had a consumer, from the contract's events."""
+    async def destinations_of(self, workflow_id: WorkflowId, *later: WorkflowId) -> set[ChainId]:
+        """Return the chains on which a version, or one of these later ones, has ever had a consumer, from events."""
         chain, destinations = self.chain, set[ChainId]()
-        consumer_set = self.contract.event_topic("RemoteConsumerSet"), workflow_id
+        consumer_set = self.contract.event_topic("RemoteConsumerSet"), None if later else workflow_id
         registered = chain.machine.event_topic("WorkflowRegistered"), workflow_id
 
         async def read(first: BlockNumber, last: BlockNumber) -> bool:
             logs = await chain.logs_matching(self.address, consumer_set, first, last)
-            destinations.update(ChainId(int.from_bytes(log.topics[-1], "big")) for log in logs)
+            own = (log for log in logs if log.topics[1] in (workflow_id, *later))
+            destinations.update(ChainId(int.from_bytes(log.topics[-1], "big")) for log in own)
             return bool(await chain.logs_matching(chain.state_machine, registered, first, last))
 
         first, last = await chain.start_block(), (await chain.head()).number

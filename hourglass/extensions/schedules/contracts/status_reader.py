@@ -64,9 +64,8 @@ async def diagnose_schedule(
         if (rejection := await check_upstream(authorization, overview.creator, occurrence)) is not None:
             status = describe_schedule(overview, now)
             if status.cause is None:
-                sentence = (
-                    f"{status.sentence} The latest event will not start an execution. {rejection.detail}"
-                )
+                outcome = "will not start an execution" if rejection.is_over else "waits"
+                sentence = f"{status.sentence} The latest event {outcome}. {rejection.detail}"
                 status = ScheduleStatus(sentence, rejection.reason, rejection.reason.advice)
             return ScheduleReport(overview, runs, status)
         ready = await schedules.prepare_start(occurrence, sender)

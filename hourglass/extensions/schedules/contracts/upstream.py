@@ -4,6 +4,7 @@ The check keeps a schedule from spending its deposit on an execution that agents
 """
 
 from hourglass.chain.executions.authorization import Authorization
+from hourglass.chain.executions.retries import Repetition
 from hourglass.extensions.schedules.contracts.port import Occurrence, StartRejection
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
@@ -22,4 +23,7 @@ async def check_upstream(
     upstream = None if event is None else await authorization.find_unauthorized_upstream(creator, event)
     if upstream is None:
         return None
-    return StartRejection(Reason.START_UNAUTHORIZED, str(upstream), is_over=True)
+    if upstream.repetition is Repetition.UNDECIDED:
+        return StartRejection(Reason.NOT_DUE, str(upstream))
+    is_lost = upstream.repetition is Repetition.POSSIBLE
+    return StartRejection(Reason.START_UNAUTHORIZED, str(upstream), is_over=True, is_abandoned=is_lost)

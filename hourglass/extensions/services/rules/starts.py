@@ -84,6 +84,9 @@ def _judge_trigger(facts: ServiceFacts, trigger: Trigger, state: ServiceState) -
     if not trigger.is_trusted:
         detail = f"The creator does not trust its schedule {schedule.schedule} to start executions."
         yield build_problem(state, Reason.START_UNAUTHORIZED, detail, PUBLISH_ADVICE)
+    if trigger.lost:
+        advice = "If the work is owed, either retry that execution or do the work by hand."
+        yield build_problem(state, Reason.START_UNAUTHORIZED, f"A start was refused. {trigger.lost}", advice)
     if (
         (limits := schedule.limits)
         and schedule.usage

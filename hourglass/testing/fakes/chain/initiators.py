@@ -1,12 +1,14 @@
 """In-memory fake of `EvmInitiators`."""
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 
+from hourglass.chain.executions.retries import VersionPhase
 from hourglass.testing.fakes.chain.at_cost.state import DAY_S
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
 from hourglass.testing.fakes.chain.schedule_state import EventScheduleState
-from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId, PhaseIndex, WorkflowId
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId
 from hourglass.workflow.starting_event import StartingEvent, encode_event_payload
 
 
@@ -37,9 +39,9 @@ class MemoryInitiators:
         start = record.kind.begun.get(encode_event_payload(event))
         return ZERO_ADDRESS if start is None else start.starter
 
-    async def has_had_consumer(self, workflow_id: WorkflowId, index: PhaseIndex) -> bool:
-        """Return True if the phase has ever had a consumer on the source chain."""
-        return (workflow_id, index) in self.chain.visible_state.consumer_set_at
+    async def find_consumed(self, phases: Sequence[VersionPhase]) -> VersionPhase | None:
+        """Return one of the phases that has ever had a consumer on the source chain, or None."""
+        return next((each for each in phases if each in self.chain.visible_state.consumer_set_at), None)
 
     async def has_paid(self, execution_id: ExecutionId) -> bool:
         """Return True if the execution paid a fee into the state machine's current fee vault."""

@@ -17,6 +17,7 @@ from hourglass.cli.executions.phase_tree import build_phase_tree
 from hourglass.cli.executions.story_lines import tell_story
 from hourglass.reasons import Reason
 from hourglass.records.phase_rows import phase_rows
+from hourglass.records.status_answers import is_event_confirmed
 from hourglass.workflow.execution.state import ExecutionStatus, PhaseState
 from hourglass.workflow.starting_event import RETRY_INDEX, decode_event_payload, encode_event_payload
 from hourglass.workflow.streams.actions import encode_calls
@@ -50,6 +51,19 @@ def test_the_story_names_the_event_the_call_and_the_addresses_behind_them() -> N
         "last: 90 is below 97 (`price`); returned 7",
         f"Pool is {POOL}",
     ]
+
+
+def test_an_event_is_only_claimed_until_a_phase_has_a_result() -> None:
+    told = gate(BELOW, done())
+    unsigned = replace(told, execution=replace(told.execution, phases={}))
+    assert tell_story(rows_of(unsigned))[0].startswith("Claims to be started by Pool.LargeWithdrawal(")
+
+
+@pytest.mark.parametrize(("denials", "expected"), [(1, True), (2, False)])
+def test_an_event_that_most_operators_deny_is_only_claimed(denials: int, expected: bool) -> None:
+    assert (
+        is_event_confirmed(gate(BELOW, done()).execution, [each < denials for each in range(3)]) is expected
+    )
 
 
 def test_a_retry_names_the_execution_that_it_repeats() -> None:
