@@ -212,12 +212,12 @@ class Books:
         gaps = sorted(self.chain.dropped_slots)
         # A backup's turn has begun when a condition comes true or an alarm is certified, so both may send that result.
         late_results = len(state.executions) * (len(world.service.project.workflow.phases) > 1)
-        void = Counter((slot, slot + world.service.within_s) for slot in world.slots_with_rival_calls)
+        rivals = Counter((slot, slot + world.service.within_s) for slot in world.slots_with_rival_starts)
         # Deliveries come first, because only the spans can excuse them. The order adds no allowance.
         wasted = [each for each in self.sent if is_wasted(*each[1:])]
         for block, sent, _ in sorted(wasted, key=lambda each: type(each[1].call).__name__ != "DeliverResult"):
             time, kind = self.chain.time_of(block), type(sent.call).__name__
-            if (kind == "DeliverResult" and use_allowance(void, time)) or use_allowance(spare, time):
+            if (kind == "DeliverResult" and use_allowance(rivals, time)) or use_allowance(spare, time):
                 continue
             if getattr(sent.call, "to", None) == sent.sender and gaps and gaps[0] < time:
                 del gaps[0]

@@ -7,7 +7,7 @@ import httpx
 from hourglass import Call, Context, Workflow, contract
 from hourglass.operations.project.funding_settings import FundingConfig
 from hourglass.testing.fakes.chain.consumers import ConsumerReverted, ForwarderTerms, MemoryConsumer
-from hourglass.workflow.execution.events import PhaseCompleted
+from hourglass.workflow.execution.events import PhaseCompleted, WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.streams.actions import decode_calls
 from life import oracle
@@ -139,7 +139,7 @@ class Guard(Responder):
 class DepegGuard(Guard):
     """The price recovers after a pause, and then the owner reopens the pool."""
 
-    calling_phase, is_api_down, _event_slot = 1, False, None
+    calling_phase, is_api_down = 1, False
     RECOVERY_S, REOPENING_S = 10 * MINUTE, 12 * MINUTE
 
     def load_project(self):
@@ -162,11 +162,17 @@ class DepegGuard(Guard):
             super().demand(random)
 
     def emit(self, amount, is_orphaned=False):
-        # A stated limit: two aggregators may each deliver the pause of one of a block's events, and one is void.
-        if self._event_slot == self.chain.next_slot:
-            self.world.slots_with_rival_calls.add(self._event_slot)
-        self.events, self._event_slot = self.events + 1, self.chain.next_slot
+        self.events += 1
         self.chain.emit(self.code.pool, self.code.pool.LargeWithdrawal, amount, is_orphaned=is_orphaned)
+
+    def on_block(self, block):
+        super().on_block(block)
+        events = (logged.event for logged in block.events)
+        started = {event.execution_id for event in events if isinstance(event, WorkflowExecutionStarted)}
+        # A stated limit: the aggregators then send at the same moment. One's delivery may be mined before the
+        # other's result that it needs, or after the other's delivery.
+        if len(started) > 1 and len(started.intersection(self._own_executions(block))) > 1:
+            self.world.slots_with_rival_starts.add(self.chain.time_of(block))
 
     def describe(self, result):
         (call,), expected = decode_calls(result), self.code.pool.pause()

@@ -62,8 +62,8 @@ class World:
         """The times at which all aggregators changed their accounts, and so lost their fee records."""
         self.races = []
         """The times at which an event has undone a transaction's simulation, so that the transaction may revert."""
-        self.slots_with_rival_calls = set()
-        """The slots with several events for one need. Each excuses one void delivery, within the stated time."""
+        self.slots_with_rival_starts = set()
+        """The slots in which several executions started for one need. Each excuses one reverted delivery."""
         self.operators = [Operator(self, number) for number in range(operators)]
         self.aggregators = [Aggregator(self, number) for number in range(AGGREGATORS)]
         self.machines = [*self.operators, *self.aggregators]
