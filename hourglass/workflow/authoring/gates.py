@@ -51,7 +51,9 @@ def add_gates(phase: Phase[Any], earlier: Phases) -> Phase[Any]:
     negated = _tested_phases(phase, whole)[1]
     phase, optional = _with_derived_dependencies(phase, negated, earlier)
     ungated = replace(phase, trigger_condition=_encode_terms(phase, whole), _branch=None)
-    gates = [gate for gate in ignored_gates(ungated, earlier) if gate not in optional]
+    # A dependency that is only awaited can add its own gates, and never removes one.
+    ignored = {gate for each in (ungated, *optional) for gate in ignored_gates(each, earlier)}
+    gates = [each for each in earlier if each in ignored]
     # The state machine cannot see what only code tests, so it would wait for the deadline.
     in_code = implied_by(_terms_in_code(phase), conditions)
     terms: list[Condition] = [
@@ -74,7 +76,9 @@ def add_gates(phase: Phase[Any], earlier: Phases) -> Phase[Any]:
         )
     tested = set.union(*_tested_phases(phase, terms))
     return replace(
-        with_dependencies(phase, [each for each in earlier if each in gates or each.index in tested]),
+        with_dependencies(
+            phase, [each for each in earlier if each in (*optional, *gates) or each.index in tested]
+        ),
         phase_type=PhaseType.CONDITIONAL,
         trigger_condition=_encode_terms(phase, [*terms, *whole]),
         skip_if_unmet=True,
@@ -85,7 +89,7 @@ def add_gates(phase: Phase[Any], earlier: Phases) -> Phase[Any]:
 def _with_derived_dependencies(
     phase: Phase[Any], negated: set[PhaseIndex], earlier: Phases
 ) -> tuple[Phase[Any], Phases]:
-    """Return the phase with its whole `after`, and those of its dependencies whose own skip does not stop it.
+    """Return the phase with the dependencies that it needs, and those that it only waits for.
 
     Raises DefinitionError unless all phases before it are defined, so that no gate can appear later.
     """
@@ -96,10 +100,13 @@ def _with_derived_dependencies(
     # A handler may read a result on only some of its paths. If it reads a missing one, it fails visibly.
     awaited = (*results_used_by(phase, earlier), *inherited)
     optional = [each for each in earlier if each in awaited and each not in needed]
-    phase = with_dependencies(phase, [*needed, *optional])
+    phase = with_dependencies(phase, needed)
     names = {"fail", "continue", *(other.name for other in earlier)}
-    for other in _predecessors(phase, earlier):
-        for name in (*other.settings.after, *(() if other is phase else [other.settings.on_failure])):
+    for other in _predecessors(with_dependencies(phase, optional), earlier):
+        for name in (
+            *other.settings.after,
+            *(() if other.index == phase.index else [other.settings.on_failure]),
+        ):
             if isinstance(name, str) and name not in names:
                 raise DefinitionError(
                     f"phase {phase.name!r} is a branch or follows one, and depends on {name!r}, which is not an "
@@ -192,7 +199,9 @@ def check_gates(phases: Phases) -> None:
         if phase._branch or (branch := _branch_before(phase, phases)) is None:
             continue
         settings, ignores_gate = phase.settings, bool(ignored_gates(phase, phases))
-        if phase.trigger_condition and not phase.skip_if_unmet and settings.on_failure == "fail":
+        is_strict = bool(phase.trigger_condition) and not phase.skip_if_unmet
+        combines_nothing = ignores_gate and phase.phase_type is PhaseType.AGGREGATION
+        if (is_strict or combines_nothing) and settings.on_failure == "fail":
             outcome = "fail the execution"
         elif ignores_gate and (settings.consumer or settings.remote_consumers):
             outcome = "deliver its result"
@@ -203,8 +212,18 @@ def check_gates(phases: Phases) -> None:
         raise DefinitionError(
             f"phase {phase.name!r}: it can {outcome} even if {branch.name!r} is skipped. Make it an `immediate` or "
             f"`when` phase that is defined after {branch.name!r}, repeat that branch's condition instead of following "
-            "it, or add `run_if_skipped=True`."
+            "it, or add `run_if_skipped=True`, with which the later phases run too."
         )
+
+
+def check_starts_no_workflow(name: str, phases: Phases) -> None:
+    """Raise DefinitionError if the named phase has a result even after a skipped branch."""
+    for phase in resolve_phases([name], phases):
+        if (branch := _branch_before(phase, phases)) is not None and ignored_gates(phase, phases):
+            raise DefinitionError(
+                f"phase {name!r} has a result even if {branch.name!r} is skipped, and would then start this workflow "
+                "too. Start after a `when` or `immediate` phase that follows it."
+            )
 
 
 def stored_condition(phase: Phase[Any]) -> Condition | None:

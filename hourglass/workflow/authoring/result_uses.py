@@ -14,6 +14,7 @@ from hourglass.workflow.authoring.authored_phase import Phase
 def results_used_by(phase: Phase[Any], earlier: Sequence[Phase[Any]]) -> set[Phase[Any]]:
     """Return the earlier phases in calls of `result` and of `has_result`, if a global or enclosing name gives them.
 
+    A condition's function uses every phase that it names.
     The definition's hash depends on the outcome, so it must be the same with every version of Python.
     """
     used: set[Phase[Any]] = set()
@@ -26,7 +27,11 @@ def results_used_by(phase: Phase[Any], earlier: Sequence[Phase[Any]]) -> set[Pha
             with suppress(ValueError):  # the variable has no value yet
                 scopes["LOAD_DEREF"][name] = cell.cell_contents
         for method, argument in _instruction_pairs(unwrapped.__code__):
-            if method.opname in ("LOAD_METHOD", "LOAD_ATTR") and method.argval in ("result", "has_result"):
+            is_read = method.opname in ("LOAD_METHOD", "LOAD_ATTR") and method.argval in (
+                "result",
+                "has_result",
+            )
+            if is_read or function is phase.when:
                 named = scopes[argument.opname].get(argument.argval) if argument.opname in scopes else None
                 used.update(other for other in earlier if other is named)
     return used

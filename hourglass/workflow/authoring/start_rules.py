@@ -10,6 +10,8 @@ from datetime import datetime
 from typing import Any, Protocol
 
 from hourglass.errors import DefinitionError
+from hourglass.workflow.authoring.authored_phase import Phase
+from hourglass.workflow.authoring.gates import check_starts_no_workflow
 from hourglass.workflow.authoring.triggers import TopicFilter, parse_source_address
 from hourglass.workflow.conditions.event_filters import build_event_filter
 from hourglass.workflow.conditions.trigger_conditions import ChainEvent
@@ -47,7 +49,7 @@ class UpstreamWorkflow(Protocol):
     name: str
 
     @property
-    def phases(self) -> Sequence[PhaseReference[Any]]:
+    def phases(self) -> Sequence[Phase[Any]]:
         """The workflow's phases, in definition order."""
         ...
 
@@ -219,6 +221,7 @@ class AutomaticStarts:
             other = workflow.name
             if name not in [candidate.name for candidate in workflow.phases]:
                 raise DefinitionError(f"workflow {other!r} has no phase {name!r}.")
+            check_starts_no_workflow(name, workflow.phases)
         where = f"after {other!r}"
         if not isinstance(payload, bytes | None):
             raise DefinitionError(f"{where}: `payload` must be of type bytes, not {type(payload).__name__}.")

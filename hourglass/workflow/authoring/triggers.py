@@ -369,7 +369,7 @@ def found(phase: PhaseReference[Any] | int) -> Condition | NonEmptyResult:
     if isinstance(phase, int) or phase.result_type.python_type is Found:
         return alarm_condition(index)
     if phase.result_type in (INT, BOOL):
-        return NonZeroResult(index, Comparison.NOT_EQUAL, 0)
+        return NonZeroResult(index, Comparison.NOT_EQUAL, 0, workflow=phase.workflow)
     if empty_encoding(phase.result_type) is None:
         raise TriggerError(
             f"phase {phase.name!r} returns {phase.result_type.name}, which is never empty: return a list, or give a "

@@ -388,6 +388,37 @@ def test_a_check_for_one_result_keeps_the_gates_before_it():
     assert run(flow, price=90, loss=None) == ["gate", "payout"]
 
 
+def test_a_handler_that_names_an_indirect_gate_keeps_it():
+    flow, price = new_flow()
+    gate = flow.when(price < 97, name="gate")(number)
+    loss = flow.coordination(after=[gate], timeout="1m", reduce=median, name="loss")(number)
+
+    @flow.when(loss > 0, deliver_to=SINK)
+    async def payout(ctx: Context) -> int:
+        return ctx.result(gate) if ctx.has_result(gate) else 1
+
+    assert [run(flow, price=price, loss=7) for price in (100, 90)] == [["loss"], ["gate", "loss", "payout"]]
+
+
+def test_a_branch_runs_after_the_phases_that_its_conditions_function_compares():
+    flow, price = new_flow()
+    limit = flow.immediate(timeout="1m", name="limit")(number)
+    pay = flow.when(lambda ctx: price > ctx.result(limit), timeout="1m")(text)
+    assert flow.compile().phases[pay.index].dependencies == (price.index, limit.index)
+
+
+def test_a_phase_that_outlives_its_branch_may_neither_start_a_workflow_nor_combine_nothing():
+    flow, price = new_flow()
+    gate = flow.when(price < 97, name="gate")(number)
+    loss = flow.coordination(after=[gate], timeout="1m", reduce=median, name="loss")(number)
+    with pytest.raises(DefinitionError, match="would then start this workflow"):
+        new_flow("payer")[0].after(flow, loss)
+    assert new_flow("payer")[0].after(flow, plain(flow, "checked", loss)).phase == "checked"
+    flow.combine("quotes", of=[gate], reduce=median, timeout="1m")
+    with pytest.raises(DefinitionError, match="'quotes': it can fail the execution"):
+        flow.compile()
+
+
 def test_a_fallback_does_not_open_a_gate():
     flow, price = new_flow()
     gate = flow.when(price < 97, name="gate")(number)
@@ -469,6 +500,7 @@ def test_a_phase_with_decimals_is_compared_in_its_own_unit():
         (lambda flow, price: price < 0.97, "whole number"),
         (lambda flow, price: plain(flow, "name") < 5, "only an int"),
         (lambda flow, price: flow.when(new_flow("other")[1] < 97)(text), "workflow 'other'"),
+        (lambda flow, price: flow.when(found(new_flow("other")[1]))(text), "workflow 'other'"),
         (lambda flow, price: flow.when(at_time(1))(text), "give it a `timeout`"),
         (lambda flow, price: flow.when(price < 97, after=["later"])(text), "not an earlier phase"),
         (lambda flow, price: flow.when(price < 97, run_if_skipped="no")(text), "True or False"),
