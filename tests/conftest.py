@@ -9,6 +9,7 @@ from functools import cache
 import pytest
 import structlog
 from hypothesis import HealthCheck, settings
+from support.chain.backends import ChainUnderTest
 from support.chain.direct_requests import track_anvils
 from support.chain.shared_chain import SharedChain
 from support.chain.time_of_day import next_fixed_hour
@@ -20,7 +21,6 @@ from hourglass.common.logger import _setup_callbacks
 from hourglass.operations.project import solidity
 from hourglass.project.contract_addresses import CHAIN
 from hourglass.secrets.known import KNOWN
-from hourglass.testing.chain_under_test import ChainUnderTest
 
 with preserve_recursion_limit():
     import py_ecc as py_ecc

@@ -1,15 +1,11 @@
 """Runs Foundry's anvil as a local chain on the loopback interface."""
 
-import asyncio
-import gzip
-import math
 import os
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from time import monotonic
 
 from hourglass.chain.anvil.process import AnvilProcess, anvil_command
 from hourglass.chain.endpoints.http import open_rpc
@@ -27,8 +23,6 @@ class Anvil(DevelopmentChain):
     state_folder: Path
     """The folder in which anvil stores the states of old blocks. It is deleted on exit, which anvil does not do."""
     _process: AnvilProcess
-    _clock_offset_s: float = field(default=0, init=False)
-    """The chain's time minus the monotonic clock, as of the latest `save_and_stop`."""
 
     @classmethod
     @asynccontextmanager
@@ -80,35 +74,6 @@ class Anvil(DevelopmentChain):
     def last_output(self) -> str:
         """The end of anvil's output, such as the message of a panic."""
         return self._process.output_tail.decode("utf-8", errors="replace")
-
-    async def save_and_stop(self, state: Path) -> None:
-        """Mine a block, save the chain state to a file, and stop anvil. `restart_from_state` can restore the saved
-        state.
-        """
-        # A transaction mined during the dump would appear in the state but in no block.
-        await self.request("evm_setIntervalMining", 0)
-        await self.mine()
-        self._clock_offset_s = await self.block_timestamp() - monotonic()
-        dumped = bytes.fromhex((await self.request("anvil_dumpState"))[2:])
-        await asyncio.to_thread(lambda: state.write_bytes(gzip.decompress(dumped)))
-        await self._process.stop()
-
-    async def restart_from_state(self, state: Path) -> None:
-        """Restart anvil from the file that `save_and_stop` wrote. The restored blocks can no longer be reorged.
-
-        The chain keeps its block time, and its clock includes the downtime. Raises ConfigError if anvil does not start.
-        """
-        port, began = self._process.address.rpartition(":")[2], monotonic()
-        # anvil does not save its clock. A request to set it could arrive after the first transaction.
-        now = math.ceil(began + self._clock_offset_s)
-        self._process = await AnvilProcess.start(
-            self._process.arguments, "--port", port, "--load-state", str(state), "--timestamp", str(now)
-        )
-        # The clock starts only after anvil has read the file.
-        await self.request("evm_increaseTime", int(monotonic() - began))
-        if self.block_s:
-            # `run_interval_mining` mines at fractional intervals itself.
-            await self.request("evm_setIntervalMining", 0 if self.block_s % 1 else int(self.block_s))
 
 
 def _create_state_folder() -> TemporaryDirectory[str]:

@@ -30,7 +30,6 @@ _MORE_KEYS = {
 }
 MORE_ACCOUNTS = {name: Account(address_of(key), key) for name, key in _MORE_KEYS.items()}
 """More funded accounts, because anvil's ten accounts have other roles."""
-ARBITER = MORE_ACCOUNTS["arbiter"]
 BN254_TABLES = "TransportedTables"
 IDLE_BLOCK_S = 1.0
 """The time between empty blocks, if transactions are mined at once."""

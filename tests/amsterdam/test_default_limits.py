@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 from e2e import test_templates
 from integration.cli import test_change_account
+from support.chain.backends import open_anvil_chain, operator_registrations
 from support.projects.bench_keepers import assert_the_shipped_funding_acts_at_100_gwei
 
 from aggregator.extensions.delivery.jobs.stream_feeds import StreamFeedWork
@@ -37,14 +38,7 @@ from hourglass.extensions.delivery.contracts.reports_port import DeliverReport
 from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.deployment import deploy_local
 from hourglass.operations.feeds.consumers import STARTER_GAS
-from hourglass.testing.chain_under_test import (
-    FIRST,
-    ONE_PHASE,
-    SET,
-    THIRD_PARTY,
-    open_anvil_chain,
-    operator_registrations,
-)
+from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, SET, THIRD_PARTY
 from hourglass.workflow.definition import DEFAULT_CONSUMER_GAS
 from hourglass.workflow.identifiers import Address, OperatorSetId
 from hourglass.workflow.streams.latest import StreamValue

@@ -5,6 +5,7 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 
 import pytest
+from support.chain.backends import ChainUnderTest, open_anvil_chain, operator_registrations
 from support.chain.fee_vaults import PRICES, set_schedule
 from support.chain.shared_chain import evm
 
@@ -19,10 +20,7 @@ from hourglass.testing.chain_under_test import (
     THIRD_PARTY,
     TIMEOUT_S,
     TWO_PHASES,
-    ChainUnderTest,
     build_phase_definition,
-    open_anvil_chain,
-    operator_registrations,
 )
 from hourglass.workflow.definition import FailurePolicy, WorkflowDefinition
 from hourglass.workflow.execution.events import WorkflowExecutionStarted, WorkflowRegistered

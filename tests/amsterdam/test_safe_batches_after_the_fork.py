@@ -4,6 +4,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from support.chain.backends import operator_registrations
 from support.chain.real_safe import RealSafe
 from support.chain.safe_commands import SafeUser
 
@@ -11,7 +12,7 @@ from hourglass.chain.contracts.create2 import FACTORY
 from hourglass.chain.gas_limits import GAS_CAP, MAX_SIMULATION_GAS
 from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.deployment import DeploymentScript, deploy_local
-from hourglass.testing.chain_under_test import THIRD_PARTY, operator_registrations
+from hourglass.testing.chain_under_test import THIRD_PARTY
 
 pytestmark = [pytest.mark.timeout(300)]
 

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 from e2e import test_devkit
 from support import commands
+from support.chain.backends import operator_registrations
 
 from hourglass.chain.calls import ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.gas_limits import GAS_CAP
@@ -21,7 +22,7 @@ from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.deployment import deploy_local
 from hourglass.operations.review.network_checks import PlannedRegistration
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import THIRD_PARTY, build_phase_definition, operator_registrations
+from hourglass.testing.chain_under_test import THIRD_PARTY, build_phase_definition
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.review.definition_warnings import Severity
 

@@ -5,6 +5,7 @@ from dataclasses import replace
 from types import ModuleType
 
 import pytest
+from support.chain.backends import ChainUnderTest
 from support.chain.fee_vaults import PRICES, create, open_vault, set_schedule
 
 from hourglass.chain.calls import CallContract
@@ -19,7 +20,7 @@ from hourglass.operations.registration import register
 from hourglass.operations.review.network_checks import PlannedRegistration
 from hourglass.operations.starting import start
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import TWO_PHASES, ChainUnderTest
+from hourglass.testing.chain_under_test import TWO_PHASES
 from hourglass.workflow.identifiers import Address, WorkflowId
 
 pytestmark = pytest.mark.timeout(400)  # As beside: the first build on a fresh machine.

@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import Literal
 
 import pytest
+from support.chain.anvil_restarts import restart_from_state, save_and_stop
 from support.nodes.local_network_driver import WORKFLOWS, LocalNetworkDriver
 
 from hourglass.chain.client import EvmChain
@@ -35,8 +36,8 @@ async def test_a_network_goes_on_when_its_chains_node_is_restarted(
 
             assert await play.until_ended(await play.execute(SPEC, b"1")) is ExecutionStatus.COMPLETED
             assert log.read_text().count(ANNOUNCED) == 1
-            await network.anvil.save_and_stop(tmp_path / "state")
-            await network.anvil.restart_from_state(tmp_path / "state")
+            await save_and_stop(network.anvil, tmp_path / "state")
+            await restart_from_state(network.anvil, tmp_path / "state")
             assert await play.until_ended(await play.execute(SPEC, b"2")) is ExecutionStatus.COMPLETED
             await play.until("a new subscription", subscribed_again)
             said = [json.loads(line) for line in log.read_text().splitlines()]

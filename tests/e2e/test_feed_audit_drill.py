@@ -7,6 +7,7 @@ import pytest
 import yaml
 from e2e.test_alerts import until_told
 from e2e.test_stolen_creator_key import Drill, start_drill
+from support.chain.anvil_restarts import save_and_stop
 from support.servers.webhook_receiver import TOKEN, Pager, open_pager
 
 from aggregator.extensions.delivery.audit.tick_record import AFTER_START_S
@@ -127,7 +128,7 @@ async def test_forged_prices_and_a_lost_endpoint_reach_the_aggregators_webhook(t
 
         assert play.network.second is not None
         assert not pager.alerts_named(INCOMPLETE)
-        await play.network.second.anvil.save_and_stop(tmp_path / "state.json")
+        await save_and_stop(play.network.second.anvil, tmp_path / "state.json")
         await until_told(play, pager, "firing", INCOMPLETE, chain=destination, cause="endpoint")
         reported = {
             each["labels"]["transaction"]

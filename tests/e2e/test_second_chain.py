@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 import pytest
+from support.chain.anvil_restarts import restart_from_state, save_and_stop
 from support.chain.consumer_contracts import deploy_first_remote_deliveries
 from support.nodes.local_network_driver import WORKFLOWS, LocalNetworkDriver
 from support.waiting import TIMEOUT_S
@@ -149,7 +150,7 @@ async def test_prices_arrive_on_the_second_chain_whatever_happens_to_it(
 
     # An aggregator is killed, and the chain is away for a while: nothing waits at home.
     await two_chains.play.network.aggregators[0].process.stop(at_once=True)
-    await two_chains.second.anvil.save_and_stop(tmp_path / "state.json")
+    await save_and_stop(two_chains.second.anvil, tmp_path / "state.json")
     execution = await two_chains.execute(1_300)
 
     async def has_delivery_failed() -> bool:
@@ -158,7 +159,7 @@ async def test_prices_arrive_on_the_second_chain_whatever_happens_to_it(
         return any(record["error"] for record in records)
 
     await two_chains.play.until("a delivery to fail during the outage", has_delivery_failed)
-    await two_chains.second.anvil.restart_from_state(tmp_path / "state.json")
+    await restart_from_state(two_chains.second.anvil, tmp_path / "state.json")
     await two_chains.until(1_300)
     assert await two_chains.rounds() == 2, "each once"
 
@@ -204,7 +205,7 @@ async def test_a_phase_waits_until_a_result_has_arrived_on_the_second_chain(
     two_chains: TwoChains, tmp_path: Path
 ) -> None:
     two_chains.workflow, two_chains.feed = await two_chains.priced_by(SETTLED)
-    await two_chains.second.anvil.save_and_stop(tmp_path / "state.json")
+    await save_and_stop(two_chains.second.anvil, tmp_path / "state.json")
     execution = await two_chains.start(1_234)
     play = two_chains.play
 
@@ -220,7 +221,7 @@ async def test_a_phase_waits_until_a_result_has_arrived_on_the_second_chain(
 
     await play.until("every operator to check the condition", have_all_operators_refused)
     assert await says_why(), "nobody can tell yet"
-    await two_chains.second.anvil.restart_from_state(tmp_path / "state.json")
+    await restart_from_state(two_chains.second.anvil, tmp_path / "state.json")
     assert await play.until_ended(execution) is ExecutionStatus.COMPLETED
     assert await two_chains.answers() == 1_234
 

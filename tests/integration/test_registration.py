@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from structlog.testing import capture_logs
+from support.chain.backends import ChainUnderTest
 
 from agent.rules.checks import Identity
 from agent.self_check.membership import SetMembership
@@ -12,7 +13,7 @@ from hourglass.certificate.operator_table import CurveType
 from hourglass.chain.client import EvmChain
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.errors import HourglassError
-from hourglass.testing.chain_under_test import MAIN_SET_ID, NO_SET, THIRD_PARTY, WEIGHTS, ChainUnderTest
+from hourglass.testing.chain_under_test import MAIN_SET_ID, NO_SET, THIRD_PARTY, WEIGHTS
 from hourglass.workflow.identifiers import Address, OperatorSetId
 
 

@@ -16,6 +16,7 @@ from typing import Any
 
 import pytest
 import yaml
+from support.chain.backends import MEMBERS, ChainUnderTest, build_submission, open_anvil_chain
 from support.chain.shared_chain import SharedChain, evm
 from support.chain.transactions import transact
 from support.folders import ROOT
@@ -47,15 +48,7 @@ from hourglass.operations.project.settings import load_project
 from hourglass.operations.project.templates import ARTIFACTS, templates, write_project
 from hourglass.project.contract_addresses import read_addresses
 from hourglass.project.workflow_files import load_workflow
-from hourglass.testing.chain_under_test import (
-    FIRST,
-    MAIN_SET_ID,
-    MEMBERS,
-    WEIGHTS,
-    ChainUnderTest,
-    build_submission,
-    open_anvil_chain,
-)
+from hourglass.testing.chain_under_test import FIRST, MAIN_SET_ID, WEIGHTS
 from hourglass.testing.story import calldata
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.encoding import abi

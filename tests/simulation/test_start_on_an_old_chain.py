@@ -6,17 +6,11 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
 import pytest
+from support.chain.backends import ChainUnderTest, open_memory_chain
 
 from aggregator.sources.phases import PhaseSource
 from hourglass.devtools.bench.long_chain import CountingChain, LongLedger, run_aggregator_on_chain
-from hourglass.testing.chain_under_test import (
-    FIRST,
-    SECOND,
-    THIRD_PARTY,
-    ChainUnderTest,
-    build_phase_definition,
-    open_memory_chain,
-)
+from hourglass.testing.chain_under_test import FIRST, SECOND, THIRD_PARTY, build_phase_definition
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.definition import WorkflowDefinition

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 import aiohttp
+from support.chain.backends import MEMBERS, operator_registrations, operator_rows
 from support.chain.transactions import enqueue
 
 from hourglass.chain.calls import Account, Call, RegisterWorkflow
@@ -23,7 +24,7 @@ from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.errors import RevertedError
 from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.deployment import Deployment, deploy_local
-from hourglass.testing.chain_under_test import MEMBERS, THIRD_PARTY, operator_registrations, operator_rows
+from hourglass.testing.chain_under_test import THIRD_PARTY
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.ledger import Ledger, MinedBlock
 from hourglass.testing.fakes.chain.logs import raw_log

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
 from eth_hash.auto import keccak
+from support.chain.backends import build_submission
 from support.nodes import bn254
 from twins import actions
 from twins.actions import (
@@ -50,10 +51,7 @@ from hourglass.chain.calls import (
     Trigger,
 )
 from hourglass.chain.port import PhaseView
-from hourglass.testing.chain_under_test import (
-    THIRD_PARTY,
-    build_submission,
-)
+from hourglass.testing.chain_under_test import THIRD_PARTY
 from hourglass.workflow.conditions.trigger_conditions import (
     AllOf,
     AnyOf,

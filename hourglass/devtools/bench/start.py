@@ -9,13 +9,23 @@ from contextlib import aclosing
 from functools import partial
 from typing import Any
 
+from hourglass.bls.signatures import default_backend
+from hourglass.certificate.ecdsa import address_of
+from hourglass.certificate.operator_table import Operator
+from hourglass.chain.calls import Account, ExecuteWorkflow
+from hourglass.chain.contracts.registration import register
 from hourglass.chain.events.watcher import HeadAdvanced, watch
+from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.log_setup import set_up_logs
 from hourglass.devtools.bench.long_chain import CountingChain, LongLedger, run_aggregator_on_chain
-from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, THIRD_PARTY, open_memory_chain
+from hourglass.testing.chain_under_test import FIRST, KEYS, MAIN_SET_ID, ONE_PHASE, OPERATORS, THIRD_PARTY
 from hourglass.testing.fakes.chain.chain import MemoryChain
+from hourglass.testing.fakes.chain.rules import StateMachineSettings
 from hourglass.testing.virtual_time import run_simulated
+from hourglass.workflow.execution.events import WorkflowExecutionStarted
+from hourglass.workflow.identifiers import Address, ChainId, StakeWeight
 
+ADMIN = Account(address_of(b"\x11" * 32), b"\x11" * 32)
 LATENCY_S = 0.05
 BLOCK_RANGE_LIMITS = (10_000, 10)
 """The maximum block ranges of a log query that the benchmark simulates. One is typical of RPC providers, and the
@@ -34,20 +44,21 @@ def measure(blocks: int) -> list[dict[str, Any]]:
 
 
 async def _build_result_row(blocks: int, limit: int) -> dict[str, Any]:
-    async with open_memory_chain(LongLedger) as world:
-        assert isinstance(world.chain, MemoryChain)
-        assert isinstance(world.chain.ledger, LongLedger)
-        ledger, workflow = world.chain.ledger, await world.register_workflow(ONE_PHASE)
-        part = min(blocks, limit * MAX_SCANNED_RANGES)
-        ledger.skip_empty_blocks(part)
-        endpoint = CountingChain(ledger, max_block_range=limit, latency_s=LATENCY_S)
-        all_s, all_requests = await _scan_all_events(endpoint)
-        ledger.skip_empty_blocks(blocks - part + 1)
-        endpoint.request_counts.clear()
-        began = _now()
-        async with run_aggregator_on_chain(endpoint, THIRD_PARTY) as aggregator:
-            await aggregator.wait_for_request(await world.execute(workflow), FIRST)
-            start_s, requests = _now() - began, endpoint.request_counts.total()
+    ledger = _create_ledger()
+    creator = TransactionSender(MemoryChain(ledger), ADMIN, timeout_s=10)
+    workflow = (await register(creator, ONE_PHASE, ())).event.workflow_id
+    part = min(blocks, limit * MAX_SCANNED_RANGES)
+    ledger.skip_empty_blocks(part)
+    endpoint = CountingChain(ledger, max_block_range=limit, latency_s=LATENCY_S)
+    all_s, all_requests = await _scan_all_events(endpoint)
+    ledger.skip_empty_blocks(blocks - part + 1)
+    endpoint.request_counts.clear()
+    began = _now()
+    async with run_aggregator_on_chain(endpoint, THIRD_PARTY) as aggregator:
+        started = (await creator.send(ExecuteWorkflow(workflow, b"payload"))).events[0].event
+        assert isinstance(started, WorkflowExecutionStarted)
+        await aggregator.wait_for_request(started.execution_id, FIRST)
+        start_s, requests = _now() - began, endpoint.request_counts.total()
     all_s, all_requests = all_s * blocks / part, all_requests * blocks // part
     return {
         "blocks a request": limit,
@@ -57,6 +68,15 @@ async def _build_result_row(blocks: int, limit: int) -> dict[str, Any]:
         "seconds, reading all": round(all_s),
         "ratio": round(all_s / start_s),
     }
+
+
+def _create_ledger() -> LongLedger:
+    """Return a chain with a state machine and one operator table."""
+    settings = StateMachineSettings(ChainId(31_337), Address(b"\xaa" * 20), MAIN_SET_ID.avs, ADMIN.address)
+    ledger = LongLedger(settings, (THIRD_PARTY.address,))
+    key = KEYS[0].public_key(default_backend())
+    ledger.publish_table(MAIN_SET_ID, [Operator(OPERATORS[0], key.g1, key.g2, (StakeWeight(1),))])
+    return ledger
 
 
 async def _scan_all_events(chain: CountingChain) -> tuple[float, int]:

@@ -10,6 +10,7 @@ from typing import TypeVar
 
 from e2e.chaos.plan import DEPTHS, Fault, FaultKind
 from e2e.chaos.stage import Kept, Stage, Wired, port_of
+from support.chain.anvil_restarts import restart_from_state, save_and_stop
 
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.nats_client import Error as NatsError
@@ -213,9 +214,9 @@ async def _strike_chain(stage: Stage, fault: Fault, tell: Tell) -> None:
             case _:
                 tell(fault, "anvil")
                 state = stage.network.folder / "chain.json"
-                await anvil.save_and_stop(state)
+                await save_and_stop(anvil, state)
                 await asyncio.sleep(fault.lasts_s)
-                await anvil.restart_from_state(state)
+                await restart_from_state(anvil, state)
                 stage.final_block = await _head(anvil)
 
 

@@ -7,6 +7,7 @@ from dataclasses import replace
 from functools import partial
 
 import pytest
+from support.chain.backends import ChainUnderTest
 from support.chain.shared_chain import SharedChain
 from support.pacing import skip_time
 from support.servers.faulty_endpoint import FaultyEndpoint, faulty_endpoint
@@ -22,7 +23,6 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
 from hourglass.common.keccak import keccak
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import ChainUnderTest
 from hourglass.workflow.handler.chain_reads import ChainReader, ChainReadError, ContractError
 from hourglass.workflow.identifiers import BlockNumber
 

@@ -29,6 +29,7 @@ from support import samples
 from support.cases import performer_work
 from support.cases.release_samples import hash_of, release, source
 from support.cases.wheel_samples import locked, write_wheel
+from support.nodes.memory_store import MemoryStore
 from support.pacing import until_more
 from support.waiting import TIMEOUT_S, eventually
 
@@ -78,7 +79,6 @@ from hourglass.releases.wheel_index import IndexFile, usable_wheels
 from hourglass.runtime import work_budget
 from hourglass.runtime.address_guard import AddressGuard
 from hourglass.secrets.known import KNOWN, Secret
-from hourglass.testing.fakes.store import MemoryStore
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainId, ChainTime, OperatorSetId
 from messages.releases import ReleaseStatus, decode_release_state, is_creator_barred
 from messages.subjects import serves_definition

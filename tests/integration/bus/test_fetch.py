@@ -13,13 +13,13 @@ from typing import Any
 import pytest
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
+from support.nodes.memory_store import MemoryStore
 
 from hourglass.bus.fetch import MAX_MIRRORS, fetch_bundle
 from hourglass.bus.mirrors import MAX_REDIRECTS
 from hourglass.errors import RefusedError
 from hourglass.reasons import Reason
 from hourglass.runtime.address_guard import AddressGuard
-from hourglass.testing.fakes.store import MemoryStore
 
 TLS = Path(__file__).parents[2] / "tls"
 CREATOR, DATA = b"\xcc" * 20, b"bundle" * 50_000

@@ -3,9 +3,8 @@
 from collections.abc import AsyncIterator
 
 import pytest
+from support.chain.backends import ChainUnderTest, open_memory_chain
 from support.chain.shared_chain import SharedChain
-
-from hourglass.testing.chain_under_test import ChainUnderTest, open_memory_chain
 
 
 @pytest.fixture(scope="module", autouse=True)

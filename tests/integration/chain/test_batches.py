@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Sequence
 from dataclasses import replace
 
+from support.chain.backends import ChainUnderTest, build_submission, open_memory_chain
 from support.waiting import TIMEOUT_S, eventually
 
 from hourglass.certificate.certificates import Certificate
@@ -16,15 +17,7 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import Budget, SpendingLimits
 from hourglass.errors import RevertedError
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import (
-    FIRST,
-    ONE_PHASE,
-    SECOND,
-    TWO_PHASES,
-    ChainUnderTest,
-    build_submission,
-    open_memory_chain,
-)
+from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, SECOND, TWO_PHASES
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.workflow.execution.events import PhaseCompleted, WorkflowCompleted
 from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND

@@ -4,6 +4,7 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass
 
 import pytest
+from support.chain.backends import open_anvil_chain
 from support.chain.shared_chain import SharedChain, evm
 
 from hourglass.chain.client import EvmChain
@@ -12,7 +13,7 @@ from hourglass.chain.contracts.create2 import compute_create2_address, deploy_if
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.localnet.deployment import Deployment
-from hourglass.testing.chain_under_test import MAIN_SET_ID, open_anvil_chain
+from hourglass.testing.chain_under_test import MAIN_SET_ID
 from hourglass.workflow.identifiers import Address
 
 

@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 import pytest
+from support.chain.backends import ChainUnderTest
 
 from hourglass.certificate.digests import (
     definition_hash,
@@ -26,7 +27,6 @@ from hourglass.testing.chain_under_test import (
     TIMEOUT_S,
     TWO_PHASES,
     WEIGHTS,
-    ChainUnderTest,
     build_phase_definition,
 )
 from hourglass.workflow.authoring.triggers import chain_event

@@ -1,6 +1,7 @@
 """What the port promises of phases that have not started: asked of the twin and of a real chain alike."""
 
 import pytest
+from support.chain.backends import ChainUnderTest
 from support.chain.shared_chain import SharedChain, evm
 
 from agent.reading.slot_reader import SlotReader
@@ -13,7 +14,7 @@ from hourglass.chain.reading.state_reader import StateReader
 from hourglass.chain.reading.view_calls import ContractCalls
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import FIRST, SECOND, TWO_PHASES, ChainUnderTest
+from hourglass.testing.chain_under_test import FIRST, SECOND, TWO_PHASES
 from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND
 from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.identifiers import ExecutionId

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 import pytest
+from support.chain.backends import ChainUnderTest
 
 from hourglass.certificate.digests import inputs_hash
 from hourglass.chain.calls import (
@@ -26,7 +27,6 @@ from hourglass.testing.chain_under_test import (
     SECOND,
     THIRD_PARTY,
     TIMEOUT_S,
-    ChainUnderTest,
     build_phase_definition,
 )
 from hourglass.workflow.authoring.triggers import price_above, result_equals

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 from eth_hash.auto import keccak
+from support.chain.backends import ChainUnderTest
 from support.nodes import bn254
 from support.waiting import eventually
 
@@ -33,7 +34,6 @@ from hourglass.testing.chain_under_test import (
     TIMEOUT_S,
     TWO_PHASES,
     WEIGHTS,
-    ChainUnderTest,
     build_phase_definition,
 )
 from hourglass.workflow.definition import MAX_RESULT_BYTES, MAX_STORED_RESULT_BYTES, WorkflowDefinition

@@ -1,6 +1,7 @@
 """What the port promises of phases that wait for a trigger: asked of the twin and of a real chain alike."""
 
 import pytest
+from support.chain.backends import ChainUnderTest
 
 from hourglass.certificate.digests import approval_digest, inputs_hash, triggered_inputs_hash
 from hourglass.certificate.ecdsa import address_of, sign_digest
@@ -14,7 +15,6 @@ from hourglass.testing.chain_under_test import (
     THIRD_PARTY,
     TIMEOUT_S,
     TWO_PHASES,
-    ChainUnderTest,
     build_phase_definition,
 )
 from hourglass.workflow.authoring.triggers import (

@@ -5,6 +5,7 @@ from typing import Any
 
 import pytest
 from support.cases.invalid_definitions import BOUNDARY_DEFINITIONS, INVALID_DEFINITIONS
+from support.chain.backends import ChainUnderTest
 
 from hourglass.certificate.digests import (
     definition_hash,
@@ -27,7 +28,6 @@ from hourglass.testing.chain_under_test import (
     TIMEOUT_S,
     TWO_PHASES,
     WEIGHTS,
-    ChainUnderTest,
     build_phase_definition,
 )
 from hourglass.workflow.definition import WorkflowDefinition

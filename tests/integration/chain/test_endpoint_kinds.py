@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 from aiohttp import web
+from support.chain.backends import ChainUnderTest
 from support.chain.shared_chain import SharedChain
 from support.servers.web_server import listening
 from support.waiting import TIMEOUT_S
@@ -22,7 +23,7 @@ from hourglass.chain.endpoints.web3_provider import subscribe_new_heads
 from hourglass.devtools.bench.endpoint_proxy import EndpointProxy, endpoint_proxy
 from hourglass.errors import ChainError, ConfigError
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import ONE_PHASE, ChainUnderTest
+from hourglass.testing.chain_under_test import ONE_PHASE
 
 SECRET = "Bearer 5ec2e7-t0ken"
 WANTED = {"Authorization": SECRET, "X-Api-Key": "0ther-5ec2e7"}

@@ -8,6 +8,7 @@ from functools import partial
 from typing import Any
 
 import pytest
+from support.chain.backends import ChainUnderTest
 from support.chain.shared_chain import SharedChain
 from support.pacing import skip_time
 from support.servers.faulty_endpoint import FaultyEndpoint, faulty_endpoint
@@ -23,7 +24,7 @@ from hourglass.chain.events.watcher import HeadAdvanced, watch
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, SET, ChainUnderTest
+from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, SET
 from hourglass.workflow.execution.events import LoggedEvent
 from hourglass.workflow.identifiers import BlockNumber, OperatorSetId
 

@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator
 from dataclasses import replace
 
 import pytest
+from support.chain.backends import ChainUnderTest
 from support.chain.fee_vaults import MILLI_ETHER, PRICES, RECIPIENT, open_vault, raise_base_fee, set_schedule
 from support.chain.shared_chain import SharedChain, evm
 from support.nodes import bn254
@@ -24,7 +25,6 @@ from hourglass.testing.chain_under_test import (
     THIRD_PARTY,
     TWO_PHASES,
     WEIGHTS,
-    ChainUnderTest,
 )
 from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, ExecutionId, WorkflowId

@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 
 import pytest
 from support.chain.at_cost_vault import ETHER, GWEI, AtCost
+from support.chain.backends import ChainUnderTest
 from support.chain.fee_vaults import PRICES, open_vault
 from support.chain.shared_chain import SharedChain, evm
 
@@ -18,7 +19,7 @@ from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, THIRD_PARTY, TIMEOUT_S, ChainUnderTest
+from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, THIRD_PARTY, TIMEOUT_S
 from hourglass.workflow.execution.events import WorkflowFailed
 from hourglass.workflow.identifiers import ExecutionId, WorkflowId
 

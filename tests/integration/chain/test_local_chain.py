@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from support.chain.backends import operator_registrations
 from support.chain.transactions import enqueue
 from support.pacing import mine_until_done
 from support.waiting import TIMEOUT_S, eventually
@@ -23,7 +24,7 @@ from hourglass.localnet import deployment
 from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.deployment import DeploymentScript, OperatorRegistration, deploy_local
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import THIRD_PARTY, operator_registrations
+from hourglass.testing.chain_under_test import THIRD_PARTY
 from hourglass.workflow.identifiers import Address, OperatorSetId, ReferenceTimestamp
 
 pytestmark = pytest.mark.processes

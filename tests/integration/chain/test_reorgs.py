@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from functools import partial
 
 import pytest
+from support.chain.backends import build_submission
 from support.chain.shared_chain import SharedChain
 from support.pacing import mine_until_done
 from support.waiting import TIMEOUT_S, eventually
@@ -20,13 +21,7 @@ from hourglass.chain.events.watcher import HeadAdvanced, Reorged, watch
 from hourglass.chain.transactions.nonces import NonceTracker
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.localnet.development_chain import DevelopmentChain
-from hourglass.testing.chain_under_test import (
-    FIRST,
-    ONE_PHASE,
-    THIRD_PARTY,
-    build_phase_definition,
-    build_submission,
-)
+from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, THIRD_PARTY, build_phase_definition
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution.events import LoggedEvent, WorkflowExecutionStarted, WorkflowRegistered
 from hourglass.workflow.execution.history import History

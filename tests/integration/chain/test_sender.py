@@ -3,6 +3,7 @@
 import asyncio
 
 import pytest
+from support.chain.backends import ChainUnderTest, open_memory_chain
 from support.waiting import TIMEOUT_S, eventually, on_virtual_time
 
 from hourglass.chain.calls import CheckPhaseTimeout, ExecuteWorkflow, Receipt
@@ -11,13 +12,7 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import SpendingLimits
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import (
-    FIRST,
-    ONE_PHASE,
-    THIRD_PARTY,
-    ChainUnderTest,
-    open_memory_chain,
-)
+from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, THIRD_PARTY
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.workflow.execution.events import WorkflowExecutionStarted

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import TypeVar
 
 import pytest
+from support.chain.backends import build_submission
 from support.chain.shared_chain import SharedChain
 from support.chain.transactions import enqueue
 from support.pacing import mine_until_done, record_calls
@@ -30,7 +31,7 @@ from hourglass.errors import ChainError, RevertedError
 from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, THIRD_PARTY, build_submission
+from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, THIRD_PARTY
 from hourglass.workflow.execution.events import WorkflowExecutionStarted, WorkflowRegistered
 from hourglass.workflow.identifiers import ExecutionId, WorkflowId
 

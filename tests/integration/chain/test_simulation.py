@@ -3,6 +3,7 @@
 from collections.abc import AsyncIterator
 
 import pytest
+from support.chain.backends import ChainUnderTest
 from support.chain.shared_chain import SharedChain, evm
 
 from hourglass.certificate.digests import workflow_id
@@ -10,7 +11,7 @@ from hourglass.chain.calls import Call, ExecuteWorkflow, RegisterWorkflow, SetPa
 from hourglass.chain.transactions.simulation import simulate
 from hourglass.errors import RevertedError
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import THIRD_PARTY, TWO_PHASES, ChainUnderTest
+from hourglass.testing.chain_under_test import THIRD_PARTY, TWO_PHASES
 from hourglass.workflow.identifiers import WorkflowId
 
 

@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
+from support.chain.backends import ChainUnderTest
 from support.chain.shared_chain import SharedChain, evm
 from support.waiting import TIMEOUT_S
 
@@ -14,7 +15,7 @@ from hourglass.chain.calls import Receipt, SubmitPhaseResult
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import RevertedError
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, ChainUnderTest
+from hourglass.testing.chain_under_test import FIRST, ONE_PHASE
 
 
 class Counted:

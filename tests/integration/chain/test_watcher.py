@@ -3,6 +3,7 @@
 import asyncio
 from contextlib import aclosing
 
+from support.chain.backends import ChainUnderTest
 from support.waiting import TIMEOUT_S
 
 from hourglass.chain.calls import CallContract, ExecuteWorkflow, RegisterWorkflow
@@ -10,7 +11,7 @@ from hourglass.chain.encoding.calldata import encode_calldata
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.encoding.log_bloom import may_have_events
 from hourglass.chain.events.watcher import HeadAdvanced, Reorged, WatchEvent, watch
-from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, THIRD_PARTY, ChainUnderTest
+from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, THIRD_PARTY
 from hourglass.workflow.execution.events import (
     LoggedEvent,
     PhaseCompleted,

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 from support.chain import released_machines
+from support.chain.backends import ChainUnderTest, open_anvil_chain
 from support.chain.real_safe import RealSafe
 from support.chain.safe_commands import DELAY_S, SafeUser, deploy_timelock, functions
 from support.chain.shared_chain import SharedChain, evm
@@ -15,7 +16,7 @@ from hourglass.chain.contracts.upgrades import VERSIONS
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.localnet.deployment import DeploymentScript
-from hourglass.testing.chain_under_test import FIRST, SECOND, TWO_PHASES, ChainUnderTest, open_anvil_chain
+from hourglass.testing.chain_under_test import FIRST, SECOND, TWO_PHASES
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address
 

@@ -3,13 +3,14 @@
 from collections.abc import Awaitable, Callable
 
 import pytest
+from support.chain.backends import ChainUnderTest
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.cli.bus.members import NamedMembers, find_members
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import FOREIGN_SET_ID, MAIN_SET_ID, NO_SET, ChainUnderTest
+from hourglass.testing.chain_under_test import FOREIGN_SET_ID, MAIN_SET_ID, NO_SET
 from messages.subjects import agent_consumer_name, aggregator_consumer_name, set_token
 
 Connect = Callable[[], Awaitable[EvmChain]]

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 import yaml
+from support.chain.backends import ChainUnderTest
 from support.chain.shared_chain import evm
 
 from hourglass.certificate.ecdsa import address_of
@@ -15,7 +16,7 @@ from hourglass.cli.common.context import Context
 from hourglass.cli.common.output import Format
 from hourglass.cli.nodes.aggregator_account import change_account
 from hourglass.errors import ConfigError
-from hourglass.testing.chain_under_test import THIRD_PARTY, ChainUnderTest
+from hourglass.testing.chain_under_test import THIRD_PARTY
 from hourglass.workflow.identifiers import Address
 
 NEW = Account(address_of(b"\x44" * 32), b"\x44" * 32)

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 import yaml
+from support.chain.backends import ChainUnderTest, open_anvil_chain
 from support.chain.consumer_contracts import deploy, deploy_first_deliveries, deploy_receiver, set_consumer
 from support.chain.shared_chain import SharedChain
 from typer.testing import CliRunner
@@ -17,7 +18,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.cli.app import app
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, ChainUnderTest, open_anvil_chain
+from hourglass.testing.chain_under_test import FIRST, ONE_PHASE
 from hourglass.workflow.identifiers import Address, WorkflowId
 
 pytestmark = pytest.mark.usefixtures("cached_reads")

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 import yaml
 from support.chain import released_machines
+from support.chain.backends import MEMBERS, ChainUnderTest, open_anvil_chain
 from support.chain.shared_chain import SharedChain, evm
 from typer.testing import CliRunner
 
@@ -29,15 +30,7 @@ from hourglass.localnet.deployment import Deployment
 from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.operations.feeds.stream_feeds import choose_table_age, expiry_warning
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import (
-    FIRST,
-    MAIN_SET_ID,
-    MEMBERS,
-    WEIGHTS,
-    ChainUnderTest,
-    build_phase_definition,
-    open_anvil_chain,
-)
+from hourglass.testing.chain_under_test import FIRST, MAIN_SET_ID, WEIGHTS, build_phase_definition
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address, Attempt, ChainTime, Round, Tick
 from hourglass.workflow.phases import PhaseType

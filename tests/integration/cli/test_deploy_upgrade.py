@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 import yaml
 from support.chain import released_machines
+from support.chain.backends import ChainUnderTest, open_anvil_chain
 from support.chain.shared_chain import SharedChain, evm
 from support.chain.transactions import transact
 from typer.testing import CliRunner
@@ -24,15 +25,7 @@ from hourglass.errors import ConfigError
 from hourglass.localnet.deployment import DeploymentScript
 from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.operations.review.timing_checks import check_skips
-from hourglass.testing.chain_under_test import (
-    FIRST,
-    SECOND,
-    THIRD_PARTY,
-    TWO_PHASES,
-    ChainUnderTest,
-    build_phase_definition,
-    open_anvil_chain,
-)
+from hourglass.testing.chain_under_test import FIRST, SECOND, THIRD_PARTY, TWO_PHASES, build_phase_definition
 from hourglass.workflow.conditions.trigger_conditions import HasResult
 from hourglass.workflow.conditions.trigger_encoding import encode
 from hourglass.workflow.definition import WorkflowDefinition

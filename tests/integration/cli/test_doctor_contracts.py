@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 import yaml
 from support.chain import released_schedules
+from support.chain.backends import ChainUnderTest, open_anvil_chain
 from support.chain.consumer_contracts import deploy, deploy_first_deliveries, deploy_receiver
 from support.chain.released_machines import deploy_released, put_behind_proxy
 from support.chain.shared_chain import SharedChain, evm
@@ -34,14 +35,7 @@ from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.deployment import Deployment
 from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.project.contract_addresses import write_addresses
-from hourglass.testing.chain_under_test import (
-    FIRST,
-    MAIN_SET_ID,
-    SECOND,
-    TWO_PHASES,
-    ChainUnderTest,
-    open_anvil_chain,
-)
+from hourglass.testing.chain_under_test import FIRST, MAIN_SET_ID, SECOND, TWO_PHASES
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.identifiers import Address
 

@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 import yaml
+from support.chain.backends import ChainUnderTest, open_anvil_chain
 from support.chain.shared_chain import SharedChain, evm
 from typer.testing import CliRunner
 
@@ -21,7 +22,6 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
 from hourglass.extensions.delivery.contracts.reimbursement import Reimbursements
 from hourglass.operations.payer import Payer
-from hourglass.testing.chain_under_test import ChainUnderTest, open_anvil_chain
 from hourglass.workflow.identifiers import Address
 
 pytestmark = pytest.mark.usefixtures("cached_reads")

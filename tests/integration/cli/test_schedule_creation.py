@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 import yaml
 from click.testing import Result
+from support.chain.backends import open_anvil_chain
 from support.chain.fee_vaults import PRICES, open_vault
 from support.chain.shared_chain import SharedChain, evm
 from support.servers.faulty_endpoint import faulty_endpoint
@@ -23,7 +24,6 @@ from hourglass.cli.app import app
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.localnet.deployment import Deployment
 from hourglass.localnet.development_chain import DevelopmentChain
-from hourglass.testing.chain_under_test import open_anvil_chain
 from hourglass.workflow.identifiers import Address
 
 WORKFLOW = """

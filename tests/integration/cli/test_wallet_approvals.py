@@ -12,6 +12,7 @@ import pytest
 import yaml
 from eth_account import Account
 from eth_account.messages import encode_defunct
+from support.chain.backends import ChainUnderTest, open_anvil_chain
 from support.chain.released_machines import put_behind_proxy
 from support.chain.shared_chain import SharedChain, evm
 from typer.testing import CliRunner
@@ -22,7 +23,7 @@ from hourglass.cli.app import app
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.operations.review.approver_checks import check_approvers
-from hourglass.testing.chain_under_test import FIRST, ChainUnderTest, build_phase_definition, open_anvil_chain
+from hourglass.testing.chain_under_test import FIRST, build_phase_definition
 from hourglass.workflow.conditions.trigger_conditions import AllOf, Not
 from hourglass.workflow.conditions.trigger_encoding import encode
 from hourglass.workflow.definition import TriggerMode, WorkflowDefinition

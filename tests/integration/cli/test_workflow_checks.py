@@ -4,6 +4,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
+from support.chain.backends import ChainUnderTest, open_anvil_chain
 from support.chain.fee_vaults import PRICES, open_vault, set_schedule
 from support.chain.shared_chain import SharedChain, evm
 
@@ -33,9 +34,7 @@ from hourglass.testing.chain_under_test import (
     THIRD_PARTY,
     TWO_PHASES,
     WEIGHTS,
-    ChainUnderTest,
     build_phase_definition,
-    open_anvil_chain,
 )
 from hourglass.workflow.definition import Consumer, WorkflowDefinition
 from hourglass.workflow.identifiers import ChainTime, OperatorSetId

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 import yaml
+from support.chain.backends import open_anvil_chain
 from support.chain.real_safe import RealSafe
 from support.chain.released_schedules import FIRST, deploy_schedules_build
 from support.chain.retries import (
@@ -40,7 +41,7 @@ from hourglass.extensions.schedules.contracts.calls import build_create_call
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import THIRD_PARTY, open_anvil_chain
+from hourglass.testing.chain_under_test import THIRD_PARTY
 from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId
 from hourglass.workflow.release import with_release

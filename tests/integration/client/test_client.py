@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 from eth_account import Account as EthAccount
+from support.chain.backends import ChainUnderTest, open_anvil_chain, operator_registrations
 from support.projects.client_programs import agree, certify, client_of, oracle, update, url_of
 from support.servers.faulty_endpoint import faulty_endpoint
 from support.waiting import TIMEOUT_S, eventually
@@ -17,13 +18,7 @@ from hourglass.errors import ConfigError
 from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.deployment import deploy_local
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import (
-    SET,
-    THIRD_PARTY,
-    ChainUnderTest,
-    open_anvil_chain,
-    operator_registrations,
-)
+from hourglass.testing.chain_under_test import SET, THIRD_PARTY
 
 
 async def works(client: Client, world: ChainUnderTest) -> None:

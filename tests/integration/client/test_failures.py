@@ -3,6 +3,7 @@
 from collections.abc import AsyncIterator
 
 import pytest
+from support.chain.backends import ChainUnderTest
 from support.projects.client_programs import TIMEOUT_S, agree, certify, client_of, oracle, update, url_of
 from support.servers.faulty_endpoint import faulty_endpoint
 from web3._utils.http_session_manager import HTTPSessionManager
@@ -13,7 +14,7 @@ from hourglass.client import Client, Execution
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, ConfigError, ExecutionError
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import SET, ChainUnderTest
+from hourglass.testing.chain_under_test import SET
 from hourglass.workflow.encoding.value_codecs import INT
 
 careful = Workflow("careful")

@@ -5,6 +5,8 @@ from contextlib import aclosing
 from pathlib import Path
 
 import pytest
+from support.chain.anvil_restarts import restart_from_state, save_and_stop
+from support.chain.backends import open_anvil_chain, operator_registrations
 from support.pacing import record_calls
 from support.projects.client_programs import agree, certify, client_of, oracle
 from support.waiting import TIMEOUT_S, eventually
@@ -14,7 +16,7 @@ from hourglass.errors import ChainError
 from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.deployment import deploy_local
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import THIRD_PARTY, open_anvil_chain, operator_registrations
+from hourglass.testing.chain_under_test import THIRD_PARTY
 
 
 @pytest.mark.processes
@@ -39,10 +41,10 @@ async def test_a_client_outlasts_an_endpoint_that_is_down(
                 heads = record_calls(monkeypatch, Cursor, "advance")
                 reads = record_calls(monkeypatch, type(execution), "_read_result")
                 await eventually(lambda: heads and len(reads) > 1, "both readers to poll")
-                await anvil.save_and_stop(state)
+                await save_and_stop(anvil, state)
                 with pytest.raises(ChainError) as down:
                     await client.execute(oracle)
                 assert down.value.reason is Reason.CHAIN_UNREACHABLE
-                await anvil.restart_from_state(state)
+                await restart_from_state(anvil, state)
                 await certify(world, execution, 7)
             assert (waits.result(), follows.result().value) == (7, 7)

@@ -6,6 +6,7 @@ from contextlib import aclosing
 from typing import Any
 
 import pytest
+from support.chain.backends import ChainUnderTest
 from support.pacing import record_calls, until_more
 from support.projects.client_programs import agree, certify, client_of, oracle, update
 from support.waiting import TIMEOUT_S as HANG_TIMEOUT_S
@@ -15,7 +16,7 @@ from hourglass import Workflow, median
 from hourglass.client import Client, Execution, Result
 from hourglass.client.cursor import Cursor
 from hourglass.errors import ConfigError
-from hourglass.testing.chain_under_test import SET, TIMEOUT_S, ChainUnderTest
+from hourglass.testing.chain_under_test import SET, TIMEOUT_S
 
 
 async def runs(client: Client, count: int) -> list[Execution]:

@@ -6,6 +6,7 @@ from contextlib import AsyncExitStack, suppress
 from pathlib import Path
 
 import pytest
+from support.chain.anvil_restarts import restart_from_state, save_and_stop
 from support.chain.transactions import enqueue
 
 from hourglass.errors import ChainError
@@ -22,8 +23,8 @@ async def test_a_chain_that_was_ended_goes_on_with_the_same_blocks(tmp_path: Pat
         await anvil.mine(3)
         before = await anvil.request("eth_getBlockByNumber", "latest", False)
         first_process = anvil.pid
-        await anvil.save_and_stop(tmp_path / "chain.json")
-        await anvil.restart_from_state(tmp_path / "chain.json")
+        await save_and_stop(anvil, tmp_path / "chain.json")
+        await restart_from_state(anvil, tmp_path / "chain.json")
         assert anvil.pid != first_process
         assert await anvil.request("eth_getBlockByNumber", before["number"], False) == before
         await anvil.mine()
@@ -41,8 +42,8 @@ async def test_an_advanced_clock_continues_after(event: str, genesis: int | None
         before = await anvil.block_timestamp()
         match event:
             case "restart":
-                await anvil.save_and_stop(tmp_path / "chain.json")
-                await anvil.restart_from_state(tmp_path / "chain.json")
+                await save_and_stop(anvil, tmp_path / "chain.json")
+                await restart_from_state(anvil, tmp_path / "chain.json")
             case "copy":
                 source, anvil = anvil, await stack.enter_async_context(Anvil.start())
                 await anvil.copy_from(source)
@@ -62,9 +63,9 @@ async def test_the_clock_runs_while_the_chain_is_down(
 ) -> None:
     async with Anvil.start() as anvil:
         before = await anvil.block_timestamp()
-        await anvil.save_and_stop(tmp_path / "chain.json")
-        monkeypatch.setattr("hourglass.localnet.anvil.monotonic", lambda: time.monotonic() + DAY_S)
-        await anvil.restart_from_state(tmp_path / "chain.json")
+        await save_and_stop(anvil, tmp_path / "chain.json")
+        monkeypatch.setattr("support.chain.anvil_restarts.monotonic", lambda: time.monotonic() + DAY_S)
+        await restart_from_state(anvil, tmp_path / "chain.json")
         await anvil.mine()
         assert before + DAY_S <= await anvil.block_timestamp() < before + 2 * DAY_S
 
@@ -72,8 +73,8 @@ async def test_the_clock_runs_while_the_chain_is_down(
 async def test_a_restarted_chain_keeps_its_block_time(tmp_path: Path) -> None:
     async with Anvil.start() as anvil:
         await anvil.set_interval_mining(12)
-        await anvil.save_and_stop(tmp_path / "chain.json")
-        await anvil.restart_from_state(tmp_path / "chain.json")
+        await save_and_stop(anvil, tmp_path / "chain.json")
+        await restart_from_state(anvil, tmp_path / "chain.json")
         assert await anvil.request("anvil_getIntervalMining") == 12
         assert not await anvil.request("anvil_getAutomine")
 
@@ -94,8 +95,8 @@ async def test_a_chain_that_ends_among_transactions_knows_each_whole_or_not_at_a
                     spending.create_task(spend(sender))
                 # Real time: the load runs for a moment before the chain stops.
                 await asyncio.sleep(0.05)
-                await anvil.save_and_stop(tmp_path / "chain.json")
-            await anvil.restart_from_state(tmp_path / "chain.json")
+                await save_and_stop(anvil, tmp_path / "chain.json")
+            await restart_from_state(anvil, tmp_path / "chain.json")
             nonces = [
                 int(await anvil.request("eth_getTransactionCount", account, "latest"), 16)
                 for account in senders

@@ -5,6 +5,7 @@ import json
 from pathlib import Path
 
 import pytest
+from support.chain.backends import open_anvil_chain
 from support.chain.shared_chain import SharedChain, evm
 from support.servers.faulty_endpoint import faulty_endpoint
 from support.waiting import eventually
@@ -17,7 +18,7 @@ from hourglass.errors import ChainError, ConfigError, RevertedError
 from hourglass.localnet.deployment import DeploymentScript
 from hourglass.localnet.forked_chain import open_upstream
 from hourglass.project.contract_addresses import FORK_CHAIN, LOCAL_CHAIN, read_addresses, write_addresses
-from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, open_anvil_chain
+from hourglass.testing.chain_under_test import FIRST, ONE_PHASE
 from hourglass.workflow.identifiers import Address
 
 

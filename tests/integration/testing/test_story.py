@@ -4,11 +4,11 @@ from dataclasses import dataclass
 from typing import Any
 
 import pytest
+from support.chain.backends import ChainUnderTest
 from support.chain.shared_chain import evm
 from support.waiting import on_virtual_time
 
 from hourglass.localnet.anvil import Anvil
-from hourglass.testing.chain_under_test import ChainUnderTest
 from hourglass.testing.story import LocalChain, calldata
 from hourglass.workflow.encoding.abi_signatures import parse_function_signature
 from hourglass.workflow.encoding.calls import Call

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 
+from support.chain.backends import ChainUnderTest
 from support.chain.shared_chain import evm
 
 from hourglass.chain.calls import CallContract
@@ -10,7 +11,6 @@ from hourglass.chain.contracts.create2 import compute_create2_address, deploy_if
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.localnet.deployment import LOCAL_FEES
-from hourglass.testing.chain_under_test import ChainUnderTest
 from hourglass.workflow.identifiers import Address
 
 ETHER, GWEI = 10**18, 10**9

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import yaml
+from support.chain.backends import ChainUnderTest, open_anvil_chain
 from support.chain.earlier_vaults import VaultDeployment
 from support.chain.fee_vaults import PRICES, open_at_cost_vault
 from support.chain.shared_chain import SharedChain, evm
@@ -26,15 +27,7 @@ from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
 from hourglass.extensions.fees.earlier.meter import StreamId, StreamMeter, StreamRate
-from hourglass.testing.chain_under_test import (
-    FIRST,
-    KEYS,
-    OPERATORS,
-    TWO_PHASES,
-    ChainUnderTest,
-    build_phase_definition,
-    open_anvil_chain,
-)
+from hourglass.testing.chain_under_test import FIRST, KEYS, OPERATORS, TWO_PHASES, build_phase_definition
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address, Attempt, Round, Tick
 from hourglass.workflow.phases import PhaseType

@@ -2,12 +2,13 @@
 
 from dataclasses import replace
 
+from support.chain.backends import MEMBERS
+
 from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.digests import certificate_digest
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.certificate.stream_proofs import StreamProof, StreamSource
-from hourglass.testing.chain_under_test import MEMBERS
 from hourglass.workflow.streams.latest import StreamFormat, StreamValue
 
 

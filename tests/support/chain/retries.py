@@ -3,6 +3,7 @@
 from dataclasses import dataclass, field
 from typing import Any
 
+from support.chain.backends import ChainUnderTest
 from support.chain.event_schedules import event_schedules
 
 from agent.reading.causes import CauseChecks
@@ -18,7 +19,7 @@ from hourglass.chain.executions.retries import as_retry_of
 from hourglass.extensions.schedules.contracts.calls import build_create_for_events_call, encode_start
 from hourglass.extensions.schedules.contracts.port import Occurrence, SpendingLimits
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import TIMEOUT_S, ChainUnderTest, build_phase_definition
+from hourglass.testing.chain_under_test import TIMEOUT_S, build_phase_definition
 from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution.events import WorkflowExecutionStarted

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from threading import Thread
 from typing import Any
 
+from support.chain.backends import ChainUnderTest, open_anvil_chain, operator_registrations
 from support.chain.state_history import LONG_HISTORY, MAX_MINED_BLOCKS
 
 from hourglass.chain.client import EvmChain
@@ -15,12 +16,7 @@ from hourglass.chain.endpoints.http import open_rpc
 from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.deployment import Deployment, deploy_local
 from hourglass.localnet.development_chain import RPC_TIMEOUT_S, DevelopmentChain
-from hourglass.testing.chain_under_test import (
-    THIRD_PARTY,
-    ChainUnderTest,
-    open_anvil_chain,
-    operator_registrations,
-)
+from hourglass.testing.chain_under_test import THIRD_PARTY
 
 
 class SharedChain:

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, cast
 from unittest.mock import patch
 
+from support.chain.backends import ChainUnderTest
 from support.waiting import eventually
 
 from aggregator.attempt.events import (
@@ -38,14 +39,7 @@ from hourglass.chain.fees.terms import Terms
 from hourglass.chain.fees.vault_reader import VaultReader
 from hourglass.chain.port import Chain
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import (
-    FIRST,
-    KEYS,
-    OPERATORS,
-    THIRD_PARTY,
-    ChainUnderTest,
-    build_phase_definition,
-)
+from hourglass.testing.chain_under_test import FIRST, KEYS, OPERATORS, THIRD_PARTY, build_phase_definition
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution.events import PhaseStarted
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, Round, Tick

@@ -2,10 +2,12 @@
 
 from typing import Any
 
+from support.chain.backends import ChainUnderTest
+
 from hourglass import Context, Workflow, median
 from hourglass.chain.client import EvmChain
 from hourglass.client import Client, Execution
-from hourglass.testing.chain_under_test import SET, TIMEOUT_S, ChainUnderTest
+from hourglass.testing.chain_under_test import SET, TIMEOUT_S
 from hourglass.workflow.encoding.value_codecs import INT
 
 oracle = Workflow("oracle")

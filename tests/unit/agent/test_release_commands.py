@@ -12,6 +12,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 from support.cases.release_samples import release
+from support.nodes.memory_store import MemoryStore
 
 from agent.egress.config import EgressConfig
 from agent.egress.gateway import Gateway
@@ -24,7 +25,6 @@ from hourglass.checks.node.releases import _check_egress
 from hourglass.cli.common.output import Format
 from hourglass.cli.nodes import agent_releases
 from hourglass.errors import ConfigError
-from hourglass.testing.fakes.store import MemoryStore
 from hourglass.workflow.identifiers import Address, ChainTime
 
 ALICE = Address(b"\x01" * 20)

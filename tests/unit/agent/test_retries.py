@@ -6,6 +6,7 @@ from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
 import pytest
+from support.chain.backends import open_memory_chain
 from support.chain.retries import AUDIT, CONSUMER, PAY, PAYOUT, RAIN, RAINFALL, UNLISTED, Insurer, cover
 
 from hourglass import at_time, not_, result_above
@@ -17,7 +18,7 @@ from hourglass.extensions.schedules.contracts.port import Occurrence, StartRejec
 from hourglass.extensions.schedules.contracts.upstream import check_upstream
 from hourglass.extensions.services.triggers import read_trigger
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import THIRD_PARTY, build_phase_definition, open_memory_chain
+from hourglass.testing.chain_under_test import THIRD_PARTY, build_phase_definition
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.fakes.chain.initiators import MemoryInitiators
 from hourglass.testing.fakes.chain.schedules import MemorySchedules

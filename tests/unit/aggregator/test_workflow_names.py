@@ -8,6 +8,7 @@ from typing import Any
 from unittest.mock import Mock
 
 import pytest
+from support.nodes.memory_store import MemoryStore
 from support.waiting import eventually
 
 from aggregator.status import workflow_names
@@ -23,7 +24,6 @@ from aggregator.status.workflow_names import (
 from hourglass import Context, Workflow
 from hourglass.releases.bundle import Bundle, pack_bundle
 from hourglass.releases.manifest import Manifest, WorkflowEntry
-from hourglass.testing.fakes.store import MemoryStore
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.release import with_release

@@ -11,6 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from support import samples
 from support.cases.ecdsa import ecdsa_table_of
+from support.chain.backends import operator_rows
 
 from hourglass.avs.config import OperatorSetConfig
 from hourglass.bls.curve import G1Point
@@ -28,7 +29,7 @@ from hourglass.chain.quorum_limits import DEFAULT_TABLE_AGE_S, MAX_TABLE_AGE_S
 from hourglass.cli.avs.init import PRESETS, Networks
 from hourglass.operations.project.templates import TEMPLATES, templates
 from hourglass.project.workflow_files import load_workflow
-from hourglass.testing.chain_under_test import MAIN_SET_ID, operator_rows
+from hourglass.testing.chain_under_test import MAIN_SET_ID
 from hourglass.testing.chain_under_test import build_phase_definition as phase_of
 from hourglass.workflow.authoring.triggers import at_time
 from hourglass.workflow.conditions.trigger_encoding import encode

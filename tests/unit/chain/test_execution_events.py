@@ -3,17 +3,12 @@
 from collections.abc import Awaitable, Callable
 
 import pytest
+from support.chain.backends import ChainUnderTest, open_memory_chain
 
 from hourglass.chain.calls import CancelExecution, CheckPhaseTimeout, Trigger
 from hourglass.chain.events.execution_events import ScannedBlocks, events_of_execution
 from hourglass.devtools.bench.long_chain import CountingChain, LongLedger
-from hourglass.testing.chain_under_test import (
-    FIRST,
-    SECOND,
-    ChainUnderTest,
-    build_phase_definition,
-    open_memory_chain,
-)
+from hourglass.testing.chain_under_test import FIRST, SECOND, build_phase_definition
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.workflow.definition import FailurePolicy, TriggerMode, WorkflowDefinition
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex

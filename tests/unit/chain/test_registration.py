@@ -1,12 +1,13 @@
 """Where results are stored by hash, a registration takes two calls. If the second fails, it can be made later."""
 
 import pytest
+from support.chain.backends import open_memory_chain
 
 from hourglass.chain.contracts.registration import register, sync_hash_only_phases
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import FIRST, TWO_PHASES, open_memory_chain
+from hourglass.testing.chain_under_test import FIRST, TWO_PHASES
 from hourglass.testing.fakes.chain.chain import MemoryChain
 
 HASHED = TWO_PHASES.with_hash_only_phases(frozenset({FIRST}))

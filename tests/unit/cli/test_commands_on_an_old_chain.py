@@ -5,10 +5,12 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from typing import Any, cast
 
+from support.chain.backends import ChainUnderTest, open_memory_chain
+
 from hourglass.cli.executions import debug, timeline
 from hourglass.devtools.bench.long_chain import CountingChain, LongLedger
 from hourglass.records.event_log import EventLog
-from hourglass.testing.chain_under_test import TWO_PHASES, ChainUnderTest, open_memory_chain
+from hourglass.testing.chain_under_test import TWO_PHASES
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import ExecutionId

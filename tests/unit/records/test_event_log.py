@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from typing import Any, cast
 
 import pytest
+from support.chain.backends import open_memory_chain
 from support.samples import DEADLINE, EXECUTION
 
 from hourglass.chain.port import Block, Chain
@@ -13,7 +14,7 @@ from hourglass.reasons import Reason
 from hourglass.records.event_log import REORG_DEPTH, EventLog
 from hourglass.records.sources import Sources
 from hourglass.records.timeline_reader import read_timeline
-from hourglass.testing.chain_under_test import ONE_PHASE, open_memory_chain
+from hourglass.testing.chain_under_test import ONE_PHASE
 from hourglass.workflow.execution.events import LoggedEvent, PhaseTimedOut
 from hourglass.workflow.identifiers import Attempt, BlockNumber, ChainTime, PhaseIndex, TxHash
 

@@ -4,12 +4,14 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
+from support.chain.backends import ChainUnderTest, open_memory_chain
+
 from hourglass.chain.calls import CancelExecution
 from hourglass.chain.events.execution_events import find_block_at_time
 from hourglass.devtools.bench.long_chain import CountingChain, LongLedger
 from hourglass.records.event_log import EventLog
 from hourglass.records.executions import ExecutionFilter, list_executions
-from hourglass.testing.chain_under_test import TWO_PHASES, ChainUnderTest, open_memory_chain
+from hourglass.testing.chain_under_test import TWO_PHASES
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import BlockNumber, ChainTime, ExecutionId

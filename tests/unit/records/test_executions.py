@@ -3,10 +3,12 @@
 from dataclasses import dataclass
 from typing import Any, cast
 
+from support.chain.backends import open_memory_chain
+
 from hourglass.chain.port import Block, Chain
 from hourglass.records.event_log import EventLog
 from hourglass.records.executions import ExecutionFilter, list_executions
-from hourglass.testing.chain_under_test import ONE_PHASE, open_memory_chain
+from hourglass.testing.chain_under_test import ONE_PHASE
 from hourglass.workflow.identifiers import BlockNumber, ChainTime
 
 MANY = 64

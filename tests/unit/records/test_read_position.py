@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 import pytest
+from support.chain.backends import open_memory_chain
 from support.samples import EXECUTION
 
 from hourglass.errors import ConfigError
@@ -11,7 +12,7 @@ from hourglass.records.event_log import EventLog
 from hourglass.records.executions import ExecutionFilter, list_executions, next_page
 from hourglass.records.read_position import ReadPosition, with_cursor
 from hourglass.records.timeline import TimelineEntry, end_position, entries_since, unread_entries
-from hourglass.testing.chain_under_test import ONE_PHASE, open_memory_chain
+from hourglass.testing.chain_under_test import ONE_PHASE
 from hourglass.workflow.identifiers import BlockNumber, PhaseIndex
 
 PHASE = PhaseIndex(0)

@@ -7,6 +7,7 @@ from functools import partial
 from unittest.mock import patch
 
 import pytest
+from support.chain.backends import ChainUnderTest, open_anvil_chain, open_memory_chain
 from support.chain.consumer_contracts import GAS_LIMIT, deploy, deploy_burner, deploy_receiver, set_consumer
 from support.chain.shared_chain import SharedChain
 from support.waiting import TIMEOUT_S, eventually
@@ -28,16 +29,7 @@ from hourglass.extensions.delivery.contracts.port import (
     RefusalOutcome,
 )
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import (
-    FIRST,
-    ONE_PHASE,
-    SECOND,
-    THIRD_PARTY,
-    TWO_PHASES,
-    ChainUnderTest,
-    open_anvil_chain,
-    open_memory_chain,
-)
+from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, SECOND, THIRD_PARTY, TWO_PHASES
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.consumers import (
     ConsumerLogic,

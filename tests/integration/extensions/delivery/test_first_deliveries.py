@@ -4,6 +4,7 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass
 
 import pytest
+from support.chain.backends import ChainUnderTest, open_anvil_chain
 from support.chain.consumer_contracts import deploy, deploy_first_deliveries, deploy_receiver, set_consumer
 from support.chain.shared_chain import SharedChain
 from support.waiting import TIMEOUT_S
@@ -19,13 +20,7 @@ from hourglass.extensions.delivery.contracts.port import (
     DeliveryRefusal,
     RefusalOutcome,
 )
-from hourglass.testing.chain_under_test import (
-    FIRST,
-    ONE_PHASE,
-    THIRD_PARTY,
-    ChainUnderTest,
-    open_anvil_chain,
-)
+from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, THIRD_PARTY
 from hourglass.workflow.identifiers import Address, WorkflowId
 
 PRICE = (5_008).to_bytes(32, "big")

@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 
 import pytest
 from support.chain.at_cost_vault import ETHER, AtCost
+from support.chain.backends import ChainUnderTest, open_anvil_chain
 from support.chain.consumer_contracts import deploy, set_consumer
 from support.chain.fee_vaults import MILLI_ETHER, PRICES, RELEASE_0_8_0, open_vault, raise_base_fee
 from support.chain.shared_chain import SharedChain
@@ -23,13 +24,7 @@ from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.payment import GRACE_DAYS, OVERDRAFT_S
 from hourglass.extensions.delivery.contracts.port import DeliverResult, DeliveryArguments
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import (
-    FIRST,
-    ONE_PHASE,
-    THIRD_PARTY,
-    ChainUnderTest,
-    open_anvil_chain,
-)
+from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, THIRD_PARTY
 from hourglass.workflow.identifiers import Address, WorkflowId
 
 PRICE = (5_008).to_bytes(32, "big")

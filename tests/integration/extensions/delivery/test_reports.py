@@ -7,6 +7,7 @@ from functools import partial
 from unittest.mock import AsyncMock, Mock, patch
 
 import pytest
+from support.chain.backends import MEMBERS, ChainUnderTest, open_anvil_chain
 from support.chain.consumer_contracts import deploy
 from support.chain.fee_vaults import create
 from support.chain.shared_chain import SharedChain
@@ -36,14 +37,7 @@ from hourglass.extensions.services.sources import Window
 from hourglass.operations.delivering import Delivery, deliver_on_destination
 from hourglass.operations.progress import Progress
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import (
-    FIRST,
-    MEMBERS,
-    ONE_PHASE,
-    THIRD_PARTY,
-    ChainUnderTest,
-    open_anvil_chain,
-)
+from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, THIRD_PARTY
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.identifiers import (
     Address,

@@ -10,6 +10,7 @@ from functools import partial
 from typing import Any
 
 import pytest
+from support.chain.backends import ChainUnderTest, open_anvil_chain, open_memory_chain
 from support.chain.consumer_contracts import deploy_receiver, set_consumer
 from support.chain.shared_chain import SharedChain, evm
 
@@ -36,10 +37,7 @@ from hourglass.testing.chain_under_test import (
     OPERATORS,
     SECOND,
     THIRD_PARTY,
-    ChainUnderTest,
     build_phase_definition,
-    open_anvil_chain,
-    open_memory_chain,
 )
 from hourglass.testing.fakes.chain.at_cost.state import AT_COST_VAULT
 from hourglass.testing.fakes.chain.consumers import MemoryConsumer

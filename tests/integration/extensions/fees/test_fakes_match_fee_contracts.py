@@ -5,6 +5,7 @@ from dataclasses import astuple, dataclass, replace
 from typing import Any, cast
 
 import pytest
+from support.chain.backends import ChainUnderTest, open_anvil_chain, open_memory_chain
 from support.chain.earlier_vaults import vault_deployment
 from support.chain.shared_chain import SharedChain, evm
 
@@ -33,10 +34,7 @@ from hourglass.testing.chain_under_test import (
     OPERATORS,
     THIRD_PARTY,
     WEIGHTS,
-    ChainUnderTest,
     build_phase_definition,
-    open_anvil_chain,
-    open_memory_chain,
 )
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES

@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 from support.chain.at_cost_vault import AtCost
+from support.chain.backends import open_anvil_chain
 from support.chain.shared_chain import SharedChain
 from support.chain.vault_jobs import (
     ACCOUNTS,
@@ -18,7 +19,6 @@ from support.chain.vault_jobs import (
 from aggregator.extensions.fees.record_store import FolderStore
 from hourglass.chain.calls import CallContract
 from hourglass.chain.fees.pools import DAY_S, HOUR_S, Pools, PoolTable
-from hourglass.testing.chain_under_test import open_anvil_chain
 
 DELAYS = (
     "late_signatures.LATE_S",

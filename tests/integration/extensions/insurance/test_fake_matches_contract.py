@@ -4,6 +4,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass, replace
 
 import pytest
+from support.chain.backends import ChainUnderTest, open_anvil_chain, open_memory_chain
 from support.chain.fee_vaults import create
 from support.chain.shared_chain import SharedChain
 
@@ -12,16 +13,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
-from hourglass.testing.chain_under_test import (
-    FIRST,
-    MAIN_SET_ID,
-    ONE_PHASE,
-    THIRD_PARTY,
-    WEIGHTS,
-    ChainUnderTest,
-    open_anvil_chain,
-    open_memory_chain,
-)
+from hourglass.testing.chain_under_test import FIRST, MAIN_SET_ID, ONE_PHASE, THIRD_PARTY, WEIGHTS
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.cover_state import COVER, buyer_account_address
 from hourglass.workflow.execution.events import WorkflowExecutionStarted

@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 import pytest
+from support.chain.backends import open_anvil_chain
 from support.chain.released_schedules import deploy_schedules_build
 from support.chain.shared_chain import SharedChain
 
@@ -10,7 +11,7 @@ from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits
-from hourglass.testing.chain_under_test import ONE_PHASE, THIRD_PARTY, open_anvil_chain
+from hourglass.testing.chain_under_test import ONE_PHASE, THIRD_PARTY
 from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.schedules.terms import build_schedule

@@ -1,6 +1,7 @@
 """Nodes and commands keep using the renewal accounts that earlier releases created."""
 
 import pytest
+from support.chain.backends import open_anvil_chain
 from support.chain.shared_chain import SharedChain, evm
 
 from hourglass.chain.calls import CallContract
@@ -11,13 +12,7 @@ from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.extensions.schedules.contracts.renewals import Renewals, RenewStream
-from hourglass.testing.chain_under_test import (
-    MAIN_SET_ID,
-    THIRD_PARTY,
-    WEIGHTS,
-    build_phase_definition,
-    open_anvil_chain,
-)
+from hourglass.testing.chain_under_test import MAIN_SET_ID, THIRD_PARTY, WEIGHTS, build_phase_definition
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.streams.series import encode_continuous_metadata

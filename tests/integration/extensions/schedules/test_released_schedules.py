@@ -5,6 +5,7 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 
 import pytest
+from support.chain.backends import ChainUnderTest, open_anvil_chain
 from support.chain.event_schedules import event_schedules
 from support.chain.released_schedules import FIRST as FIRST_VERSION
 from support.chain.released_schedules import SECOND as SECOND_VERSION
@@ -27,13 +28,7 @@ from hourglass.extensions.schedules.contracts.port import (
 )
 from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import (
-    FIRST,
-    ONE_PHASE,
-    TIMEOUT_S,
-    ChainUnderTest,
-    open_anvil_chain,
-)
+from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, TIMEOUT_S
 from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId

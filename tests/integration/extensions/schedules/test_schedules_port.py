@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 import pytest
+from support.chain.backends import ChainUnderTest, open_anvil_chain, open_memory_chain
 from support.chain.event_schedules import due_occurrences, event_schedules
 from support.chain.shared_chain import SharedChain
 
@@ -41,17 +42,7 @@ from hourglass.extensions.schedules.contracts.port import (
 )
 from hourglass.extensions.schedules.contracts.status_reader import diagnose_schedule
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import (
-    FIRST,
-    ONE_PHASE,
-    SECOND,
-    THIRD_PARTY,
-    TIMEOUT_S,
-    TWO_PHASES,
-    ChainUnderTest,
-    open_anvil_chain,
-    open_memory_chain,
-)
+from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, SECOND, THIRD_PARTY, TIMEOUT_S, TWO_PHASES
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.schedules import MemorySchedules
 from hourglass.workflow.authoring.start_rules import MinimumAmountEvent

@@ -6,6 +6,7 @@ from unittest.mock import AsyncMock, patch
 
 import pytest
 from support.chain.at_cost_vault import ETHER, GWEI, AtCost
+from support.chain.backends import open_anvil_chain
 from support.chain.released_schedules import deploy_schedules_build
 from support.chain.shared_chain import SharedChain, evm
 
@@ -33,7 +34,7 @@ from hourglass.extensions.schedules.contracts.status_reader import diagnose_sche
 from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.operations.schedules.sponsoring import read_event_limit
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, THIRD_PARTY, open_anvil_chain
+from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, THIRD_PARTY
 from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.schedules.terms import DAY_S, build_schedule

@@ -2,9 +2,11 @@
 
 from collections import Counter
 
+from support.chain.backends import open_memory_chain
+
 from hourglass.extensions.schedules.contracts.events import MAX_EVENTS_PER_SCAN
 from hourglass.extensions.schedules.contracts.port import EventSchedule
-from hourglass.testing.chain_under_test import THIRD_PARTY, open_memory_chain
+from hourglass.testing.chain_under_test import THIRD_PARTY
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.schedules import MemorySchedules
 from hourglass.workflow.identifiers import BlockNumber

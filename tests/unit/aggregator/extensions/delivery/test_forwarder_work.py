@@ -8,6 +8,7 @@ from functools import partial
 from typing import Any
 
 import pytest
+from support.chain.backends import open_memory_chain
 from support.chain.forwarders import prove_tick
 
 from aggregator.extensions.delivery.console_notes import describe_feeds
@@ -33,7 +34,7 @@ from hourglass.extensions.delivery.contracts.reimbursement import (
     ReimbursedFeedUpdate,
     Reimbursements,
 )
-from hourglass.testing.chain_under_test import MAIN_SET_ID, open_memory_chain
+from hourglass.testing.chain_under_test import MAIN_SET_ID
 from hourglass.testing.fakes.chain import forwarder_rules
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.virtual_time import run_simulated

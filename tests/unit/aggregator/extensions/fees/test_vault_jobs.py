@@ -9,6 +9,7 @@ from typing import Any, cast
 from unittest.mock import AsyncMock, Mock, patch
 
 import pytest
+from support.chain.backends import open_memory_chain
 from support.chain.vault_jobs import (
     ACCOUNTS,
     ALL_OPERATORS,
@@ -41,7 +42,7 @@ from hourglass.chain.fees.terms import Terms
 from hourglass.chain.fees.vault_reader import VaultEvent
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import FIRST, MAIN_SET_ID, WEIGHTS, open_memory_chain
+from hourglass.testing.chain_under_test import FIRST, MAIN_SET_ID, WEIGHTS
 from hourglass.testing.fakes.chain.at_cost.state import AT_COST_VAULT
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.ledger import Ledger
