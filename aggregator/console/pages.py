@@ -1,7 +1,7 @@
 """Loads the data for each console page and renders its template."""
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from io import BytesIO
 from pathlib import Path
@@ -11,7 +11,7 @@ from aiohttp import web
 
 from aggregator.attempt.session import PhaseSession
 from aggregator.console.attempt_view import attempt_view
-from aggregator.console.delivery_notes import phases_with_deliveries, with_deliveries
+from aggregator.console.delivery_notes import DeliveryNote, phases_with_deliveries, with_deliveries
 from aggregator.console.execution_list import Search, search_executions
 from aggregator.console.execution_state import execution_display_state, release_label
 from aggregator.console.execution_view import (
@@ -22,20 +22,69 @@ from aggregator.console.execution_view import (
     task_state,
 )
 from aggregator.console.extension_points import ConsolePage, ConsoleSection
-from aggregator.console.formats import Icon, OperatorNames
+from aggregator.console.formats import DisplayState, Icon, OperatorNames
 from aggregator.console.node_data import ConsoleData
 from aggregator.console.operator_list import summarize_operators
 from aggregator.console.rendering import load_template, precompile_templates, render_chunks, render_page
 from aggregator.console.results_over_time import MAX_EXECUTIONS, phase_outcomes, results_over_time
-from aggregator.console.stream_list import MAX_ROWS, StreamRow, execution_of, stream_rows
+from aggregator.status_types import StreamStatus
 from hourglass.certificate.slots import ContractKind
 from hourglass.monitoring.event_loop import LoopThrottle
 from hourglass.records.names import NO_NAMES
 from hourglass.records.status_answers import decode_hex
+from hourglass.records.stream_health import StreamFinding, describe_problems, describe_state
 from hourglass.records.typed_results import decode_payload, decode_result
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import ChainTime, ExecutionId, WorkflowId
 from hourglass.workflow.starting_event import decode_event_payload
+
+MAX_ROWS = 100
+STATES = {
+    "starting": DisplayState(Icon.WAITING, "Starting"),
+    "running": DisplayState(Icon.DONE, "Healthy"),
+    "stalled": DisplayState(Icon.FAILED, "Stalled"),
+    "not_started": DisplayState(Icon.FAILED, "Not started"),
+}
+DEGRADED = DisplayState(Icon.RUNNING, "Degraded")
+
+
+@dataclass(frozen=True, slots=True)
+class StreamRow:
+    """One stream, with its problems."""
+
+    status: StreamStatus
+    state: DisplayState
+    progress: str
+    findings: list[StreamFinding]
+    feed_problems: list[DeliveryNote]
+
+    @property
+    def has_problem(self) -> bool:
+        """True if the stream or one of its feeds has a problem."""
+        return bool(self.findings or self.feed_problems)
+
+
+def execution_of(status: StreamStatus) -> ExecutionId:
+    """Return the ID of a stream's execution."""
+    return ExecutionId(bytes.fromhex(status["execution"][2:]))
+
+
+def stream_rows(
+    streams: Iterable[StreamStatus], names: OperatorNames, notes: Mapping[ExecutionId, Sequence[DeliveryNote]]
+) -> list[StreamRow]:
+    """Return a row for each stream. Streams with a problem come first."""
+    rows = []
+    for status in streams:
+        health = status["health"]
+        findings = describe_problems(health, names.given)
+        state = DEGRADED if findings and health["state"] == "running" else STATES[health["state"]]
+        feeds = [
+            note
+            for note in notes.get(execution_of(status), ())
+            if note.phase == status["phase"] and note.is_problem
+        ]
+        rows.append(StreamRow(status, with_deliveries(state, feeds), describe_state(health), findings, feeds))
+    return sorted(rows, key=lambda row: not row.has_problem)
 
 
 @dataclass(frozen=True, slots=True)

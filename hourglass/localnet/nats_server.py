@@ -164,10 +164,6 @@ class NatsServer:
                     raise ConfigError(Reason.INVALID_CONFIG, f"nats-server: {new_output[-1000:]}")
                 await asyncio.sleep(PROBE_INTERVAL_S)
 
-    def delete_store(self) -> None:
-        """Delete a stopped server's store: streams, consumers and messages."""
-        shutil.rmtree(self.folder / "jetstream", ignore_errors=True)
-
 
 def find_nats_server() -> str:
     """Return the path of nats-server, or raise ConfigError.

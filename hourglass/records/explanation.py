@@ -1,7 +1,9 @@
 """Explains the current state or the outcome of an execution or one of its phases."""
 
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
+from datetime import UTC, datetime
 
 from hourglass.chain.reverts.contract_errors import reason_for_failed_start
 from hourglass.errors import ChainError, ConfigError
@@ -10,15 +12,16 @@ from hourglass.records.attempt import PhaseAttempt
 from hourglass.records.chain import read_phase_attempts
 from hourglass.records.event_log import EventLog
 from hourglass.records.names import NO_NAMES, Names
-from hourglass.records.permanent_errors import describe_permanent_errors
 from hourglass.records.sources import Sources
 from hourglass.records.status_answers import best_snapshot_per_phase, describe_progress
 from hourglass.records.story import Gate
 from hourglass.records.verdict import Verdict
 from hourglass.records.verdict_text import VerdictText, format_duration, inline_summary
+from hourglass.workflow.definition import FailurePolicy
+from hourglass.workflow.execution.after_deadline import DeadlineAction, action_after_deadline
 from hourglass.workflow.execution.events import PhaseFailed, PhaseSkipped, WorkflowEvent, WorkflowFailed
 from hourglass.workflow.execution.state import OPEN, ExecutionState, ExecutionStatus, PhaseStatus
-from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
+from hourglass.workflow.identifiers import ChainTime, ExecutionId, PhaseIndex
 
 
 @dataclass(frozen=True, slots=True)
@@ -216,3 +219,41 @@ def _explain_unstarted_phase(
         ", which has not started either" if execution.phase(waits_for).status is PhaseStatus.PENDING else ""
     )
     return f"{name} has not started: it waits for phase {waits_for}{itself}.", waits_for
+
+
+def describe_permanent_errors(verdict: Verdict, gate: Gate, execution_deadline: ChainTime | None) -> str:
+    """Return the handlers' most common message and what follows. The verdict must have a `PERMANENT_ERROR`.
+
+    No certificate proves that handlers raised `PermanentError`, so the chain waits.
+    """
+    attempt, misses = verdict.attempt, verdict.misses_by_code[Reason.PERMANENT_ERROR.code]
+    ((message, _),) = Counter(miss.problem.detail for miss in misses).most_common(1)
+    # The message is untrusted. `repr` delimits it, and escapes line breaks and terminal codes.
+    text = f"The handler's message is {message!r}." if message else "The handler's message is unknown."
+    if not attempt.is_open:
+        return text
+    if attempt.has_quorum(attempt.table.members - {miss.operator for miss in misses}):
+        return f"{text} The other operators can still reach the quorum."
+    end, outcome = _predict_end(attempt, gate, execution_deadline)
+    return (
+        f"{text} No quorum is possible, and those operators have stopped running the handler. The chain must wait "
+        f"until {datetime.fromtimestamp(end, UTC):%Y-%m-%d %H:%M:%S} UTC (in {format_duration(end - attempt.as_of)}), "
+        f"and then {outcome}."
+    )
+
+
+def _predict_end(attempt: PhaseAttempt, gate: Gate, limit: ChainTime | None) -> tuple[int, str]:
+    """Return the earliest end of the phase's last attempt, and what the contract does then."""
+    options, end = attempt.phase.options, int(attempt.deadline)
+    # The contract knows only what the dependencies' results prove, and nothing of deliveries.
+    is_met, state = replace(attempt, condition_holds=None).is_condition_met, gate.execution.phase(gate.index)
+    if action_after_deadline(attempt.phase, state, ChainTime(end + 1), limit, is_met) is DeadlineAction.SKIP:
+        return end, "the phase is skipped"
+    end += (options.effective_max_attempts - attempt.slot.attempt) * attempt.phase.timeout_s
+    if limit is not None and end >= limit:
+        return limit, "the execution fails at its own deadline"
+    if (fallback := attempt.phase.fallback) is not None:
+        return end, f"the fallback, phase {fallback} ({gate.definition.phases[fallback].name}), starts"
+    if options.on_failure is FailurePolicy.CONTINUE:
+        return end, "the execution continues without this phase's result"
+    return end, "the execution fails"

@@ -254,8 +254,8 @@ async def ecdsa_results(world: ReimbursementChain) -> None:
 
 
 async def timeouts(world: ReimbursementChain) -> None:
-    vault, workflow = Recounts(world.service.vault), await world.register(ONE_PHASE)
-    calls = [vault.build_timeout_call(await world.execute(workflow), FIRST) for _ in range(3)]
+    vault, workflow = world.service.vault, await world.register(ONE_PHASE)
+    calls = [vault.build_call("timeOut", await world.execute(workflow), FIRST) for _ in range(3)]
     await world.wait(ONE_PHASE.phases[0].timeout_s + 1)
     await world.measure_repeated("timeOut", calls)
     await world.measure("timeOut", calls[0])

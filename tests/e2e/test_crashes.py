@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 from support.nodes.local_network_driver import THREE_OPERATORS, TWO_OPERATORS, Start, Witnessing
+from support.servers.lost_store import delete_store
 
 from hourglass.localnet.node_processes import NodeProcess
 from hourglass.workflow.execution.state import ExecutionStatus
@@ -100,7 +101,7 @@ async def test_execution_completes_after_bus_is_wiped_mid_phase(
 
     await play.until("the first observation", observed)
     await play.network.nats.kill()
-    play.network.nats.delete_store()
+    delete_store(play.network.nats)
     for gate in gates(tmp_path):
         gate.touch()
     await play.network.nats.start_process()

@@ -9,6 +9,7 @@ import pytest
 from eth_hash.auto import keccak
 from support.commands import run
 from support.nodes.local_network_driver import ONE_OPERATOR, Start
+from support.servers.lost_store import delete_store
 
 from hourglass.cli.workflow.executing import last_result
 from hourglass.workflow.execution.state import ExecutionStatus
@@ -34,7 +35,7 @@ async def test_later_phases_commands_and_a_new_aggregator_have_the_bytes(
     aggregator = play.network.aggregators[0].process
     await aggregator.kill()
     await play.network.nats.kill()
-    play.network.nats.delete_store()
+    delete_store(play.network.nats)
     gate.touch()
     await play.network.nats.start_process()
     await aggregator.start()

@@ -14,7 +14,6 @@ from aggregator.extensions.fees.recounts import RecountWork
 from aggregator.extensions.fees.refunds import LockRefundWork
 from hourglass.devtools.simulator import payouts
 from hourglass.devtools.simulator import simulate as simulation
-from hourglass.devtools.simulator.adversary import fees
 from hourglass.devtools.simulator.network import ADMIN, SimulatedNetwork
 from hourglass.devtools.simulator.oracle.vault import PAYOUT_WEI, least_earnings
 from hourglass.devtools.simulator.paid_streams import Script
@@ -46,7 +45,7 @@ def play(
     """Run paid streams one after another, with all operators down for `outage_s`. Restart the aggregators later."""
     patch.setattr(Script, "draw", lambda _: script)
     patch.setattr(payouts, "RESTART_PROBABILITY", 1)
-    patch.setattr(fees, "ATTACK_PROBABILITY", 1)
+    patch.setattr("hourglass.devtools.simulator.adversary.aggregator.FEE_ATTACK_PROBABILITY", 1)
     patch.setattr(simulation, "REFUND_TIMEOUT_S", 150.0)
 
     async def scenario(world: SimulatedNetwork) -> None:

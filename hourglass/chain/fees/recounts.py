@@ -54,10 +54,6 @@ class Recounts:
         """Return the wei that an execution still has locked."""
         return int((await self.vault.read_one("escrowOf", execution))[-1])
 
-    def build_timeout_call(self, execution: ExecutionId, phase: PhaseIndex) -> CallContract:
-        """Build a call that times out a phase, and reimburses a listed aggregator."""
-        return self.vault.build_call("timeOut", execution, phase)
-
     def build_recount_call(self, stream: StreamId, ticks: Sequence[SignedTick]) -> CallContract:
         """Build a call that sets a stream's charge to the count that its ticks prove.
 

@@ -6,6 +6,7 @@ from typing import Annotated, Any
 
 import typer
 
+from hourglass.chain.block_time import require_block
 from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.quorum_limits import DAY_S
@@ -14,18 +15,24 @@ from hourglass.cli.common.context import Context
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.policy_fields import describe_bounds, describe_guard, describe_policy
 from hourglass.cli.common.progress import show_progress
-from hourglass.cli.consumer.forwarders import read_forwarder_fields
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ChainError, ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.consumer_kinds import ConsumerKind, identify_consumer
 from hourglass.extensions.delivery.contracts.forwarder import SHARED, decode_phases
+from hourglass.extensions.delivery.contracts.forwarder_history import (
+    read_action,
+    read_action_logs,
+    read_allowed_calls,
+)
 from hourglass.extensions.delivery.contracts.guards import read_guard
 from hourglass.extensions.delivery.contracts.remote_deliveries import EvmRemoteDeliveries
 from hourglass.extensions.delivery.contracts.trust_policy import policy_of
 from hourglass.operations.feeds.consumers import check_call_permission, check_starter_balance
+from hourglass.operations.project.call_names import CallNames
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
-from hourglass.workflow.identifiers import Address, OperatorSetId
+from hourglass.workflow.durations import exact_duration
+from hourglass.workflow.identifiers import Address, BlockNumber, OperatorSetId
 from hourglass.workflow.review.drawing.diagram import format_duration
 
 GUARDED_NAMES = {
@@ -304,3 +311,33 @@ async def _read_starter(chain: EvmChain, starter: Address) -> dict[str, Any]:
 def _format_decimal(number: int, decimals: int) -> str:
     digits = tuple(map(int, str(abs(number))))
     return f"{Decimal((int(number < 0), digits, -decimals)):f}"
+
+
+async def read_forwarder_fields(chain: EvmChain, forwarder: Address, kind: ConsumerKind) -> dict[str, Any]:
+    """Return a forwarder's list, the life of its calls, and a stream's last action. Raises ChainError."""
+    names, contract = CallNames.of_project(chain_id=chain.chain_id), load_contract(kind)
+    is_stream, fields = kind is ConsumerKind.STREAM_FORWARDER, dict[str, Any]()
+    (age_s,) = await chain.view(contract, forwarder, "maxAge" if is_stream else "maxResultAge")
+    fields["calls expire after"] = exact_duration(age_s)
+    if is_stream:
+        (block,) = await chain.view(contract, forwarder, "actedInBlock")
+        fields |= await _read_last_action(chain, forwarder, block, names)
+    else:
+        block = (await chain.head()).number
+    try:
+        listed = await read_allowed_calls(chain, forwarder, block)
+    except ChainError as error:
+        return {"allowed calls unknown": str(error)} | fields
+    if not listed:
+        return {"allowed calls unknown": "the endpoint does not have the deployment's events"} | fields
+    return {"allowed calls": [names.describe_allowed(*entry) for entry in listed]} | fields
+
+
+async def _read_last_action(
+    chain: EvmChain, forwarder: Address, block: BlockNumber, names: CallNames
+) -> dict[str, Any]:
+    if not (logs := await read_action_logs(chain, forwarder, block, block)):
+        return {"last action": "none"}  # The block is that of the deployment.
+    time, action = (await require_block(chain, block)).timestamp, await read_action(chain, logs[-1])
+    fields = {"last action": f"{format_timestamp(time)}, in transaction 0x{logs[-1].tx_hash.hex()}"}
+    return fields | ({"last calls": list(map(names.describe_call, action.calls))} if action else {})

@@ -11,10 +11,18 @@ from typing import Annotated, Any
 
 import typer
 
+from hourglass.avs.direct.mailbox import GET_TASK_CONFIG, MAILBOX, submit_task
+from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.encoding.decoding import decode_log
+from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.devkit import deployment, releasing, supervisor
+from hourglass.cli.devkit.accounts import open_context_payer
 from hourglass.cli.devkit.call import CommandCall, parse_call
 from hourglass.cli.devkit.context import (
+    TASK_MAILBOX,
+    DevkitContext,
+    ProjectSettings,
     load_devkit_settings,
     load_settings_by_name,
     read_context,
@@ -22,10 +30,12 @@ from hourglass.cli.devkit.context import (
 )
 from hourglass.cli.devkit.context import operator_registrations as registrations_of
 from hourglass.cli.devkit.context import operator_sets as sets_of
+from hourglass.cli.devkit.mailbox import executor_set
 from hourglass.cli.devkit.network import write_network
-from hourglass.cli.devkit.tasks import run_task
+from hourglass.operations.payer import Payer
 from hourglass.runtime.cli_command import CLI_COMMAND
 from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.identifiers import Address
 
 app = typer.Typer()
 
@@ -36,6 +46,9 @@ ContextName = Annotated[
 DEVNET = "devnet"
 PYTEST_NO_TESTS_EXIT_CODE = 5
 """The exit code of pytest when it collects no tests."""
+POLL_S = 0.5
+GRACE_S = 15.0
+"""Extra time to wait after the task's deadline, so that the result's transaction can be mined."""
 
 
 @app.command(name="deploy-l1")
@@ -159,3 +172,70 @@ def _run(*command: str, fine: tuple[int, ...] = (0,)) -> None:
 def _print_json(result: dict[str, Any]) -> None:
     """Print a script's result as JSON. Scripts must write nothing else to stdout."""
     typer.echo(json.dumps(result))
+
+
+async def run_task(
+    context: DevkitContext, project: ProjectSettings, payload: bytes
+) -> tuple[dict[str, Any], Exit]:
+    """Create a task and wait for its result until the task's deadline has passed.
+
+    Returns the JSON output and the exit code. Raises ConfigError or ChainError.
+    """
+    mailbox = context.deployed_address(TASK_MAILBOX)
+    if mailbox is None:
+        raise invalid_config_error(
+            f"The context's deployed_l2_contracts have no {TASK_MAILBOX}: run `devkit avs deploy contracts l2` on a "
+            "chain that has EigenLayer's TaskMailbox, or with workflow.verifier set to `local`."
+        )
+    set_key = context.avs.address, project.executor.operatorSetId
+    async with open_context_payer(context.chains.l2, context.app_private_key, "app_private_key") as payer:
+        sent = await submit_task(payer, mailbox, executor_set(context, project), payload)
+        receipt = await payer.chain.rpc.request("eth_getTransactionReceipt", "0x" + sent.tx_hash.hex())
+        (created,) = _decode_events("TaskCreated", receipt["logs"], mailbox)
+        task_hash = "0x" + created["taskHash"].hex()
+        print_note(f"Task {task_hash} was created. Waiting for its result.")
+        # Use the on-chain deadline: the project's settings apply only if the mailbox had no task configuration.
+        ((_, sla_s, *_),) = await payer.chain.view(load_contract(MAILBOX), mailbox, GET_TASK_CONFIG, set_key)
+        timeout_s = sla_s + GRACE_S
+        try:
+            async with asyncio.timeout(timeout_s):
+                return await _wait_for_verification(
+                    payer, mailbox, task_hash, receipt["blockNumber"]
+                ), Exit.FINE
+        except TimeoutError:
+            print_note(
+                f"There was no result within {timeout_s:.0f} s. → `hourglass debug {task_hash}` shows the reason."
+            )
+            return {"taskHash": task_hash, "status": "timeout"}, Exit.FAILED
+
+
+def _decode_events(name: str, logs: list[dict[str, Any]], mailbox: Address) -> list[dict[str, Any]]:
+    """Decode the logs, and return the fields of each mailbox event with this name."""
+    decoded = (
+        decode_log(load_contract(MAILBOX), log) for log in logs if Address.parse(log["address"]) == mailbox
+    )
+    return [fields for event, fields in filter(None, decoded) if event == name]
+
+
+async def _wait_for_verification(
+    payer: Payer, mailbox: Address, task_hash: str, block: str
+) -> dict[str, Any]:
+    event_topic = load_contract(MAILBOX).event_topic("TaskVerified")
+    log_filter = {
+        "address": str(mailbox),
+        "fromBlock": block,
+        "topics": ["0x" + event_topic.hex(), None, task_hash],
+    }
+    while not (
+        events := _decode_events(
+            "TaskVerified", await payer.chain.rpc.request("eth_getLogs", log_filter), mailbox
+        )
+    ):
+        await asyncio.sleep(POLL_S)
+    return {
+        "taskHash": task_hash,
+        "status": "verified",
+        "executorOperatorSetId": str(events[-1]["executorOperatorSetId"]),
+        "executorCert": "0x" + events[-1]["executorCert"].hex(),
+        "result": "0x" + events[-1]["result"].hex(),
+    }

@@ -1,13 +1,15 @@
 """Prints the summary and the messages of `hourglass dev`."""
 
 from collections.abc import Mapping
+from contextlib import suppress
 from datetime import datetime
 from shlex import quote
+from types import CodeType, FunctionType
 from typing import TYPE_CHECKING
 
 from hourglass.cli.common.screen import err, out, parse_markup
 from hourglass.cli.local.examples import DEFAULT_WORKFLOW
-from hourglass.cli.local.payload_use import reads_payload
+from hourglass.workflow.authoring.workflow import Workflow
 
 if TYPE_CHECKING:
     from hourglass.localnet.local_network import LocalNetwork
@@ -20,6 +22,7 @@ EXAMPLE_NOTE = (
 RELOAD_NOTE = (
     "When you save a change to a workflow's file, the operators run it at once, until you publish a release."
 )
+PAYLOAD_NAMES = frozenset({"payload", "payload_as"})
 
 
 def print_with_time(message: str) -> None:
@@ -108,3 +111,32 @@ def execute_command(spec: str, workflow: "Workflow") -> str:
     if not reads_payload(workflow):
         return command
     return f"{command} --input {'ETH/USD' if spec == DEFAULT_WORKFLOW else 'PAYLOAD'}"
+
+
+def reads_payload(workflow: Workflow) -> bool:
+    """Return True if a handler, or a function of the author that it calls by name, mentions the payload."""
+    waiting: list[object] = [code for phase in workflow.phases for code in (phase.handler, phase.watch)]
+    seen: set[FunctionType] = set()
+    while waiting:
+        function = waiting.pop()
+        if not isinstance(function, FunctionType) or function in seen:
+            continue
+        seen.add(function)
+        names = _names_in(function.__code__)
+        if names & PAYLOAD_NAMES:
+            return True
+        found = [*map(function.__globals__.get, names)]
+        for cell in function.__closure__ or ():
+            with suppress(ValueError):  # The variable has no value yet.
+                found.append(cell.cell_contents)
+        waiting += [value for value in found if not _is_ours(value)]
+    return False
+
+
+def _names_in(code: CodeType) -> set[str]:
+    inner = (_names_in(constant) for constant in code.co_consts if isinstance(constant, CodeType))
+    return set(code.co_names).union(*inner)
+
+
+def _is_ours(value: object) -> bool:
+    return isinstance(value, FunctionType) and (value.__module__ or "").startswith("hourglass.")

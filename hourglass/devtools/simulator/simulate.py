@@ -7,15 +7,18 @@ import logging
 from collections.abc import Awaitable, Callable, Collection, Iterator, MutableMapping
 from contextlib import contextmanager
 from dataclasses import dataclass
+from itertools import product
+from random import Random
 from time import process_time
 from typing import Any
 
 import structlog
 
+from hourglass.chain.calls import RegisterWorkflow
 from hourglass.devtools.simulator.destination_chain import SimulatedDestinationChain
 from hourglass.devtools.simulator.faults import clear_faults, inject_fault
 from hourglass.devtools.simulator.invariants import EventCounts
-from hourglass.devtools.simulator.network import BLOCK_S, SimulatedNetwork
+from hourglass.devtools.simulator.network import ADMIN, BLOCK_S, SimulatedNetwork
 from hourglass.devtools.simulator.paid_streams import PaidStreams
 from hourglass.devtools.simulator.payouts import run_payouts
 from hourglass.devtools.simulator.plan import (
@@ -25,11 +28,18 @@ from hourglass.devtools.simulator.plan import (
     Plan,
     generate_brief_faults,
     schedule_faults,
+    seeded_random,
 )
-from hourglass.devtools.simulator.tick_races import check_tick_races, start_tick_races
-from hourglass.devtools.simulator.workflows import TIMEOUT_S, main_workflows
+from hourglass.devtools.simulator.workflows import (
+    ALARM_TICKS,
+    TIMEOUT_S,
+    CompiledWorkflow,
+    main_workflows,
+    monitor_workflow,
+    racing_stream_workflows,
+)
 from hourglass.testing.virtual_time import DeadlockError, run_simulated
-from hourglass.workflow.identifiers import ExecutionId
+from hourglass.workflow.identifiers import ExecutionId, WorkflowId
 
 MIN_FAULT_PERIOD_S = 36.0
 """Minimum duration of the period of heavy faults."""
@@ -55,6 +65,13 @@ SCHEDULE_TIMEOUT_S = 900.0
 """Time limit for schedules to start all due executions. Failed starts are retried with exponential backoff."""
 REFUND_TIMEOUT_S = 600.0
 """Time limit for the deposits of all ended streams to be refunded."""
+ENDPOINT_LATENCIES_S = (0.002, 0.02, 0.08, 0.2)
+"""The possible durations of an honest node's RPC requests, from a local chain node to a distant provider."""
+BUS_LATENCIES_S = (0.001, 0.02, 0.06)
+"""The possible delays of the messages to an honest node."""
+NO_ALARM_PROBABILITY = 0.1
+MONITORS = 2
+"""The number of monitors in a simulation. Each alarm gives the adversary only one tick in which to suppress it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -348,3 +365,51 @@ def _capture_internal_errors(world: SimulatedNetwork) -> Iterator[None]:
         yield
     finally:
         structlog.configure(**before)
+
+
+async def start_tick_races(world: SimulatedNetwork) -> list[ExecutionId]:
+    """Set the nodes' latencies, activate the tick adversary, and start a stream and the monitors.
+
+    In this last period, they run against the Byzantine nodes alone. No fault is injected, but each honest node has its
+    own latency. `oracle/ticks.py` has the rules for this period.
+    """
+    random = seeded_random(world.seed, "tick races")
+    _draw_latencies(world, random)
+    world.activate_tick_adversary()
+    stream, monitor = await _register(world, random.choice(racing_stream_workflows()), monitor_workflow())
+    starts = [world.execute_workflow(stream, b"race")]
+    for number in range(MONITORS):
+        alarm = 0 if random.random() < NO_ALARM_PROBABILITY else random.choice(ALARM_TICKS)
+        starts.append(world.execute_workflow(monitor, bytes([alarm, number])))
+    return list(await asyncio.gather(*starts))
+
+
+def check_tick_races(world: SimulatedNetwork, races: list[ExecutionId]) -> None:
+    """Check the races once they have ended."""
+    for execution_id in races:
+        world.checker.ticks.check_execution(execution_id)
+    # An alert needs several conflicts, minutes apart. No aggregator restarts in a race, so even one is a violation.
+    honest = set(world.ledger.latest_block.state.aggregators) - world.checker.byzantine_aggregators
+    agents = [agent for agent in world.agents if agent.inner is not None]  # An absent operator has no node.
+    for agent, aggregator in product(agents, sorted(honest)):
+        if any(conflict.slot.execution_id in races for conflict in agent.inner.conflicts.against(aggregator)):
+            world.checker.report_violation(
+                f"{agent.name} holds conflicting proposals against honest aggregator {aggregator}."
+            )
+
+
+def _draw_latencies(world: SimulatedNetwork, random: Random) -> None:
+    """Give each honest node its latencies. Byzantine nodes have none, so they can always be first."""
+    for node in world.nodes:
+        if not node.is_byzantine:
+            node.endpoint_faults.latency_s = random.choice(ENDPOINT_LATENCIES_S)
+            delay_s = random.choice(BUS_LATENCIES_S)
+            node.link.delay_s = delay_s, delay_s
+
+
+async def _register(world: SimulatedNetwork, *works: CompiledWorkflow) -> list[WorkflowId]:
+    for work in works:
+        world.ledger.send(RegisterWorkflow(work.definition), ADMIN)
+    await asyncio.sleep(2 * BLOCK_S)
+    ids = {known.definition_hash: key for key, known in world.ledger.latest_block.state.workflows.items()}
+    return [ids[work.definition_hash] for work in works]

@@ -2,11 +2,12 @@
 
 import asyncio
 import os
+import subprocess
 import sys
 import sysconfig
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 
 from hourglass.errors import ReleaseError
 from hourglass.operations.progress import Progress
@@ -14,7 +15,7 @@ from hourglass.operations.project.settings import load_project
 from hourglass.operations.releases import rehearsal
 from hourglass.operations.releases.package_index import find_index
 from hourglass.releases.bundle import Bundle
-from hourglass.releases.git_ignore import ignored_by_git
+from hourglass.releases.config import ReleaseConfig
 from hourglass.releases.install import list_wheels
 from hourglass.releases.lock_checks import (
     PYPROJECT,
@@ -25,13 +26,14 @@ from hourglass.releases.lock_checks import (
 )
 from hourglass.releases.lock_files import UV_LOCK, Lock
 from hourglass.releases.manifest import Dependency
-from hourglass.releases.pattern_checks import check_patterns
+from hourglass.releases.patterns import Patterns
 from hourglass.releases.requirements import REQUIREMENTS
 from hourglass.releases.selection import read_lock
 from hourglass.releases.source_checks import Use, candidate_paths, find_uses
 from hourglass.releases.text import escaped, quoted
 
 MAX_LISTED_FILES = 20
+GIT_TIMEOUT_S = 30.0
 
 
 async def check_bundle(
@@ -199,3 +201,62 @@ def _missing_module(name: str, packages: Path | None) -> str | None:
         if any(packages.glob("__init__.*")):
             return None
     return None
+
+
+def check_patterns(folder: Path, config: ReleaseConfig, files: Collection[str]) -> Iterator[str]:
+    """Yield a warning for each pattern of `release.include` that matches none of the bundle's files or folders."""
+    folders = {str(parent) for path in files for parent in PurePosixPath(path).parents[:-1]}
+    entries = [(path, False) for path in files] + [(path, True) for path in folders]
+    for pattern in config.include:
+        patterns = Patterns((pattern,))
+        if any(patterns.matches(path, is_folder) for path, is_folder in entries):
+            continue
+        if (folder / pattern.strip("/")).exists():
+            remedy = "It exists: check `release.exclude`, or name a folder's files, as in out/**/*.json."
+        elif "/" in pattern.removesuffix("/"):
+            remedy = "Create the file first, for example by compiling, or correct the pattern."
+        else:
+            remedy = (
+                "Create the file first, or write its path if it is in a folder that is omitted by default."
+            )
+        yield f"`release.include` lists {quoted(pattern)}, which matches nothing in the bundle. {remedy}"
+
+
+def ignored_by_git(folder: Path, paths: Collection[str]) -> list[str]:
+    """Return the relative paths that Git ignores. Without Git or a repository, the folder's `.gitignore` decides.
+
+    Such files are often private, and a release is public.
+    """
+    with suppress(OSError, subprocess.TimeoutExpired):
+        # With the index, Git leaves out committed files, but fails if any path is inside a submodule.
+        for options in ((), ("--no-index",)):
+            checked = subprocess.run(
+                ["git", "check-ignore", "-z", "--stdin", *options],
+                cwd=folder,
+                input="\0".join(paths).encode(),
+                capture_output=True,
+                timeout=GIT_TIMEOUT_S,
+                check=False,
+            )
+            if checked.returncode in (0, 1):  # 1 means that no path is ignored
+                return [os.fsdecode(path) for path in checked.stdout.split(b"\0") if path]
+    try:
+        lines = [line.strip() for line in (folder / ".gitignore").read_text("utf-8", "replace").splitlines()]
+    except OSError:
+        return []
+    rules = [
+        (Patterns([line.removeprefix("!")]), line[0] != "!") for line in lines if line and line[0] != "#"
+    ]
+    return [path for path in paths if _is_ignored(path, rules)]
+
+
+def _is_ignored(path: str, rules: list[tuple[Patterns, bool]]) -> bool:
+    """Apply the last matching rule to each folder on the way to the file, and to the file."""
+    names = path.split("/")
+    for depth in range(1, len(names) + 1):
+        step, is_folder = "/".join(names[:depth]), depth < len(names)
+        if next(
+            (ignores for patterns, ignores in reversed(rules) if patterns.matches(step, is_folder)), False
+        ):
+            return True
+    return False

@@ -11,6 +11,7 @@ from typing import TypeVar
 from e2e.chaos.plan import DEPTHS, Fault, FaultKind
 from e2e.chaos.stage import Kept, Stage, Wired, port_of
 from support.chain.anvil_restarts import restart_from_state, save_and_stop
+from support.servers.lost_store import delete_store
 
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.nats_client import Error as NatsError
@@ -143,7 +144,7 @@ async def _strike_bus(stage: Stage, fault: Fault, tell: Tell) -> None:
             return
         await nats.kill()
         if fault.kind is FaultKind.BUS_EMPTIED:
-            await asyncio.to_thread(nats.delete_store)
+            await asyncio.to_thread(delete_store, nats)
         await asyncio.sleep(fault.lasts_s)
         await nats.start_process()
 

@@ -29,9 +29,8 @@ from agent.releases.config import CreatorConfig
 from agent.releases.runtime import ConfinedRuntimes
 from agent.sandbox.shared_slots import SharedSlots
 from hourglass.reasons import Reason
-from hourglass.secrets.known import KnownSecrets, Secret
+from hourglass.secrets.known import BLOCK, KnownSecrets, Secret
 from hourglass.secrets.redaction import redact
-from hourglass.secrets.unwrapping import BLOCK
 from hourglass.workflow.handler.permissions import placeholder_for
 
 KEY, VALUE = placeholder_for("KEY"), "sk_live_Zq81xK4w9T/b7fj2Lm5Rc+Pw04=="

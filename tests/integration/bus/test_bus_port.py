@@ -9,6 +9,7 @@ from typing import Protocol
 
 import pytest
 from support.closed_port import CLOSED_ADDRESS
+from support.servers.lost_store import delete_store
 from support.servers.secured_bus import publish_timeout
 from support.waiting import TIMEOUT_S, eventually, on_virtual_time
 
@@ -68,7 +69,7 @@ async def nats(folder: Path) -> AsyncIterator[Server]:
 
         async def up(forget: bool) -> None:
             if forget:
-                server.delete_store()
+                delete_store(server)
             await server.start_process()
 
         yield Server(connect, server.kill, up)

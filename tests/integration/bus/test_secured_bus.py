@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from support.servers.lost_store import delete_store
 from support.servers.secured_bus import (
     AGGREGATOR,
     ALICE,
@@ -459,7 +460,7 @@ async def test_operators_wait_for_a_wiped_bus_until_an_aggregator_has_made_it_ag
         await asking.publish(request_subject(), b"before")
         await next_of(requests)
         await bus.server.kill()
-        bus.server.delete_store()
+        delete_store(bus.server)
         await bus.server.start_process()
         with publish_timeout(alice, 5.0):
             error = await refusal(alice.publish(response_subject(ALICE), b"too early"))

@@ -12,6 +12,7 @@ from unittest.mock import Mock
 import nats.js.errors
 import pytest
 from support.commands import run
+from support.servers.lost_store import delete_store
 from support.servers.secured_bus import (
     ALICE,
     ALL_MEMBERS,
@@ -161,7 +162,7 @@ async def test_publishing_again_restores_a_wiped_bus(bus: SecuredBus) -> None:
     ]
     await carol.put(CAROL, bundle(0))
     await bus.server.stop()
-    bus.server.delete_store()
+    delete_store(bus.server)
     await bus.server.start_process()
     assert await read(alice, CAROL, bundle(0)) is None
     with pytest.raises(BusError, match="hourglass bus buckets"):

@@ -20,7 +20,7 @@ from agent.reading.call_chains import CallChains
 from agent.reading.chain_reads import ChainReads
 from agent.reading.other_chains import OtherChain
 from agent.reading.read_point import ReadBlock, ReadPoint
-from agent.releases.state_depth import StateDepths
+from agent.releases.state import StateDepths
 from hourglass.avs.membership.endpoint_needs import EndpointNeeds
 from hourglass.avs.membership.roles import Role
 from hourglass.bus.server_version import TESTED_VERSION, describe_outdated

@@ -6,11 +6,11 @@ from pathlib import Path
 import pytest
 
 from hourglass.errors import ConfigError, ReleaseError
+from hourglass.operations.releases.checking import check_patterns
 from hourglass.releases.build import build_bundle
 from hourglass.releases.config import ReleaseConfig
 from hourglass.releases.lock_checks import check_declared
 from hourglass.releases.lock_files import Lock, parse_lock
-from hourglass.releases.pattern_checks import check_patterns
 from hourglass.releases.selection import read_project
 
 

@@ -9,10 +9,10 @@ import pytest
 from packaging.markers import Marker
 
 from hourglass.errors import ReleaseError
+from hourglass.operations.releases.checking import ignored_by_git
 from hourglass.operations.releases.package_index import VARIABLES, find_index
 from hourglass.reasons import Reason
 from hourglass.releases.config import ReleaseConfig
-from hourglass.releases.git_ignore import ignored_by_git
 from hourglass.releases.lock_checks import check_export, check_platforms
 from hourglass.releases.lock_files import PYLOCK, UV_LOCK, Lock, parse_lock, resolve_groups
 from hourglass.releases.manifest import Dependency
