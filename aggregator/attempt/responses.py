@@ -361,6 +361,12 @@ class SlotResponses:
         return {operator for operator, reason in self.rejections.items() if reason is Reason.PERMANENT_ERROR}
 
     @property
+    def has_given_up(self) -> bool:
+        """True if `PermanentError` alone makes a quorum impossible."""
+        table, given_up = self.terms.table, self.given_up_operators
+        return bool(given_up) and not self.is_quorum(table.weight_of(table.members - given_up))
+
+    @property
     def is_quorum_unreachable(self) -> bool:
         """True if quorum is impossible, because too many operators (by stake) have refused or were rejected."""
         refusing = {

@@ -65,6 +65,8 @@ def build_progress(
         if not (driver.session.terms.phase.is_stream or driver.session.terms.is_speculative)
     ]
     progress: Progress = {"chain_time": None if head is None else head.timestamp, "phases": reports}
+    if given_up := {f"0x{id.hex()}": sorted(own) for id in executions if (own := phases.given_up_phases(id))}:
+        progress["permanent_errors"] = given_up
     if obstacle is not None:
         progress["obstacle"] = {"reason": obstacle.reason.code, "detail": obstacle.reason.summary}
     return progress

@@ -29,11 +29,14 @@ from hourglass.certificate.evidence import Equivocation
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.events.past_events import BackfillBatch
 from hourglass.chain.events.watcher import HeadAdvanced
+from hourglass.common.bounded_cache import BoundedCache
 from hourglass.reasons import Reason
 from hourglass.workflow.execution.events import PhaseCompleted
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, ExecutionId, OperatorSetId, Tick
 from messages.types import Attestation
 
+MAX_GIVEN_UP = 4_096
+"""Maximum number of executions whose `PermanentError` is remembered. A forgotten execution may be restarted."""
 MAX_CLOSED_SESSIONS = 256
 """Maximum closed sessions kept for the status API and for late responses."""
 CLOSED_SESSION_TTL_S = 7 * 86_400
@@ -101,6 +104,11 @@ class OpenAttempt:
             self.reading.cancel()
 
 
+def _has_given_up(session: PhaseSession) -> bool:
+    collector = session.latest_collector
+    return collector is not None and not session.terms.phase.is_stream and collector.has_given_up
+
+
 @dataclass(eq=False, kw_only=True)
 class PhaseWork(Work[OpenAttempt]):
     """The job that runs all sessions for one work source. Use it only from the event loop."""
@@ -122,6 +130,7 @@ class PhaseWork(Work[OpenAttempt]):
     """The chain time at the head block, or None before the first block."""
     failover: FailoverTracker = field(default_factory=FailoverTracker)
     _remembered_by_set: Counter[OperatorSetId] = field(default_factory=Counter)
+    _given_up: BoundedCache[ExecutionId, set[int]] = field(default_factory=lambda: BoundedCache(MAX_GIVEN_UP))
 
     # ── Reconciliation with the chain ─────────────────────────────────────────────────────────────────────
 
@@ -383,6 +392,8 @@ class PhaseWork(Work[OpenAttempt]):
         self.turns.pace.load.unanswered.discard(id(driver))
         self.turns.pace.load.open_ticks.discard(id(driver))
         if self.drivers.get(slot) is driver:
+            if is_kept and _has_given_up(driver.session):
+                self._given_up[slot.execution_id] = self.given_up_phases(slot.execution_id)
             del self.drivers[slot]
             self.edges.running_streams.discard(slot)
             if is_kept:
@@ -478,6 +489,14 @@ class PhaseWork(Work[OpenAttempt]):
         for slot, driver in self.drivers.items():
             if slot.execution_id == execution_id and driver.session.terms.awaits_delivery:
                 driver.put(ResultDelivered())
+
+    def given_up_phases(self, execution_id: ExecutionId) -> set[int]:
+        """Return the execution's phases in which this node saw `PermanentError` prevent a quorum."""
+        return (self._given_up.get(execution_id) or set()) | {
+            slot.phase_index
+            for slot, driver in self.drivers.items()
+            if slot.execution_id == execution_id and _has_given_up(driver.session)
+        }
 
     def all_drivers(self) -> Iterator[SessionDriver]:
         """Yield the drivers of the remembered closed sessions, then those of the running sessions."""

@@ -72,6 +72,8 @@ class Progress(TypedDict):
     phases: list[PhaseProgress]
     forwarders: NotRequired[list[CallAttempts]]
     awaited: NotRequired[list[AwaitedPhase]]
+    permanent_errors: NotRequired[dict[str, list[int]]]
+    """The phases in which `PermanentError` prevented a quorum, by execution."""
     obstacle: NotRequired[PhaseProblem]
     """Present if the aggregator lacks the bus, is not allowlisted, or could not pay for a result."""
 

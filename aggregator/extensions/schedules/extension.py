@@ -110,6 +110,7 @@ def _build_start_job(core: NodeCore, schedules: Schedules) -> StartWork:
 
     return StartWork(
         find_streaming=find_streaming,
+        given_up_phases=core.phases.given_up_phases,
         turns=core.turns,
         stopping=core.stopping,
         schedules=schedules,

@@ -94,7 +94,8 @@ def _format_run(run: OccurrenceOutcome, is_event: bool) -> str:
         if run.execution_id is not None:
             return f"{span} skipped: 0x{run.execution_id.hex()} still ran"
         return f"{span} missed: nobody started it in time"
-    when = "by hand" if run.at == 0 else f"event in 0x{run.at:064x}:" if is_event else _format_time(run.at)
+    cause = f"{'retry of' if run.is_retry else 'event in'} 0x{run.at:064x}:"
+    when = "by hand" if run.at == 0 else cause if is_event else _format_time(run.at)
     execution = "" if run.execution_id is None else f" 0x{run.execution_id.hex()}"
     return f"{when} skipped:{execution} still ran" if run.outcome == "skipped" else f"{when}{execution}"
 

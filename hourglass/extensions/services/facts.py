@@ -12,7 +12,7 @@ from hourglass.reasons import Reason
 from hourglass.records.progress import Progress
 from hourglass.records.story import Gate
 from hourglass.workflow.definition import RegisteredWorkflow
-from hourglass.workflow.execution.state import ExecutionState
+from hourglass.workflow.execution.state import ExecutionState, PhaseStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex
 
 EVENT_NOTICE_S = 86_400
@@ -75,6 +75,11 @@ class Run:
             Gate(self.state, self.version.definition, index, self.delivered_at) for index in self.state.phases
         )
         return {gate.index: gate for gate in gates if gate.has_expired}
+
+    @property
+    def has_timeout(self) -> bool:
+        """True if a phase's last attempt has timed out."""
+        return any(phase.status is PhaseStatus.TIMED_OUT for phase in self.state.phases.values())
 
     def end_of(self, index: PhaseIndex) -> int:
         """Return the time at which a phase got its result or timed out, or else that of the latest event."""
@@ -196,6 +201,12 @@ class ServiceFacts:
     unread: tuple[str, ...] = ()
     is_budget_exposed: bool = False
     """True if the account has other services, and a fee vault in which they can leave this one no budget."""
+
+
+def find_permanent_errors(reports: Iterable[Progress], run: Run) -> set[PhaseIndex]:
+    """Return the phases without a result in which an aggregator saw `PermanentError` prevent a quorum."""
+    reported = {each for report in reports for each in report.get("permanent_errors", {}).get(run.label, ())}
+    return {index for index in run.state.phases if index in reported and index not in run.completions}
 
 
 def separate_payloads(schedules: Iterable[ScheduleOverview], runs: Sequence[Run], now: int) -> list[bytes]:

@@ -158,10 +158,12 @@ class _Survey:
         self.facts = replace(self.facts, now=window.head.timestamp, runs=runs, is_paused=is_paused)
         # Between two executions of a `watch`, aggregators keep its record under the one that has ended.
         asked = [run.state.execution_id for run in runs if run.state.open_phases or run in runs[:2]]
-        expired = (run.state.execution_id for run in runs if run.expired_gates)
-        asked += [execution for execution in expired if execution not in asked]
+        lacking = (run.state.execution_id for run in runs if run.expired_gates or run.has_timeout)
+        asked += [execution for execution in lacking if execution not in asked]
         reports = tuple(await sources.read_progress(asked[:MAX_PROGRESS_EXECUTIONS]))
-        triggers = tuple([await read_trigger(sources, window, latest, each, runs) for each in schedules])
+        triggers = tuple(
+            [await read_trigger(sources, window, latest, each, runs, reports) for each in schedules]
+        )
         is_exposed = await is_budget_exposed(sources, schedules)
         self.facts = replace(self.facts, reports=reports, triggers=triggers, is_budget_exposed=is_exposed)
         await self._read_chains(window, latest, days, schedules, renewal)

@@ -13,8 +13,9 @@ from hourglass.extensions.schedules.contracts.port import (
 )
 from hourglass.extensions.schedules.contracts.status import PossibleStart
 from hourglass.extensions.schedules.contracts.upstream import check_upstream
-from hourglass.extensions.services.facts import Run, Trigger
+from hourglass.extensions.services.facts import Run, Trigger, find_permanent_errors
 from hourglass.extensions.services.sources import ServiceSources, Window
+from hourglass.records.progress import Progress
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import Address
@@ -68,6 +69,7 @@ async def read_trigger(
     latest: RegisteredWorkflow,
     schedule: ScheduleOverview,
     runs: Sequence[Run],
+    reports: Sequence[Progress] = (),
 ) -> Trigger:
     """Return a schedule with the outcome of its due start, if it has one. Raises ChainError."""
     if not schedule.is_active or (schedules := sources.schedules) is None:
@@ -95,6 +97,8 @@ async def read_trigger(
     ready = await schedules.prepare_start(occurrence, sender)
     if isinstance(ready, StartRejection):
         return trigger if ready.is_over or ready.skip else replace(trigger, due=due, refusal=ready.detail)
+    if any(run.state.execution_id == ready.restarted and find_permanent_errors(reports, run) for run in runs):
+        return trigger
     # An occurrence that waited for an execution, or restarts one, has been possible only since that execution ended.
     ends = [_end_of(run, now) for run in runs if run.state.initiator == schedule.schedule]
     return replace(trigger, due=replace(due, since=max((due.since, *ends[:1]))))

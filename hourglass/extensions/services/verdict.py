@@ -23,6 +23,7 @@ from hourglass.extensions.services.rules.effects import find_last_effect, judge_
 from hourglass.extensions.services.rules.outlook import NOTE, judge_outlook, judge_shared_budget
 from hourglass.extensions.services.rules.phases import (
     current_reports,
+    excuse_rejected_events,
     has_check,
     judge_nodes,
     judge_open_phases,
@@ -38,6 +39,7 @@ from hourglass.reasons import Reason
 
 def judge_service(facts: ServiceFacts) -> ServiceHealth:
     """Return the verdict on a service. Anything that could not be read makes it unknown at best."""
+    facts, rejected = excuse_rejected_events(facts)
     unread = [build_problem(UNKNOWN, Reason.HEALTH_UNKNOWN, text) for text in facts.unread]
     if facts.latest is None:
         detail = f"{facts.creator} has not published {facts.name!r} on this network."
@@ -50,7 +52,7 @@ def judge_service(facts: ServiceFacts) -> ServiceHealth:
     is_watching = is_checking or (not current_reports(facts) and any(map(has_open_stream, facts.runs)))
     start_state = AT_RISK if is_watching else UNHEALTHY
     outlook = dict.fromkeys(each for receiver in facts.receivers for each in judge_outlook(facts, receiver))
-    outlook |= dict.fromkeys(judge_shared_budget(facts))
+    outlook |= dict.fromkeys((*judge_shared_budget(facts), *rejected))
     problems = [
         *judge_triggers(facts, start_state),
         *(problem for receiver in facts.receivers for problem in judge_receiver(facts, receiver)),

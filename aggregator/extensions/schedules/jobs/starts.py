@@ -154,6 +154,8 @@ class StartWork(Work[DueStart]):
     poll_interval_s: float
     find_streaming: Callable[[], Mapping[Address, ExecutionId]] = dict
     """Returns the executions whose streams are producing values, by initiator."""
+    given_up_phases: Callable[[ExecutionId], set[int]] = lambda _: set()
+    """Returns an execution's phases in which `PermanentError` prevented a quorum."""
     head: Block | None = None
     """The latest known head block. Due occurrences change only with a new block."""
     starts: DueStarts = field(default_factory=DueStarts)
@@ -464,7 +466,11 @@ class StartWork(Work[DueStart]):
                 return StartRejection(Reason.NOT_DUE, "The schedule is no longer served.")
             if (rejection := await check_upstream(self.authorization, known.creator, occurrence)) is not None:
                 return rejection
-        return await self.schedules.prepare_start(occurrence, self.turns.me)
+        ready = await self.schedules.prepare_start(occurrence, self.turns.me)
+        if isinstance(ready, StartOccurrence) and ready.restarted and self.given_up_phases(ready.restarted):
+            detail = f"The handlers of execution 0x{ready.restarted.hex()} gave up, so it is not restarted."
+            return StartRejection(Reason.PERMANENT_ERROR, detail, is_over=True, is_abandoned=True)
+        return ready
 
     def _handle_start_rejection(self, start: DueStart, refusal: StartRejection) -> None:
         occurrence, before = start.occurrence, start.progress.error

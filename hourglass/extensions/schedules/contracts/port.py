@@ -58,6 +58,8 @@ class StartOccurrence(CallContract):
 
     is_paid: bool = True
     """True if the schedule reimburses the gas in the same transaction."""
+    restarted: ExecutionId | None = field(default=None, compare=False)
+    """The event's failed execution, if the call restarts one."""
 
     @property
     def is_reimbursed_in_full(self) -> bool:
@@ -180,6 +182,8 @@ class OccurrenceOutcome:
     execution_id: ExecutionId | None = None
     until: int | None = None
     """The time at which a period of missed occurrences ends (exclusive). None unless the outcome is "missed"."""
+    is_retry: bool = False
+    """True if `at` is known to be the ID of the execution that this one retries."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -83,7 +83,9 @@ class EventRestarts:
         ready = await simulated(encode_restart(execution.execution_id))
         if has_failed and isinstance(ready, StartRejection) and await completed_phases(chain, execution):
             return replace(ready, is_abandoned=ready.is_over)
-        if not is_running or isinstance(ready, StartOccurrence):
+        if isinstance(ready, StartOccurrence):
+            return replace(ready, restarted=execution.execution_id)
+        if not is_running:
             return ready
         if is_early or (not _is_start_reimbursed(starts[-1]) and await _has_stream(chain, execution)):
             # Schedules of earlier releases revert here, and are restarted once the execution has failed.

@@ -22,7 +22,7 @@ from hourglass.extensions.schedules.contracts.status import (
     latest_missed_run,
 )
 from hourglass.extensions.schedules.contracts.upstream import check_upstream
-from hourglass.workflow.identifiers import Address, BlockNumber
+from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ExecutionId
 
 RECENT_RUNS = 10
 """Number of recent occurrences whose outcome is read."""
@@ -49,6 +49,8 @@ async def diagnose_schedule(
         await schedules.add_trigger_names(await schedules.get_overview(address)),
         await _read_runs(schedules, address),
     )
+    if overview.is_for_events:
+        runs = tuple([await _mark_retry(schedules, run) for run in runs])
     if overview.demand is not None:
         others = [each for each in await schedules.list_sharing(overview.owner) if each.schedule != address]
         overview, *_ = share_balances([overview, *others])
@@ -70,7 +72,13 @@ async def diagnose_schedule(
             return ScheduleReport(overview, runs, status)
         ready = await schedules.prepare_start(occurrence, sender)
         if not isinstance(ready, StartRejection):
-            return ScheduleReport(overview, runs, describe_schedule(overview, now, due))
+            status = describe_schedule(overview, now, due)
+            if ready.restarted is not None:
+                note = (
+                    f"Its execution 0x{ready.restarted.hex()} failed. No restart follows a `PermanentError`."
+                )
+                status = replace(status, sentence=f"{status.sentence} {note}")
+            return ScheduleReport(overview, runs, status)
         if ready.skip is not None:
             overview, skipped = replace(overview, next_at=ready.skip.next_at), ready.skip.outcome
             status = describe_schedule(overview, now, before=MissedOccurrence(skipped))
@@ -94,6 +102,11 @@ async def _read_runs(schedules: EvmSchedules, address: Address) -> tuple[Occurre
     # One more, so that the oldest outcome has its predecessor.
     runs = await schedules.latest_runs(address, RECENT_RUNS + 1)
     return (await name_running_executions(schedules.chain, schedules, address, runs))[-RECENT_RUNS:]
+
+
+async def _mark_retry(schedules: EvmSchedules, run: OccurrenceOutcome) -> OccurrenceOutcome:
+    retried = await schedules.chain.execution(ExecutionId(run.at.to_bytes(WORD_BYTES)))
+    return replace(run, is_retry=retried is not None)
 
 
 async def _latest_due_occurrence(

@@ -8,8 +8,9 @@ from hourglass.extensions.services.facts import (
     EVENT_NOTICE_S,
     Run,
     ServiceFacts,
+    find_permanent_errors,
 )
-from hourglass.extensions.services.health import ServiceProblem
+from hourglass.extensions.services.health import ServiceProblem, ServiceState
 from hourglass.extensions.services.rules.common import (
     AT_RISK,
     GRACE_S,
@@ -20,6 +21,7 @@ from hourglass.extensions.services.rules.common import (
     running_runs,
     why_advice,
 )
+from hourglass.extensions.services.rules.outlook import NOTE
 from hourglass.reasons import Reason, reason_by_code
 from hourglass.records.progress import PhaseProgress, Progress
 from hourglass.workflow.conditions.trigger_encoding import decode
@@ -143,7 +145,10 @@ def judge_outcomes(
         )
         if definition.name in settled or not is_recorded:
             continue
-        if _is_missed(facts, run, index):
+        if index in find_permanent_errors(facts.reports, run) and phase.fallback is None:
+            settled.add(definition.name)
+            yield _permanent_error(AT_RISK if _is_optional(facts, run, index) else UNHEALTHY, run, index)
+        elif _is_missed(facts, run, index):
             settled.add(definition.name)
             detail = (
                 f"Phase {definition.name!r} failed in execution {run.label}: its operators signed no result, so it "
@@ -166,12 +171,38 @@ def judge_outcomes(
                 detail = (
                     f"Phase {definition.name!r} {outcome} in execution {run.label}, and has not worked since."
                 )
-                # With `on_failure="continue"`, later phases may still act without this one.
-                has_effect = index == len(run.version.definition.phases) - 1 or any(
-                    each.phase == index for each in facts.receivers
-                )
-                state = AT_RISK if phase.given_up and not has_effect else UNHEALTHY
+                state = AT_RISK if _is_optional(facts, run, index) else UNHEALTHY
                 yield build_problem(state, Reason.QUORUM_NOT_REACHED, detail, why_advice(run.label))
+
+
+def _is_optional(facts: ServiceFacts, run: Run, index: PhaseIndex) -> bool:
+    """Return True if later phases may still act without this one, as with `on_failure="continue"`."""
+    is_last = index == len(run.version.definition.phases) - 1
+    has_effect = is_last or any(each.phase == index for each in facts.receivers)
+    return run.state.phase(index).given_up and not has_effect
+
+
+def _permanent_error(state: ServiceState, run: Run, index: PhaseIndex) -> ServiceProblem:
+    detail = f"Phase {run.version.definition.phases[index].name!r} raised `PermanentError` in execution {run.label}."
+    return build_problem(state, Reason.PERMANENT_ERROR, detail, why_advice(run.label))
+
+
+def excuse_rejected_events(facts: ServiceFacts) -> tuple[ServiceFacts, list[ServiceProblem]]:
+    """Replace an event's execution with a note for a day, if the phases that gave up have since served other events."""
+    kept, notes = list[Run](), list[ServiceProblem]()
+    for run in facts.runs:
+        phases, failed = run.version.definition.phases, sorted(find_permanent_errors(facts.reports, run))
+        worked = {
+            each.version.definition.phases[index].name
+            for each in _newer(facts, run)
+            for index in each.completions
+        }
+        is_excused = failed and all(phases[index].name in worked for index in failed)
+        if not is_excused or decode_event_payload(run.state.payload) is None:
+            kept.append(run)
+        elif facts.now - run.changed_at < EVENT_NOTICE_S:
+            notes.append(_permanent_error(NOTE, run, failed[0]))
+    return replace(facts, runs=tuple(kept)), notes
 
 
 def _is_missed(facts: ServiceFacts, run: Run, index: PhaseIndex) -> bool:
