@@ -495,7 +495,10 @@ class Reason(Enum):
         "retry_refused", Fault.USER,
         "The execution cannot be retried.",
         "A retry runs every phase again, so it needs a failed execution of an event in which no phase has acted.",
-        "`hourglass status EXECUTION` shows what has acted. If any work remains, do it by hand.",
+        (
+            "An undelivered result can still act, even after a cancel, so a manual start could act twice. "
+            "`hourglass why EXECUTION` shows what has acted, and how to replace a call that reverts."
+        ),
     )
     CONDITION_UNMET = (
         "condition_unmet", Fault.NOBODY,

@@ -140,17 +140,22 @@ async def read_consumed(
 
 
 async def objection_to_retry(
-    chain: Chain, executions: Sequence[ExecutionView], find_consumed: FindConsumed
+    chain: Chain,
+    executions: Sequence[ExecutionView],
+    find_consumed: FindConsumed,
+    *,
+    may_cancel: bool = False,
 ) -> str:
     """Return why the event of these executions must not run again, as a sentence, or "". Raises ChainError.
 
     A phase acts if it has had a consumer in its version or an earlier one, which the creator's key cannot erase. It is
-    recognized by its name or, once that name is gone, by its index, which a guarded consumer pins.
+    recognized by its name or, once that name is gone, by its index, which a guarded consumer pins. With `may_cancel`,
+    a running execution is judged as if it were cancelled.
     """
     objections = dict[VersionPhase, str]()
     for execution in executions:
         subject = f"Execution 0x{execution.execution_id.hex()} of the event"
-        if execution.status is ExecutionStatus.RUNNING:
+        if execution.status is ExecutionStatus.RUNNING and not may_cancel:
             return f"{subject} is still running."
         names, versions = await _phase_names(chain, execution), await versions_up_to(chain, execution)
         for index, phase in (await completed_phases(chain, execution)).items():

@@ -166,7 +166,7 @@ def argument_or_option(argument: str | None, option: str | None) -> str | None:
 async def resolve_execution_id(text: str, chain: "ChainConfig") -> ExecutionId:
     """Resolve a full execution ID, or a prefix of a recent execution's ID. Raises ConfigError(UNKNOWN_NAME).
 
-    Use this only in read-only commands. Commands that cancel or pay must require the full ID.
+    A command that sends a transaction uses `resolve_and_show`.
     """
     prefix_match = EXECUTION_PREFIX_PATTERN.fullmatch(text.strip().lower())
     if prefix_match is None:
@@ -187,6 +187,16 @@ async def resolve_execution_id(text: str, chain: "ChainConfig") -> ExecutionId:
             f"No recent execution begins with {text!r}. Give all 64 digits, or see `hourglass status`."
         )
     return parse_execution_id(matches[0])
+
+
+async def resolve_and_show(text: str, chain: "ChainConfig") -> ExecutionId:
+    """Resolve an execution ID as `resolve_execution_id` does, and print the full ID of a prefix."""
+    from hourglass.cli.common.screen import print_note
+
+    execution_id = await resolve_execution_id(text, chain)
+    if try_decode_hex(text) != execution_id:
+        print_note(f"{text} is execution 0x{execution_id.hex()}.")
+    return execution_id
 
 
 async def _fetch_recent_execution_ids(chain: "ChainConfig") -> list[str]:

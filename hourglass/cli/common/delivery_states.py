@@ -81,6 +81,11 @@ class DeliveryState:
         return not self.is_delivered and bool(self.error) and self.next_step != DECLINED
 
     @property
+    def is_pending(self) -> bool:
+        """True if the consumer may still accept the result."""
+        return not self.is_delivered and self.next_step not in (DECLINED, UNTRUSTED, BLOCKED)
+
+    @property
     def failure_reason(self) -> Reason:
         """The reason why the delivery failed.
 
@@ -105,7 +110,7 @@ class DeliveryState:
         next_step = f" ({self.next_step})" if self.next_step else ""
         error_suffix = f": {self.error}{next_step}" if self.error else ""
         error_suffix = f": {VOID}" if self.error.startswith(VOID_ERROR) else error_suffix
-        yet = "" if self.next_step in (DECLINED, UNTRUSTED, BLOCKED) else " yet"
+        yet = " yet" if self.is_pending else ""
         return f"not delivered{yet} to {self.consumer}{where}{error_suffix}"
 
 

@@ -12,6 +12,7 @@ from hourglass.cli.common.arguments import parse_address_argument, resolve_execu
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.delivery_states import DeliveryState
 from hourglass.cli.common.open_records import find_task_attempt, open_records
+from hourglass.cli.executions.recovery import advise_recovery
 from hourglass.cli.executions.story import NameReader, Story
 from hourglass.cli.executions.story_lines import tell_story
 from hourglass.errors import ChainError
@@ -19,16 +20,13 @@ from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.schedules.contracts.client import open_schedules
 from hourglass.extensions.schedules.contracts.status_reader import diagnose_schedule
 from hourglass.operations.arguments import resolve_phase
-from hourglass.reasons import Fault, Reason
 from hourglass.records.departures import REPLACE_ADVICE, Departures, find_departures, missing_operators
 from hourglass.records.explanation import Explanation, explain_attempt, explain_execution
 from hourglass.records.node_logs import log_files
 from hourglass.records.verdict import Verdict
 from hourglass.records.verdict_text import VerdictText
 from hourglass.settings.usage_errors import unknown_name_error
-from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import PhaseIndex
-from hourglass.workflow.starting_event import decode_event_payload
 
 ADDRESS_PATTERN = re.compile(r"0x[0-9a-fA-F]{40}")
 """Matches an Ethereum address. `hourglass why` treats such an argument as a schedule's address."""
@@ -39,6 +37,7 @@ REWORDED = {
     "Run `hourglass why EXECUTION`, and contact the operators that it names": "Contact the missing operators",
     "Run `hourglass why EXECUTION` to see the operators' reasons": "Resolve the operators' reasons",
     " `hourglass why EXECUTION` names them.": "",
+    "`hourglass why EXECUTION` shows what has acted, and": "The manual shows",
     "the items that `hourglass why EXECUTION` names": "the dropped items",
     "`hourglass why EXECUTION` and the agent's log show it": "The agent's log also shows it",
 }
@@ -69,6 +68,7 @@ async def explain(
         rows = await story.rows(await sources.fetch_snapshots(execution_id), network.names)
         states = story.deliveries or {}
         departures = await _read_departures(chain, explanation.verdict)
+        recovery = await advise_recovery(chain, story, explanation.cause)
     row = explanation_to_json(_add_delivery_state(explanation, states, index), network.names)
     row["story"] = tell_story(rows)
     failed = (state for at in states if index in (None, at) for state in states[at] if state.has_failed)
@@ -85,18 +85,7 @@ async def explain(
         row["departed"] = [str(operator) for operator in departures.operators]
         if departures.blocks_quorum:
             row["advice"] = REPLACE_ADVICE
-    is_event = decode_event_payload(story.execution.payload) is not None
-    if is_event and not any(states.values()) and _has_failed(story.execution.status, explanation.cause):
-        row["retry"] = f"hourglass workflow retry 0x{execution_id.hex()}"
-    return row
-
-
-def _has_failed(status: ExecutionStatus, cause: Reason | None) -> bool:
-    """Return True if an execution has failed, has lost a phase, or is failing by its author's fault."""
-    if status is ExecutionStatus.RUNNING:
-        return cause is not None and cause.fault is Fault.AUTHOR
-    harmless = None, Reason.CONDITION_UNMET, Reason.CONDITION_RULED_OUT
-    return status is not ExecutionStatus.COMPLETED or cause not in harmless
+    return row | recovery
 
 
 async def _read_departures(chain: EvmChain, verdict: Verdict | None) -> Departures | None:

@@ -52,6 +52,9 @@ def tell_story(rows: Sequence[Row]) -> list[str]:
         parts = row["condition"], "" if row["condition"].startswith(("skipped", "waits")) else status
         where = f" in transaction {row['transactions'][-1]['transaction']}" if row["transactions"] else ""
         has_ended = row["status"] in ("COMPLETED", "SKIPPED", "FAILED")
-        lines.append(f"{name}: {'; '.join(filter(None, parts))}{where * has_ended}")
+        if status == "skipped" and all(parts):
+            lines.append(f"{name}: skipped{where}, because {parts[0]}")
+        else:
+            lines.append(f"{name}: {'; '.join(filter(None, parts))}{where * has_ended}")
         lines += [f"{name}: {describe_delivery(each)}" for each in row.get("deliveries", ())]
     return list(filter(None, (*lines, describe_contracts(rows))))

@@ -51,6 +51,8 @@ async def why(
             print_wrapped(f"  {line}")
     if explanation["advice"]:
         print_wrapped(f"→ {explanation['advice']}")
+    for number, step in enumerate(explanation.get("steps", ()), 1):
+        typer.echo(f"  {number}. {step}")
     if "retry" in explanation:
         typer.echo(f"→ To run the event again with the latest code: {explanation['retry']}")
     if explanation["cause"]:

@@ -20,7 +20,7 @@ EXAMPLE_NOTE = (
     "own, create a project with `hourglass new NAME` and run `hourglass dev` in its folder, or pass --workflow FILE.py."
 )
 RELOAD_NOTE = (
-    "When you save a change to a workflow's file, the operators run it at once, until you publish a release."
+    "Until you publish a release, the operators load each saved change to a workflow. A line here says when."
 )
 PAYLOAD_NAMES = frozenset({"payload", "payload_as"})
 

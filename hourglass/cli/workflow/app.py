@@ -14,6 +14,7 @@ import typer
 from hourglass.cli.common.arguments import (
     CreatorOption,
     ExecutionArgument,
+    ExecutionPrefix,
     PhaseName,
     SkipPoliciesOption,
     WorkflowSpecArgument,
@@ -21,6 +22,7 @@ from hourglass.cli.common.arguments import (
     parse_execution_id,
     parse_payload,
     require_latest_workflow,
+    resolve_and_show,
 )
 from hourglass.cli.common.completion import complete_workflows
 from hourglass.cli.common.context import AccountContext
@@ -294,7 +296,7 @@ async def execute(
 @app.command()
 async def retry(
     context: AccountContext,
-    execution: ExecutionArgument,
+    execution: ExecutionPrefix,
     wait: WaitOption = True,
     patience_s: WaitTimeoutOption = 600.0,
     output: Output = Format.table,
@@ -308,7 +310,8 @@ async def retry(
     from hourglass.operations.schedules.account import open_schedule_account
     from hourglass.operations.schedules.retrying import retry_event
 
-    execution_id, account = parse_execution_id(execution), await open_schedule_account(await context.payer())
+    execution_id = await resolve_and_show(execution, context.network.chain)
+    account = await open_schedule_account(await context.payer())
     started = await retry_event(account, execution_id)
     await follow_execution(account.chain, started, patience_s if wait else None, output)
 
@@ -397,9 +400,7 @@ async def approve(
 
 
 @app.command()
-async def cancel(
-    context: AccountContext, execution: ExecutionArgument, output: Output = Format.table
-) -> None:
+async def cancel(context: AccountContext, execution: ExecutionPrefix, output: Output = Format.table) -> None:
     """Cancel a running execution that your account or one of your schedules started.
 
     A schedule still starts its next occurrence. To stop that too, use `hourglass schedule pause --cancel`.
@@ -409,13 +410,14 @@ async def cancel(
     """
     from hourglass.cli.workflow.triggers import cancel_execution
 
-    show_record(output, await cancel_execution(context, parse_execution_id(execution)))
+    execution_id = await resolve_and_show(execution, context.network.chain)
+    show_record(output, await cancel_execution(context, execution_id))
 
 
 @app.command()
 async def deliver(
     context: AccountContext,
-    execution: ExecutionArgument,
+    execution: ExecutionPrefix,
     phase: PhaseName,
     on_chain: Annotated[
         int | None,
@@ -445,5 +447,5 @@ async def deliver(
     """
     from hourglass.cli.workflow.deliver import deliver_result
 
-    execution_id = parse_execution_id(execution)
+    execution_id = await resolve_and_show(execution, context.network.chain)
     show_record(output, await deliver_result(context, execution_id, phase, on_chain, gas_limit))

@@ -7,7 +7,9 @@ from functools import partial
 import typer
 
 from hourglass.chain.client import EvmChain
+from hourglass.chain.executions.execution_workflow import fetch_execution_workflow
 from hourglass.chain.executions.results import is_stale, read_phase_result
+from hourglass.chain.executions.retries import completed_phases
 from hourglass.chain.port import ExecutionView, PhaseView
 from hourglass.cli.common.arguments import require_latest_workflow
 from hourglass.cli.common.exit_codes import Exit
@@ -69,6 +71,12 @@ async def wait_for_end(chain: EvmChain, execution_id: ExecutionId, timeout_s: fl
     result = await last_result(chain, view) if completed else {"result": ""}
     if output is Format.table and (text := result["result"]):
         result = {**result, "result": decode_for_display(bytes.fromhex(text.removeprefix("0x"))).full_text}
+        if (
+            view.phase_count > 1
+            and (index := max(await completed_phases(chain, view), default=None)) is not None
+        ):
+            workflow = await fetch_execution_workflow(chain, execution_id)
+            result = {"phase": workflow.definition.phases[index].name, **result}
     show_record(output, {"execution": execution_hex, "status": view.status.name, **result})
     if view.status is ExecutionStatus.FAILED:
         print_note(f"→ hourglass why {execution_hex}")

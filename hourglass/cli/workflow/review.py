@@ -1,5 +1,6 @@
 """Reviews a workflow before registration: its definition, handler code, contracts and the network's state."""
 
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -441,7 +442,10 @@ def print_review(report: WorkflowReview) -> None:
         for line in report.funding.lines():
             out.print(line)
     errors, warnings = report.count("error"), report.count("warning")
-    out.print(f"{_pluralize(errors, 'error')}, {_pluralize(warnings, 'warning')}.")
+    own = (each for each in report.findings if each.severity is Severity.WARNING and each.phase is not None)
+    counts = Counter(replace(each, phase=None) for each in own).values()
+    shared = "".join(f" One warning counts for {count} phases." for count in counts if count > 1)
+    out.print(f"{_pluralize(errors, 'error')}, {_pluralize(warnings, 'warning')}.{shared}")
 
 
 def _print_costs(costs: Costs) -> None:

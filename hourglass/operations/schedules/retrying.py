@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from functools import partial
 
 from hourglass.chain.calls import CallContract
+from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.initiators import EvmInitiators
 from hourglass.chain.executions.execution_workflow import fetch_execution_workflow
 from hourglass.chain.executions.retries import (
@@ -25,6 +26,7 @@ from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.extensions.schedules.contracts.calls import encode_restart, encode_start
 from hourglass.extensions.schedules.contracts.port import Occurrence
+from hourglass.operations.progress import Progress
 from hourglass.operations.releases.history import events_since
 from hourglass.operations.schedules.account import ScheduleAccount
 from hourglass.reasons import Reason
@@ -45,18 +47,16 @@ async def retry_event(account: ScheduleAccount, execution_id: ExecutionId) -> Ex
 
     If the event has already run again, its latest execution is retried. Raises ConfigError or ChainError.
     """
-    executions = await _find_executions(account, execution_id)
-    failed, ended = (
-        executions[-1],
-        [each for each in executions if each.status is not ExecutionStatus.RUNNING],
-    )
+    executions = await find_executions(account.chain, execution_id, account.progress)
+    failed = executions[-1]
     schedule, label = failed.initiator, f"0x{failed.execution_id.hex()}"
-    if objection := await objection_to_retry(account.chain, ended, partial(_find_consumed, account, failed)):
+    find_consumed = partial(_find_consumed, account, failed)
+    if objection := await objection_to_retry(account.chain, executions, find_consumed, may_cancel=True):
         raise _refusal(objection, Reason.RETRY_REFUSED.advice)
+    event = await _require_event(account, failed)
     if failed.status is ExecutionStatus.RUNNING:
         remedy = f"Wait for its end, or run `hourglass workflow cancel {label}` and then retry."
         raise _refusal(f"Execution {label} of the event is still running.", remedy)
-    event = await _require_event(account, failed)
     if await completed_phases(account.chain, failed):
         data = encode_start(Occurrence(schedule, 0, as_retry_of(failed.execution_id, event)))
     else:
@@ -65,9 +65,10 @@ async def retry_event(account: ScheduleAccount, execution_id: ExecutionId) -> Ex
     return next(each.execution_id for each in events if isinstance(each, WorkflowExecutionStarted))
 
 
-async def _find_executions(account: ScheduleAccount, execution_id: ExecutionId) -> list[ExecutionView]:
+async def find_executions(
+    chain: EvmChain, execution_id: ExecutionId, progress: Progress
+) -> list[ExecutionView]:
     """Return the initiator's executions of the event that have results, and then its latest execution."""
-    chain = account.chain
     if (execution := await chain.execution(execution_id)) is None:
         raise unknown_name_error(f"The chain has no execution 0x{execution_id.hex()}.")
     if (claimed := decode_event_payload(execution.payload)) is None:
@@ -76,7 +77,7 @@ async def _find_executions(account: ScheduleAccount, execution_id: ExecutionId) 
     event, located = (await trace_retries(chain, claimed))[0], await locate_starting_event(chain, claimed)
     since = execution.started_at if located is None else min(execution.started_at, located[1].time)
     initiator = None, None, [execution.initiator.rjust(WORD_BYTES, b"\0")]
-    logs = events_since(chain, since, "WorkflowExecutionStarted", initiator, account.progress)
+    logs = events_since(chain, since, "WorkflowExecutionStarted", initiator, progress)
     latest = {
         logged.event.payload: logged.event.execution_id
         async for logged in logs

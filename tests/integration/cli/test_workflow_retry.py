@@ -13,6 +13,7 @@ from support.chain.backends import open_anvil_chain
 from support.chain.real_safe import RealSafe
 from support.chain.released_schedules import FIRST, deploy_schedules_build
 from support.chain.retries import (
+    AUDIT,
     CONSUMER,
     EMITTER,
     LIMITS,
@@ -21,6 +22,7 @@ from support.chain.retries import (
     PAYOUT,
     RAIN,
     RAINFALL,
+    TIMEOUT_S,
     Insurer,
     cover,
 )
@@ -30,7 +32,7 @@ from typer.testing import CliRunner, Result
 
 from agent.reading.report_reader import ReportReader
 from hourglass.certificate.slots import report_slot
-from hourglass.chain.calls import Account, CallContract
+from hourglass.chain.calls import Account, CallContract, CheckPhaseTimeout
 from hourglass.chain.contracts.create2 import compute_create2_address, deploy_if_missing
 from hourglass.chain.contracts.initiators import EvmInitiators
 from hourglass.chain.encoding.codec import load_contract
@@ -64,8 +66,8 @@ class Author:
         network.write_text(yaml.safe_dump({"chain": self.settings, "key": {"file": str(key)}}))
         return await asyncio.to_thread(CliRunner().invoke, app, [*words, "-n", str(network), "-o", "json"])
 
-    async def retry(self, execution: ExecutionId) -> ExecutionId:
-        ran = await self.run("workflow", "retry", f"0x{execution.hex()}", "--no-wait")
+    async def retry(self, execution: ExecutionId, digits: int | None = None) -> ExecutionId:
+        ran = await self.run("workflow", "retry", f"0x{execution.hex()}"[:digits], "--no-wait")
         assert ran.exit_code == 0, ran.output
         return ExecutionId(bytes.fromhex(json.loads(ran.stdout)["execution"][2:]))
 
@@ -110,16 +112,24 @@ async def test_an_old_event_runs_again_with_the_latest_version_until_a_phase_has
     assert await insurer.verdict(restarted, event) is None
     await insurer.complete(restarted, RAINFALL)
     assert f"hourglass workflow cancel 0x{restarted.hex()}" in await author.refusal(first)
-    await insurer.call("cancel", restarted)
+    cancelled = await author.run("workflow", "cancel", f"0x{restarted.hex()[:8]}")
+    assert (cancelled.exit_code, f"0x{restarted.hex()}" in cancelled.stderr) == (0, True)
     why = json.loads((await author.run("why", f"0x{restarted.hex()}")).stdout)
     assert why["retry"] == f"hourglass workflow retry 0x{restarted.hex()}"
 
     await insurer.register(cover("rainfall", "payout", "audit"), PAY)
     assert str(insurer.world.admin.address) in await author.refusal(first, THIRD_PARTY)
-    retried = await author.retry(first)
+    retried = await author.retry(restarted, digits=10)
     assert (await insurer.world.chain.execution(retried)).workflow_id == insurer.version
     assert await insurer.verdict(retried, event) is None
-    await insurer.fail(retried, RAINFALL, PAYOUT)
+    why = json.loads((await author.run("why", f"0x{restarted.hex()}")).stdout)
+    assert ("retry" in why, retried.hex() in why["advice"]) == (False, True)
+    shown = json.loads((await author.run("schedule", "show", str(insurer.schedule))).stdout)
+    assert f"retry of 0x{restarted.hex()}: 0x{retried.hex()}" in shown["latest"]
+    await insurer.complete(retried, RAINFALL, PAYOUT)
+    assert "workflow cancel" not in await author.refusal(first), "a cancel would not help"
+    await insurer.world.advance(TIMEOUT_S + 1)
+    await insurer.world.send(CheckPhaseTimeout(retried, AUDIT))
     assert f"0x{retried.hex()} of the event has a result of phase 'payout'" in await author.refusal(first)
     why = json.loads((await author.run("why", f"0x{retried.hex()}")).stdout)
     assert "retry" not in why

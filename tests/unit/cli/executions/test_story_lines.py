@@ -12,8 +12,8 @@ from unit.records.test_story import ACTIVE, BELOW, EXPIRED, PAUSED, RULED_OUT, S
 
 from hourglass.cli.common.delivery_states import DECLINED, DeliveryState
 from hourglass.cli.executions import story
-from hourglass.cli.executions.explaining import _has_failed
 from hourglass.cli.executions.phase_tree import build_phase_tree
+from hourglass.cli.executions.recovery import _has_failed
 from hourglass.cli.executions.story_lines import tell_story
 from hourglass.reasons import Reason
 from hourglass.records.phase_rows import phase_rows
@@ -51,6 +51,12 @@ def test_the_story_names_the_event_the_call_and_the_addresses_behind_them() -> N
         "last: 90 is below 97 (`price`); returned 7",
         f"Pool is {POOL}",
     ]
+
+
+def test_a_skip_comes_before_its_reason() -> None:
+    *_, row = rows_of(gate(BELOW, done(7)))
+    skipped = row | {"status": "SKIPPED", "condition": "180 is above 120", "contracts": {}}
+    assert tell_story([skipped])[-1] == "last: skipped, because 180 is above 120"
 
 
 def test_an_event_is_only_claimed_until_a_phase_has_a_result() -> None:

@@ -90,6 +90,11 @@ def test_register_shows_the_same_warnings_before_it_needs_an_account(author: Aut
     assert isinstance(result.exception, ConfigError)
 
 
+def test_the_summary_says_for_how_many_phases_a_warning_counts(author: Author) -> None:
+    printed = author.validates(ODD, ODD.replace("def gate", "def other")).stdout
+    assert "One warning counts for 2 phases." in printed
+
+
 def test_warnings_alone_end_with_0_too(author: Author) -> None:
     result = author.validates(FINE, ODD)
     assert result.exit_code == 0
