@@ -184,6 +184,8 @@ class Author:
         self.world.log("the author adds a deposit again")
         self.top_ups += 1
         if account == GAS_DEPOSITS:
+            # Aggregators read a deposit about every two minutes. A skip before that would prolong their alert.
+            self.world.awake_until = max(self.world.awake_until, time + 3 * MINUTE)
             deposit = self.chain.state.models[account]
             self.chain.set_models(
                 {account: replace(deposit, balance=deposit.balance + self.split.gas.deposit)}
