@@ -1,7 +1,9 @@
-"""Skips a phase with its gates, which are the earlier phases that may be skipped.
+"""Skips a phase with its gates, which are the dependencies that may be skipped.
 
-The state machine starts the dependents of a skipped phase. A phase that follows a branch therefore gets the condition
-that its gates have results. A workflow without `when` keeps its definition, and gets a warning instead.
+The state machine starts the dependents of a skipped phase. `add_gates` therefore gives a phase that lists a branch the
+condition that this branch is taken. It derives nothing from indirect dependencies. `check_gates` then examines the
+finished graph's conditions, and refuses a delivery that any path lets escape from a branch. A workflow without `when`
+keeps its definition, and gets a warning instead.
 """
 
 from collections.abc import Iterator, Sequence
@@ -38,35 +40,41 @@ from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.phases import PLANS, PhaseType
 
 Phases = Sequence[Phase[Any]]
+TESTS = ResultCompare | ResultDelivered | HasResult
+"""The conditions that hold only if their phase has a result."""
 
 
 def add_gates(phase: Phase[Any], earlier: Phases) -> Phase[Any]:
-    """Return a branch, or a phase that follows one, with the condition that its gates are taken."""
-    if len(earlier) >= MAX_PHASES or not (
-        phase._branch or (_can_be_skipped(phase) and _branch_before(phase, earlier))
-    ):
+    """Return a branch, or a phase that lists one, with the condition that its gates are taken."""
+    listed = resolve_phases(phase.settings.after, earlier)
+    follows_branch = any(other._branch for other in listed) and not phase.settings.run_if_skipped
+    if len(earlier) >= MAX_PHASES or not (phase._branch or (follows_branch and _can_be_skipped(phase))):
         return phase
     branch, conditions = phase._branch or Branch(), [_condition_for_exclusion(other) for other in earlier]
     whole = [*branch.path, *conjuncts(stored_condition(phase))]
-    negated = _tested_phases(phase, whole)[1]
-    phase, optional = _with_derived_dependencies(phase, negated, earlier)
-    ungated = replace(phase, trigger_condition=_encode_terms(phase, whole), _branch=None)
-    # A dependency that is only awaited can add its own gates, and never removes one.
-    ignored = {gate for each in (ungated, *optional) for gate in ignored_gates(each, earlier)}
-    gates = [each for each in earlier if each in ignored]
-    # The state machine cannot see what only code tests, so it would wait for the deadline.
-    in_code = implied_by(_terms_in_code(phase), conditions)
-    terms: list[Condition] = [
-        HasResult(other.index)
-        for other in resolve_phases(phase.settings.after, earlier)
-        if HasResult(other.index) in in_code and _may_be_skipped(other, earlier)
+    tested, negated = _tested_phases(whole)
+    read, compared = results_used_by(phase, earlier)
+    # A negated test holds without a value, and the state machine cannot see what only code tests.
+    valued = negated | {other.index for other in compared} | _required_by_code(phase, conditions)
+    needed = [other for other in earlier if other in listed or other.index in valued]
+    alternatives = _tested_phases(_terms_in_code(phase))[0] | tested
+    gates = [
+        other
+        for other in (() if phase.settings.run_if_skipped else needed)
+        if (other.index in valued and _may_fail(other, earlier))
+        or (_may_be_skipped(other, earlier) and other.index not in alternatives - valued)
     ]
+    terms: list[Condition] = []
     for gate in gates:
         # After `when` and `otherwise`, one of the alternatives is enough.
         either = [
-            HasResult(other.index) if other.index in negated else _taken(other, earlier)
+            HasResult(other.index) if other.index in valued else _taken(other, earlier)
             for other in gates
-            if other is gate or exclude_each_other(gate.index, other.index, conditions)
+            if other is gate
+            or (
+                not {gate.index, other.index} & valued
+                and exclude_each_other(gate.index, other.index, conditions)
+            )
         ]
         terms += [AnyOf(tuple(either))] if len(either) > 1 else conjuncts(either[0])
     if are_contradictory([*terms, *whole], conditions):
@@ -74,67 +82,28 @@ def add_gates(phase: Phase[Any], earlier: Phases) -> Phase[Any]:
             f"phase {phase.name!r} could never run, because its condition contradicts itself or the branches that it "
             "follows. An alternative must not list its own branch in `after`."
         )
-    tested = set.union(*_tested_phases(phase, terms))
+    # A handler may read a result on only some of its paths. If it reads a missing one, it fails visibly.
+    inherited = resolve_phases(branch.previous.settings.after, earlier) if branch.previous else []
+    awaited = tuple(other for other in earlier if other in (*read, *inherited) and other not in needed)
+    in_terms = [other for other in earlier if other.index in set.union(*_tested_phases(terms))]
     return replace(
-        with_dependencies(
-            phase, [each for each in earlier if each in (*optional, *gates) or each.index in tested]
-        ),
+        with_dependencies(phase, [*needed, *awaited, *in_terms]),
         phase_type=PhaseType.CONDITIONAL,
         trigger_condition=_encode_terms(phase, [*terms, *whole]),
         skip_if_unmet=True,
-        _branch=replace(branch, path=(*branch.path, *terms)),
+        _branch=replace(branch, path=(*branch.path, *terms), awaited=awaited),
     )
 
 
-def _with_derived_dependencies(
-    phase: Phase[Any], negated: set[PhaseIndex], earlier: Phases
-) -> tuple[Phase[Any], Phases]:
-    """Return the phase with the dependencies that it needs, and those that it only waits for.
-
-    Raises DefinitionError unless all phases before it are defined, so that no gate can appear later.
-    """
-    listed = resolve_phases(phase.settings.after, earlier)
-    needed = [each for each in earlier if each in listed or each.index in negated]
-    previous = phase._branch.previous if phase._branch else None
-    inherited = resolve_phases(previous.settings.after, earlier) if previous else []
-    # A handler may read a result on only some of its paths. If it reads a missing one, it fails visibly.
-    awaited = (*results_used_by(phase, earlier), *inherited)
-    optional = [each for each in earlier if each in awaited and each not in needed]
-    phase = with_dependencies(phase, needed)
-    names = {"fail", "continue", *(other.name for other in earlier)}
-    for other in _predecessors(with_dependencies(phase, optional), earlier):
-        for name in (
-            *other.settings.after,
-            *(() if other.index == phase.index else [other.settings.on_failure]),
-        ):
-            if isinstance(name, str) and name not in names:
-                raise DefinitionError(
-                    f"phase {phase.name!r} is a branch or follows one, and depends on {name!r}, which is not an "
-                    "earlier phase: define that phase first."
-                )
-    return phase, optional
-
-
-def _predecessors(phase: Phase[Any], phases: Phases) -> Phases:
-    """Return the phase, and the phases and fallbacks that it follows through phases without `run_if_skipped`."""
-    reached = [phase]
-    for current in reached:  # the list grows
-        listed = [] if current.settings.run_if_skipped else list(current.settings.after)
-        listed += [] if current is phase else [current.settings.on_failure]
-        reached += [other for other in resolve_phases(listed, phases) if other not in reached]
-    return reached
-
-
-def _branch_before(phase: Phase[Any], phases: Phases) -> Phase[Any] | None:
-    candidates = _predecessors(phase, phases)[1:] if any(other._branch for other in phases) else ()
-    return next((other for other in candidates if other._branch), None)
+def _required_by_code(phase: Phase[Any], conditions: Sequence[Condition | None]) -> set[PhaseIndex]:
+    """Return the phases without whose result a condition that only code can check is false or meaningless."""
+    tested, negated = _tested_phases(terms := _terms_in_code(phase))
+    return negated | {index for index in tested if HasResult(index) in implied_by(terms, conditions)}
 
 
 def _taken(gate: Phase[Any], phases: Phases) -> Condition:
     """Return the condition that a gate is not skipped. With `on_failure="continue"`, it may still have no result."""
-    condition = (
-        stored_condition(gate) if gate._branch else None
-    )  # any other gate may wait for a trigger source
+    condition = stored_condition(gate) if gate.trigger_condition and _can_be_skipped(gate) else None
     if condition is not None and _may_fail(gate, phases) and not any(map(is_awaited, leaves_of(condition))):
         return condition
     return HasResult(gate.index)
@@ -161,69 +130,84 @@ def with_dependencies(phase: Phase[Any], others: Phases) -> Phase[Any]:
 
 
 def ignored_gates(phase: Phase[Any], phases: Phases) -> list[Phase[Any]]:
-    """Return the direct and indirect dependencies whose skip would not stop the phase, although nobody said so.
+    """Return the direct and indirect dependencies whose skip the phase's condition does not provide for.
 
-    A dependency with `on_failure="continue"` counts if the condition negates a test of its result, which then holds.
+    A dependency with `on_failure="continue"` counts if a condition negates a test of its result, which then holds.
     """
     conditions = [_condition_for_exclusion(other) for other in phases]
     entered: set[Phase[Any]] = set()
 
     @cache
     def ignored_by(current: Phase[Any]) -> frozenset[Phase[Any]]:
-        # `add_gates` has dealt with the gates of a branch, and `compile` rejects a cycle.
-        if current._branch or current.settings.run_if_skipped or current in entered:
+        if current in entered:  # `compile` rejects a cycle
             return frozenset()
         entered.add(current)
-        terms = list(conjuncts(stored_condition(current)))
-        tested, negated = _tested_phases(current, terms)
+        terms = [*conjuncts(stored_condition(current)), *_terms_in_code(current)]
+        negated, awaited = _tested_phases(terms)[1], current._branch.awaited if current._branch else ()
         gates: set[Phase[Any]] = set()
         for other in resolve_phases(current.settings.after, phases):
             gates |= ignored_by(other)
-            if _may_be_skipped(other, phases) or (other.index in negated and _may_fail(other, phases)):
-                gates.add(other)
-        # A false condition stops the later phases only by failing the execution.
-        is_barrier = current is phase or current.settings.on_failure == "fail"
-        implied = implied_by(terms, conditions)
+            may_lack_result = _may_be_skipped(other, phases) or (
+                other.index in negated and _may_fail(other, phases)
+            )
+            gates |= {other} if may_lack_result and other not in awaited else set()
+        # A false condition stops the later phases only by a skip, or by failing the execution.
+        if current is not phase and not current.skip_if_unmet and current.settings.on_failure != "fail":
+            return frozenset(gates)
+        handled = _handled_phases(terms, phases, conditions)
         return frozenset(
             gate
             for gate in gates
-            if (not is_barrier if HasResult(gate.index) in implied else gate.index not in tested - negated)
+            if gate.index not in handled
+            and not any(exclude_each_other(gate.index, each, conditions) for each in handled)
         )
 
-    return sorted(ignored_by(phase), key=lambda gate: gate.index)
+    return [] if phase.settings.run_if_skipped else sorted(ignored_by(phase), key=lambda gate: gate.index)
+
+
+def _handled_phases(
+    terms: Sequence[Condition], phases: Phases, conditions: Sequence[Condition | None]
+) -> set[PhaseIndex]:
+    """Return the phases that the terms require, or name as alternatives, also through those phases' conditions."""
+    parts = list(terms)
+    for part in parts:  # the list grows
+        below = (
+            [conditions[part.phase_index]]
+            if isinstance(part, TESTS) and part.phase_index < len(phases)
+            else []
+        )
+        below += part.conditions if isinstance(part, AllOf | AnyOf) else ()
+        parts += [each for each in below if each is not None and each not in parts]
+    named = {part.phase_index for part in parts if isinstance(part, TESTS)}
+    return named | {each.index for each in phases if set(conjuncts(_taken(each, phases))) <= set(parts)}
 
 
 def check_gates(phases: Phases) -> None:
-    """Raise DefinitionError if a phase that cannot be skipped with its branch would deliver, or wait in vain."""
-    for phase in phases:
-        if phase._branch or (branch := _branch_before(phase, phases)) is None:
-            continue
-        settings, ignores_gate = phase.settings, bool(ignored_gates(phase, phases))
-        is_strict = bool(phase.trigger_condition) and not phase.skip_if_unmet
-        combines_nothing = ignores_gate and phase.phase_type is PhaseType.AGGREGATION
-        if (is_strict or combines_nothing) and settings.on_failure == "fail":
-            outcome = "fail the execution"
-        elif ignores_gate and (settings.consumer or settings.remote_consumers):
-            outcome = "deliver its result"
-        elif ignores_gate and phase.trigger_condition:
-            outcome = "wait for its condition"
-        else:
-            continue
-        raise DefinitionError(
-            f"phase {phase.name!r}: it can {outcome} even if {branch.name!r} is skipped. Make it an `immediate` or "
-            f"`when` phase that is defined after {branch.name!r}, repeat that branch's condition instead of following "
-            "it, or add `run_if_skipped=True`, with which the later phases run too."
-        )
-
-
-def check_starts_no_workflow(name: str, phases: Phases) -> None:
-    """Raise DefinitionError if the named phase has a result even after a skipped branch."""
-    for phase in resolve_phases([name], phases):
-        if (branch := _branch_before(phase, phases)) is not None and ignored_gates(phase, phases):
+    """Raise DefinitionError if a phase would deliver after a skipped branch, or wait or fail because of one."""
+    for phase in phases if any(phase._branch for phase in phases) else ():
+        settings, listed = phase.settings, resolve_phases(phase.settings.after, phases)
+        if settings.consumer or settings.remote_consumers:
+            check_follows_gates(phase, phases, "deliver its result")
+        branch = next((other for other in listed if other._branch), None)
+        waits = phase.trigger_condition or phase.phase_type is PhaseType.AGGREGATION
+        if branch is not None and waits and not (phase._branch or settings.run_if_skipped):
             raise DefinitionError(
-                f"phase {name!r} has a result even if {branch.name!r} is skipped, and would then start this workflow "
-                "too. Start after a `when` or `immediate` phase that follows it."
+                f"phase {phase.name!r} cannot be skipped with {branch.name!r}, and would then wait in vain or fail. "
+                "Use `when`, repeat that branch's condition instead of following it, or add `run_if_skipped=True`."
             )
+
+
+def check_follows_gates(phase: Phase[Any], phases: Phases, action: str) -> None:
+    """Raise DefinitionError if the phase has a result even after a skipped branch."""
+    for gate in ignored_gates(phase, phases):
+        if not any(each._branch for each in (phase, *_with_fallbacks(gate, phases))):
+            continue
+        remedy = "Add" if _can_be_skipped(phase) else "Do that in a later `immediate` phase, and add"
+        raise DefinitionError(
+            f"phase {phase.name!r}: it can {action} even if {gate.name!r} is skipped or has no result. {remedy} "
+            f"{gate.name!r} to its `after`, and define it and its fallbacks first. If this is intended, add "
+            "`run_if_skipped=True`."
+        )
 
 
 def stored_condition(phase: Phase[Any]) -> Condition | None:
@@ -278,7 +262,7 @@ def _terms_in_code(phase: Phase[Any]) -> list[Condition]:
     return [HasResult(phase.when.phase_index)] if isinstance(phase.when, NonEmptyResult) else []
 
 
-def _tested_phases(phase: Phase[Any], terms: Sequence[Condition]) -> tuple[set[PhaseIndex], set[PhaseIndex]]:
+def _tested_phases(terms: Sequence[Condition]) -> tuple[set[PhaseIndex], set[PhaseIndex]]:
     """Return the phases for whose missing result the terms provide, and those whose test they negate."""
 
     def tests(condition: Condition | None, is_negated: bool) -> Iterator[tuple[PhaseIndex, bool]]:
@@ -288,12 +272,10 @@ def _tested_phases(phase: Phase[Any], terms: Sequence[Condition]) -> tuple[set[P
                     yield from tests(part, is_negated)
             case Not(part):
                 yield from tests(part, not is_negated)
-            case ResultCompare(index) | ResultDelivered(index):
+            case ResultCompare(index) | ResultDelivered(index) | HasResult(index):
                 yield index, is_negated
-            case HasResult(index):
-                yield index, False
 
-    found = {test for term in (*terms, *_terms_in_code(phase)) for test in tests(term, False)}
+    found = {test for term in terms for test in tests(term, False)}
     return {index for index, is_negated in found if not is_negated}, {
         index for index, is_negated in found if is_negated
     }

@@ -11,13 +11,15 @@ from typing import Any
 from hourglass.workflow.authoring.authored_phase import Phase
 
 
-def results_used_by(phase: Phase[Any], earlier: Sequence[Phase[Any]]) -> set[Phase[Any]]:
-    """Return the earlier phases in calls of `result` and of `has_result`, if a global or enclosing name gives them.
+def results_used_by(
+    phase: Phase[Any], earlier: Sequence[Phase[Any]]
+) -> tuple[set[Phase[Any]], set[Phase[Any]]]:
+    """Return the earlier phases whose results the code reads, and those that the condition's function needs.
 
-    A condition's function uses every phase that it names.
-    The definition's hash depends on the outcome, so it must be the same with every version of Python.
+    That function needs each phase that it names, unless it calls `has_result` for it. Only global and enclosing names
+    count. The definition's hash depends on the outcome, so it must be the same with every version of Python.
     """
-    used: set[Phase[Any]] = set()
+    read, named, checked = set[Phase[Any]](), set[Phase[Any]](), set[Phase[Any]]()
     for function in (phase.handler, phase.watch, phase.when):
         unwrapped = function and inspect.unwrap(function)
         if not isinstance(unwrapped, FunctionType):
@@ -27,14 +29,13 @@ def results_used_by(phase: Phase[Any], earlier: Sequence[Phase[Any]]) -> set[Pha
             with suppress(ValueError):  # the variable has no value yet
                 scopes["LOAD_DEREF"][name] = cell.cell_contents
         for method, argument in _instruction_pairs(unwrapped.__code__):
-            is_read = method.opname in ("LOAD_METHOD", "LOAD_ATTR") and method.argval in (
-                "result",
-                "has_result",
-            )
-            if is_read or function is phase.when:
-                named = scopes[argument.opname].get(argument.argval) if argument.opname in scopes else None
-                used.update(other for other in earlier if other is named)
-    return used
+            value = scopes[argument.opname].get(argument.argval) if argument.opname in scopes else None
+            used = {other for other in earlier if other is value}
+            called = method.argval if method.opname in ("LOAD_METHOD", "LOAD_ATTR") else None
+            read |= used if called in ("result", "has_result") else set()
+            if function is phase.when:
+                (checked if called == "has_result" else named).update(used)
+    return read, named - checked
 
 
 def _instruction_pairs(code: CodeType) -> Iterator[tuple[dis.Instruction, dis.Instruction]]:

@@ -7,11 +7,9 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 from hourglass.errors import DefinitionError
-from hourglass.workflow.authoring.authored_phase import Phase
-from hourglass.workflow.authoring.gates import check_starts_no_workflow
 from hourglass.workflow.authoring.triggers import TopicFilter, parse_source_address
 from hourglass.workflow.conditions.event_filters import build_event_filter
 from hourglass.workflow.conditions.trigger_conditions import ChainEvent
@@ -23,6 +21,9 @@ from hourglass.workflow.identifiers import Address
 from hourglass.workflow.phase_arguments import Duration, parse_address
 from hourglass.workflow.schedules.terms import Schedule, build_schedule
 from hourglass.workflow.starting_event import AwaitedResult
+
+if TYPE_CHECKING:
+    from hourglass.workflow.authoring.authored_phase import Phase
 
 UNSIGNED = re.compile(r"uint\d*")
 
@@ -49,7 +50,7 @@ class UpstreamWorkflow(Protocol):
     name: str
 
     @property
-    def phases(self) -> Sequence[Phase[Any]]:
+    def phases(self) -> "Sequence[Phase[Any]]":
         """The workflow's phases, in definition order."""
         ...
 
@@ -221,7 +222,11 @@ class AutomaticStarts:
             other = workflow.name
             if name not in [candidate.name for candidate in workflow.phases]:
                 raise DefinitionError(f"workflow {other!r} has no phase {name!r}.")
-            check_starts_no_workflow(name, workflow.phases)
+            # Nodes import this module, but no authors' phases.
+            from hourglass.workflow.authoring.gates import check_follows_gates, resolve_phases
+
+            for upstream in resolve_phases([name], workflow.phases):
+                check_follows_gates(upstream, workflow.phases, "start this workflow")
         where = f"after {other!r}"
         if not isinstance(payload, bytes | None):
             raise DefinitionError(f"{where}: `payload` must be of type bytes, not {type(payload).__name__}.")

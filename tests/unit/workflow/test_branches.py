@@ -110,15 +110,6 @@ def test_everything_after_a_skipped_gate_is_skipped_at_once():
     assert len(run(flow, waits, price=90)) == 9
 
 
-def test_a_gate_reaches_a_payout_through_a_phase_that_cannot_be_skipped():
-    flow, price = new_flow()
-    gate = flow.when(price < 97, name="gate")(text)
-    amount = flow.coordination(timeout="2m", reduce=median, after=[gate], name="amount")(number)
-    plain(flow, "payout", amount, deliver_to=SINK)
-    assert run(flow, price=100) == ["amount"]
-    assert run(flow, price=90) == ["gate", "amount", "payout"]
-
-
 def test_an_author_can_say_that_a_phase_runs_after_a_skip():
     flow, price = new_flow()
     gate = flow.when(price < 97, name="gate")(text)
@@ -279,28 +270,131 @@ LINKS = {
 }
 
 
+def refusal(flow):
+    try:
+        flow.compile()
+    except DefinitionError as error:
+        return error.detail
+    return ""
+
+
 @pytest.mark.parametrize("first", LINKS)
-def test_a_payout_follows_its_gate_through_any_two_phases(first):
-    for second, *policies in product(LINKS, ("fail", "continue"), ("fail", "continue")):
+def test_a_payout_follows_its_gate_through_any_two_phases_or_is_refused_until_it_lists_the_gate(first):
+    for second, *policies, lists_gate in product(
+        LINKS, ("fail", "continue"), ("fail", "continue"), (False, True)
+    ):
         flow, price = new_flow()
-        last = flow.when(price < 97, name="gate")(number)
+        last = gate = flow.when(price < 97, name="gate")(number)
         links = list(zip((first, second), policies, strict=True))
         for index, (kind, policy) in enumerate(links):
             last = LINKS[kind](flow, after=[last], timeout="1m", on_failure=policy, name=f"link{index}")(
                 number
             )
-        plain(flow, "payout", last, deliver_to=SINK)
-        if ("strict", "fail") in links or (first, second) == ("coordination", "strict"):
-            with pytest.raises(
-                DefinitionError, match=r"can (fail the execution|wait for its condition) even if"
-            ):
-                flow.compile()
+        listed = [each for each in flow.phases[gate.index : last.index] if lists_gate]
+        plain(flow, "payout", last, *listed, deliver_to=SINK)
+        if reason := refusal(flow):
+            assert "strict" in (first, second) or ("coordination" in (first, second) and not lists_gate), (
+                reason
+            )
             continue
         values = {"gate": 1, "link0": 1, "link1": 1}
         assert "payout" not in run(flow, price=100, **values), links
         assert "payout" in run(flow, price=90, **values), links
         if policies[1] == "continue":
             assert "payout" in run(flow, price=90, **values | {"link1": None}), links
+
+
+def build_random_graph(chance):
+    """Return a workflow that ends in a payout, each phase's listed ancestors, and the groups of alternatives."""
+    flow, price = new_flow()
+    ancestors, groups = {price: set()}, {}
+    for index in range(chance.randint(3, 7)):
+        after, name = chance.sample(list(ancestors), min(len(ancestors), chance.randint(1, 2))), f"p{index}"
+        kind = chance.choice(["if", "if", "else", "else", "immediate", "coordination", "anyway"])
+        if kind == "else" and (open_ifs := [each for each, group in groups.items() if len(group) == 1]):
+            previous = chance.choice(open_ifs)
+            phase, after = flow.otherwise(previous, name=name)(number), list(ancestors[previous])
+            groups[phase] = groups[previous] = {previous, phase}
+        elif kind in ("if", "else"):
+            phase = flow.when(price > chance.randint(1, 4), after=after, name=name)(number)
+            groups[phase] = {phase}
+        elif kind == "coordination":
+            phase = flow.coordination(after=after, timeout="1m", reduce=median, name=name)(number)
+        else:
+            phase = plain(flow, name, *after, run_if_skipped=kind == "anyway")
+        ancestors[phase] = set(after).union(*(ancestors[each] for each in after))
+    after = chance.sample(list(ancestors), 2)
+    plain(flow, "payout", *after, deliver_to=SINK)
+    return flow, set(after).union(*(ancestors[each] for each in after)), groups
+
+
+def test_in_a_random_graph_no_payout_follows_a_skipped_branch_that_has_no_alternative_before_it():
+    checked = 0
+    for seed in range(80):
+        try:
+            flow, ancestors, groups = build_random_graph(random.Random(seed))
+            conditions = conditions_of(flow)
+        except DefinitionError:
+            continue
+        branches = [each for each in ancestors if each in groups]
+        lone = [
+            one
+            for one in branches
+            if not any(exclude_each_other(one.index, other.index, conditions) for other in ancestors)
+        ]
+        for price in (0, 2, 3, 5):
+            ran = run(flow, price=price)
+            checked += any(each.name not in ran for each in lone)
+            assert "payout" not in ran or all(each.name in ran for each in lone), (seed, price)
+    assert checked > 25
+
+
+@pytest.mark.parametrize("later", ["dependency", "indirect", "failing fallback"])
+def test_a_gate_that_is_defined_after_its_payout_is_refused(later):
+    flow, price = new_flow()
+    if later == "failing fallback":
+        rain = flow.immediate(timeout="1m", on_failure="backup", name="rain")(number)
+        flow.otherwise(flow.when(rain > 50, name="pay")(text), deliver_to=SINK, name="payout")(text)
+        flow.immediate(timeout="1m", on_failure="continue", name="backup")(number)
+    else:
+        other = "kyc" if later == "dependency" else plain(flow, "between", "kyc")
+        plain(flow, "payout", flow.when(price < 97, name="gate")(text), other, deliver_to=SINK)
+        flow.when(price > 5, name="kyc")(text)
+    assert "'payout': it can deliver its result even if" in refusal(flow)
+
+
+@pytest.mark.parametrize("lists_gate", [False, True])
+def test_a_handler_cannot_check_its_way_around_an_indirect_gate(lists_gate):
+    flow, price = new_flow()
+    gate = flow.when(price < 97, name="gate")(number)
+    loss = flow.coordination(after=[gate], timeout="1m", reduce=median, name="loss")(number)
+
+    @flow.when(price > 0, after=[gate] * lists_gate, deliver_to=SINK)
+    async def payout(ctx: Context) -> int:
+        return ctx.result(loss) if ctx.has_result(loss) and ctx.has_result(gate) else 0
+
+    if lists_gate:
+        assert [run(flow, price=price) for price in (100, 90)] == [["loss"], ["gate", "loss", "payout"]]
+    else:
+        assert "Add 'gate' to its `after`" in refusal(flow)
+
+
+def test_a_join_that_cannot_be_skipped_does_not_weaken_a_listed_branch():
+    flow, price = new_flow()
+    approved = flow.when(price > 50, name="approved")(number)
+    arms = [approved, flow.otherwise(approved, name="denied")(number)]
+    rate = flow.coordination(after=arms, timeout="1m", reduce=median, name="rate")(number)
+    payout = plain(flow, "payout", approved, rate, deliver_to=SINK)
+    assert ["payout" in run(flow, price=price) for price in (10, 80)] == [False, True]
+    assert flow.compile().phases[payout.index].dependencies == (approved.index, rate.index)
+
+
+def test_a_conditions_function_is_not_asked_about_a_skipped_phase_unless_it_checks_for_it():
+    flow, price = new_flow()
+    gate = flow.when(price < 97, name="gate")(number)
+    flow.when(lambda ctx: not_(gate > ctx.result(price)), timeout="1m", name="negates")(text)
+    flow.when(lambda ctx: ctx.has_result(gate), timeout="1m", name="checks")(text)
+    assert run(flow, ["checks"], price=100) == ["checks"]
 
 
 def test_a_handler_that_reads_either_alternative_runs_after_either():
@@ -315,24 +409,11 @@ def test_a_handler_that_reads_either_alternative_runs_after_either():
     assert [run(flow, price=price) for price in (10, 80)] == [["low", "payout"], ["high", "payout"]]
 
 
-@pytest.mark.parametrize("later", ["fallback", "dependency", "indirect"])
-def test_a_phase_that_follows_a_branch_cannot_depend_on_one_that_is_defined_later(later):
-    flow, price = new_flow()
-    gate = flow.when(price < 97, name="gate")(text)
-    other = {
-        "fallback": plain(flow, "rain", on_failure="kyc"),
-        "dependency": "kyc",
-        "indirect": plain(flow, "between", "kyc"),
-    }[later]
-    with pytest.raises(DefinitionError, match="depends on 'kyc', which is not an earlier phase"):
-        plain(flow, "payout", gate, other, deliver_to=SINK)
-
-
 def test_a_delivery_after_a_fallback_that_is_a_later_branch_is_refused():
     flow, price = new_flow()
     plain(flow, "payout", plain(flow, "claim", price, on_failure="second_try"), deliver_to=SINK)
     flow.when(price < 97, name="second_try")(text)
-    with pytest.raises(DefinitionError, match="can deliver its result even if 'second_try' is skipped"):
+    with pytest.raises(DefinitionError, match="can deliver its result even if 'claim' is skipped"):
         flow.compile()
 
 
@@ -350,7 +431,7 @@ def test_a_wait_that_cannot_be_skipped_with_its_branch_is_refused():
     flow.conditional(when=at_time(1), after=[large], triggered_by="source", skip_if_unmet=True, timeout="1d")(
         text
     )
-    with pytest.raises(DefinitionError, match="can wait for its condition even if 'large' is skipped"):
+    with pytest.raises(DefinitionError, match="cannot be skipped with 'large'"):
         flow.compile()
 
 
@@ -373,33 +454,6 @@ def test_a_function_may_return_a_bool():
     assert [evaluate_from_results(condition, ()) for condition in conditions] == [True, False]
 
 
-def test_a_check_for_one_result_keeps_the_gates_before_it():
-    flow, price = new_flow()
-    gate = flow.when(price < 97, name="gate")(text)
-    loss = flow.coordination(after=[gate], timeout="1m", reduce=median, on_failure="continue", name="loss")(
-        number
-    )
-
-    @flow.when(price > 0, deliver_to=SINK)
-    async def payout(ctx: Context) -> int:
-        return ctx.result(loss) if ctx.has_result(loss) else 0
-
-    assert run(flow, price=100) == ["loss"]
-    assert run(flow, price=90, loss=None) == ["gate", "payout"]
-
-
-def test_a_handler_that_names_an_indirect_gate_keeps_it():
-    flow, price = new_flow()
-    gate = flow.when(price < 97, name="gate")(number)
-    loss = flow.coordination(after=[gate], timeout="1m", reduce=median, name="loss")(number)
-
-    @flow.when(loss > 0, deliver_to=SINK)
-    async def payout(ctx: Context) -> int:
-        return ctx.result(gate) if ctx.has_result(gate) else 1
-
-    assert [run(flow, price=price, loss=7) for price in (100, 90)] == [["loss"], ["gate", "loss", "payout"]]
-
-
 def test_a_branch_runs_after_the_phases_that_its_conditions_function_compares():
     flow, price = new_flow()
     limit = flow.immediate(timeout="1m", name="limit")(number)
@@ -411,22 +465,12 @@ def test_a_phase_that_outlives_its_branch_may_neither_start_a_workflow_nor_combi
     flow, price = new_flow()
     gate = flow.when(price < 97, name="gate")(number)
     loss = flow.coordination(after=[gate], timeout="1m", reduce=median, name="loss")(number)
-    with pytest.raises(DefinitionError, match="would then start this workflow"):
+    with pytest.raises(DefinitionError, match="can start this workflow even if 'gate'"):
         new_flow("payer")[0].after(flow, loss)
-    assert new_flow("payer")[0].after(flow, plain(flow, "checked", loss)).phase == "checked"
+    assert new_flow("payer")[0].after(flow, plain(flow, "checked", loss, gate)).phase == "checked"
     flow.combine("quotes", of=[gate], reduce=median, timeout="1m")
-    with pytest.raises(DefinitionError, match="'quotes': it can fail the execution"):
+    with pytest.raises(DefinitionError, match="'quotes' cannot be skipped with 'gate'"):
         flow.compile()
-
-
-def test_a_fallback_does_not_open_a_gate():
-    flow, price = new_flow()
-    gate = flow.when(price < 97, name="gate")(number)
-    estimate = flow.coordination(after=[gate], timeout="1m", reduce=median, name="estimate")(number)
-    loss = flow.conditional(when=gate > 0, timeout="1m", on_failure=estimate, name="loss")(number)
-    payout = plain(flow, "payout", loss, deliver_to=SINK)
-    inputs = [(gate.index, None), (loss.index, INT.encode(1))]
-    assert evaluate_from_results(conditions_of(flow)[payout.index], inputs) is False
 
 
 def test_a_branch_that_only_code_tests_is_skipped_at_once_too():
@@ -502,7 +546,6 @@ def test_a_phase_with_decimals_is_compared_in_its_own_unit():
         (lambda flow, price: flow.when(new_flow("other")[1] < 97)(text), "workflow 'other'"),
         (lambda flow, price: flow.when(found(new_flow("other")[1]))(text), "workflow 'other'"),
         (lambda flow, price: flow.when(at_time(1))(text), "give it a `timeout`"),
-        (lambda flow, price: flow.when(price < 97, after=["later"])(text), "not an earlier phase"),
         (lambda flow, price: flow.when(price < 97, run_if_skipped="no")(text), "True or False"),
         (lambda flow, price: flow.when(all_of(price < 90, price > 97))(text), "could never run"),
         (
