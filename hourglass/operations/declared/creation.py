@@ -3,6 +3,7 @@
 The factory cannot create a paused schedule, so such a successor is created without runs, which nobody can start. Every
 successor that inherits a setting is created on hold with its declaration's limits, and gets its own limits last. Its
 logs therefore show the next edit what was declared, and show the next run whether this one was interrupted.
+A successor that waits for its listing stays in that state. Resuming it then sets the block from which its events count.
 """
 
 from dataclasses import dataclass, replace
@@ -48,8 +49,13 @@ class Creation:
 
     @property
     def is_paused(self) -> bool:
-        """True if the schedule must not start anything until its owner resumes it."""
-        return self.inheritance is not None and bool(self.inheritance.stop)
+        """True if the schedule must not start anything yet."""
+        return self.waits or (self.inheritance is not None and bool(self.inheritance.stop))
+
+    @property
+    def waits(self) -> bool:
+        """True if a later run must finish the schedule."""
+        return self.inheritance is not None and self.inheritance.waits
 
     @property
     def unfinished(self) -> ScheduleOverview | None:
@@ -67,7 +73,7 @@ class Creation:
     def describe_pause(self) -> str:
         """Return the sentences that announce a paused schedule, after a space, or ""."""
         if self.inheritance is None or not self.inheritance.stop:
-            return ""
+            return " It starts nothing until it is listed and you publish again." if self.waits else ""
         return (
             f" It is paused and starts nothing, because the schedule {self.inheritance.predecessor} "
             f"{self.inheritance.stop}. `hourglass schedule resume` starts it."
@@ -102,8 +108,12 @@ class Creation:
         address, overview = created.address, created.overview
         if self.is_paused and not overview.is_paused:
             await account.send_owner_call(address, "setPaused", True)
-        if overview.limits is not None and not overview.limits.runs and limits.runs != held.runs:
-            await account.send_owner_call(address, "setLimits", held.as_tuple())
-        await account.send_owner_call(address, "setLimits", limits.as_tuple())
+        if not self.waits:
+            resumes = overview.is_paused and not self.is_paused
+            if overview.limits and not overview.limits.runs and (resumes or limits.runs != held.runs):
+                await account.send_owner_call(address, "setLimits", held.as_tuple())
+            if resumes:
+                await account.send_owner_call(address, "setPaused", False)
+            await account.send_owner_call(address, "setLimits", limits.as_tuple())
         latest = await account.schedules.get_overview(address)
         return replace(created, overview=replace(latest, starts=overview.starts))

@@ -22,6 +22,8 @@ class Inheritance:
     runs: int | None = None
     unfinished: ScheduleOverview | None = None
     """The successor, if an interrupted run has created it but not set it up."""
+    waits: bool = False
+    """True if the successor stays unfinished, because the predecessor acts until the policies list it."""
 
     def apply(self, defaults: SpendingLimits) -> SpendingLimits:
         """Return the successor's limits."""

@@ -12,6 +12,11 @@ from hourglass.operations.safe_mode import is_for_safe
 from hourglass.operations.schedules.account import ScheduleAccount
 from hourglass.workflow.identifiers import Address
 
+OVERLAP_WARNING = (
+    " An unlisted schedule runs beside it. Once that is listed, anyone can deliver its unexpired results, and their "
+    "events act twice. To avoid that, edit its trigger again, so that a waiting successor replaces both."
+)
+
 
 @dataclass(slots=True)
 class StarterListings:
@@ -40,10 +45,13 @@ class StarterListings:
         A policy that cannot be read may be such a policy.
         """
         account, name, address = self.account, old.overview.workflow, old.overview.schedule
-        rules = [rule for rule in self.changes.rules if rule.workflow == name]
-        successors = [
-            rule.schedule for rule in rules if rule.existing or self.creates_all or rule == old.successor
+        rules = [
+            rule
+            for rule in self.changes.rules
+            if rule.workflow == name and (rule.existing or self.creates_all or rule == old.successor)
         ]
+        new = [rule for rule in rules if rule.is_new]
+        successors = [rule.schedule for rule in new or rules]
         if not successors or not old.overview.is_active:
             return False
         unread: list[int] = []
@@ -64,12 +72,10 @@ class StarterListings:
                     [each and await policy.read_one("isStarter", each) for each in successors]
                 ):
                     continue
-                self.plan.starters[name].replaced.add(address)
                 self.plan.notes.append(
-                    f"! Schedule {address} of {name} keeps running, because policy {policy} does not list its "
-                    f"successor. Have {owner} list the new schedule and remove the old one in one batch, with "
-                    "`hourglass policy allow-starter`, and then run this command again. Until then, both schedules "
-                    "start executions, and consumers without that policy act on both."
+                    f"! Schedule {address} of {name} keeps running until policy {policy} lists its successor and "
+                    "you publish again. Leave it listed, so that its results can still be delivered."
+                    + ("" if new else OVERLAP_WARNING)
                 )
                 return True
         return False
@@ -86,5 +92,5 @@ def _describe_unread(old: OldSchedule, chain_ids: Sequence[int]) -> str:
     return (
         f"! Schedule {old.overview.schedule} of {old.overview.workflow} is not ended, because the trust policies on "
         f"chain {', '.join(map(str, chain_ids))} cannot be read, and may not list its successor. Run this command "
-        "again once they can. Until then, both schedules can start executions."
+        "again once they can."
     )

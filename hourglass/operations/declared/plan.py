@@ -74,8 +74,6 @@ class Starters:
     existing: set[Address] = field(default_factory=set)
     planned: list[str] = field(default_factory=list)
     """A phrase for each account that the plan creates."""
-    replaced: set[Address] = field(default_factory=set)
-    """The schedules that keep running only until a policy lists their successors."""
 
 
 @dataclass(slots=True)

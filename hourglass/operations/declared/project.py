@@ -11,6 +11,7 @@ from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.errors import ChainError, ConfigError
 from hourglass.extensions.costs.loads import Service
+from hourglass.extensions.schedules.contracts.holds import is_held
 from hourglass.operations.closing.stopping import plan_stop
 from hourglass.operations.consumer_changes import find_consumer_changes
 from hourglass.operations.consumer_lookup import consumer_slots
@@ -139,8 +140,9 @@ class Declarations:
                 for step in plan.steps:
                     if step.apply is not None and not (step.cancels and is_for_safe()):
                         await step.apply()
-        for created in (each for each in plan.schedules if each.overview.is_active):
-            plan.starters[created.overview.workflow].existing.add(created.address)
+        for each in (created.overview for created in plan.schedules):
+            if each.is_active or is_held(each.limits):
+                plan.starters[each.workflow].existing.add(each.schedule)
         return plan
 
     def _report(self, plan: Plan) -> None:

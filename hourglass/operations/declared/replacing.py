@@ -4,6 +4,7 @@ A schedule counts events from the block of its creation, and an ended schedule s
 would therefore start some events twice, and ending the old schedule first would lose some. Instead, the old schedule is
 put on hold, its successor is created, the creator starts the events from before that block, and the old schedule ends.
 A Safe's batch is one transaction, so it needs no hold.
+If another account must list the successor in a policy, all this waits for that, and the successor starts nothing.
 """
 
 from collections.abc import AsyncIterator, Mapping
@@ -79,13 +80,21 @@ class ReplacementPlanner:
         plan.ending.update(old.overview.schedule for old in self._ending)
         plan.ending.update(overview.schedule for overview in changes.orphaned)
         successors = [old.successor for old in changes.ending]
+        staying = [old.overview for old in changes.ending if old not in self._ending]
+        acting = {each.workflow: each.schedule for each in staying if not is_held(each.limits)}
         for rule in changes.rules:
-            if (inheritance := self._find_inheritance(rule)) is not None:
-                unfinished = rule.existing if rule.history.is_unfinished else None
-                plan.inheritances[rule.key] = replace(inheritance, unfinished=unfinished)
+            inheritance = self._find_inheritance(rule)
+            unfinished = rule.existing if rule.history.is_unfinished else None
+            is_stopped = inheritance is not None and bool(inheritance.stop)
+            # A trigger that was split has one successor, but every part can share events with it.
+            waits = rule.workflow in acting and rule.is_new and not is_stopped
+            if inheritance is None and (waits or unfinished):
+                inheritance = Inheritance(rule.schedule or acting[rule.workflow])
+            if inheritance is not None:
+                plan.inheritances[rule.key] = replace(inheritance, unfinished=unfinished, waits=waits)
             if rule.existing is not None:
-                self._note_other_runs(rule, rule.existing)
-                if rule.existing.is_active:
+                self._note_differences(rule, rule.existing)
+                if rule.existing.is_active or (unfinished and not is_stopped):
                     plan.starters[rule.workflow].existing.add(rule.existing.schedule)
             elif not self.creates_all and rule not in successors:
                 plan.unscheduled.add(rule.workflow)
@@ -93,7 +102,7 @@ class ReplacementPlanner:
                     f"→ {rule.workflow} declares schedules. To create them, publish with --deposit ETHER, or "
                     "declare `funding.deposit`."
                 )
-            elif not self._stays_paused(rule):
+            elif not is_stopped:
                 plan.starters[rule.workflow].planned.append(f"the new schedule ({rule.label})")
                 if rule.timing is not None:
                     plan.new_timings.setdefault(rule.workflow, []).append(rule.timing)
@@ -101,7 +110,7 @@ class ReplacementPlanner:
             _describe_kept(old) for old in changes.kept if old.overview.is_active or old.is_surplus
         ]
         for old in self._ending:
-            if (successor := old.successor) is None or successor.existing is not None:
+            if (successor := old.successor) is None or not successor.is_new:
                 continue
             # A successor that is refused later would leave the old schedule on hold.
             await (await inherit_funding(self.account, old, successor)).check(successor.starts)
@@ -117,7 +126,7 @@ class ReplacementPlanner:
         changes = self.changes
         if old := next((each for each in changes.ending if each.successor is rule), None):
             return inherit(old.overview, old.history, rule.timing)
-        if rule.existing is not None and not rule.history.is_unfinished:
+        if not rule.is_new:
             return None
         # An unmarked schedule is not claimed, but an edit must not resume the service that it has paused.
         others = [
@@ -134,7 +143,7 @@ class ReplacementPlanner:
 
     def _stays_paused(self, rule: Rule) -> bool:
         inheritance = self.plan.inheritances.get(rule.key)
-        return inheritance is not None and bool(inheritance.stop)
+        return inheritance is not None and (inheritance.waits or bool(inheritance.stop))
 
     async def add_last_steps(self) -> None:
         """Add the steps that follow the creation and sponsorship of the new schedules. Raises ChainError."""
@@ -145,7 +154,7 @@ class ReplacementPlanner:
                     plan, self.account, old, old.successor, self.versions[old.successor.workflow]
                 )
         for old in self._ending:
-            if old.successor is not None:
+            if old.successor is not None and not plan.inheritances[old.successor.key].waits:
                 await self._plan_transition(old, old.successor)
             if old.overview.workflow in self.versions:
                 await self._plan_stream_end(old)
@@ -157,8 +166,9 @@ class ReplacementPlanner:
             plan.steps.append(replace(step, description=step.description + reason, apply=end))
         for rule in self.changes.rules:
             is_planned = self.creates_all or any(old.successor is rule for old in self.changes.ending)
-            is_finished_above = rule.history.is_unfinished and rule.key in plan.inheritances and is_planned
-            if rule.existing is not None and is_held(rule.existing.limits) and not is_finished_above:
+            if rule.history.is_unfinished and not is_planned:
+                plan.unscheduled.add(rule.workflow)
+            elif rule.existing is not None and is_held(rule.existing.limits) and not rule.is_new:
                 address = rule.existing.schedule
                 text = f"End the hold on the schedule {address}, which {rule.workflow} declares again."
                 plan.steps.append(
@@ -184,8 +194,17 @@ class ReplacementPlanner:
         now = (await self.account.chain.head()).timestamp
         return old.overview.workflow == rule.workflow and rule.timing.first_at <= now
 
-    def _note_other_runs(self, rule: Rule, existing: ScheduleOverview) -> None:
-        """The chain has only the runs that remain, so a higher `runs` cannot be told from runs that were used."""
+    def _note_differences(self, rule: Rule, existing: ScheduleOverview) -> None:
+        """Note a schedule that its owner has stopped, which stays so, or that has too many runs."""
+        if not existing.is_active and not rule.is_new:
+            state, command = "has ended", "create"
+            if existing.is_paused:
+                state, command = "is paused", f"resume {existing.schedule}"
+            self.plan.notes.append(
+                f"! Schedule {existing.schedule} of {rule.workflow} {state}, and is not replaced, so its trigger "
+                f"starts nothing. To continue, use `hourglass schedule {command}`."
+            )
+        # The chain has only the runs that remain, so a higher `runs` cannot be told from runs that were used.
         if rule.timing is not None and existing.limits and rule.timing.runs < existing.limits.runs:
             self.plan.notes.append(
                 f"! Schedule {existing.schedule} has more runs left than {rule.workflow} declares. To change that, "

@@ -63,13 +63,8 @@ async def plan_requested_schedules(
             for rule in own
             if rule.existing is None or (rule.history.is_unfinished and rule.key in plan.inheritances)
         }
-        parts = [_describe(creations[rule.key], rule) for rule in own if rule.key in creations]
-        plan.notes += [
-            f"! Schedule {rule.schedule} of {name} is paused, and is not replaced. To continue, use `hourglass "
-            f"schedule resume {rule.schedule}`."
-            for rule in own
-            if rule.existing is not None and rule.existing.is_paused and rule.key not in creations
-        ]
+        due = {key for key, each in creations.items() if not (each.waits and each.unfinished)}
+        parts = [_describe(creations[rule.key], rule) for rule in own if rule.key in due]
         parts += await _describe_missing_trust(account, own)
         wei = len(missing) * request.deposit_wei
         renewal_wei = unpaid_wei if starts[name].times and versions[name].definition.has_only_streams else 0

@@ -176,11 +176,9 @@ class SchedulePlanner:
                     return
             await self._start(address, timed.payload)
 
-        if existing is not None and creation.unfinished is not None:
+        if existing is not None and creation.unfinished is not None and not creation.waits:
             plan.steps.append(Step(chain_id, creation.describe_finish(), create))
-            existing = replace(
-                existing, is_paused=existing.is_paused or creation.is_paused, limits=creation.limits
-            )
+            existing = replace(existing, is_paused=creation.is_paused, limits=creation.limits)
         keeps_limit = creation.inheritance is not None and creation.inheritance.per_day_wei is not None
         if existing is None:
             estimate = await funds.describe_allowance(self.version, creation) + creation.describe_runs()
@@ -192,12 +190,11 @@ class SchedulePlanner:
             funds.add_new(f"the new schedule of {name}", lambda: address)
             if not rule.times:
                 funds.add_event_limit(creation.limits.per_day_wei)
-            if creation.is_paused:
-                timed = None
         elif await self._review(existing, keeps_limit) and creation.unfinished is None:
             text = f"Trust the schedule {address} to start {name}."
             plan.steps.append(Step(chain_id, text, partial(creator.create, rule)))
-        if timed is not None and not await self._needs_first_start(timed, existing):
+        finished = None if creation.unfinished else existing
+        if timed is not None and (creation.is_paused or not await self._needs_first_start(timed, finished)):
             timed = None
         await funds.plan_first_start(self.version, creation, existing, timed, start)
 
@@ -210,14 +207,6 @@ class SchedulePlanner:
         plan.schedules.append(
             CreatedSchedule(await account.schedules.refine_forecast(overview), is_new=False)
         )
-        if not is_active(overview):
-            state, command = "has ended", "hourglass schedule create"
-            if overview.is_paused:
-                state, command = "is paused", f"hourglass schedule resume {address}"
-            plan.notes.append(
-                f"! Schedule {address} of {overview.workflow} {state}, and is not replaced. "
-                f"To continue, use `{command}`."
-            )
         default_wei = await self.funds.add_schedule(overview)
         if overview.limits is not None and overview.limits.runs:
             limits = _plan_limits(

@@ -56,7 +56,7 @@ async def plan_successor(
         if vault is not None:
             await sponsor(account, vault, [created.address])
 
-    if creation.unfinished is not None:
+    if creation.unfinished is not None and not creation.waits:
         plan.steps.append(Step(account.chain.chain_id, creation.describe_finish(), create))
         return
     if rule.existing is not None:

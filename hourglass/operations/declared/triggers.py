@@ -42,6 +42,11 @@ class Rule:
         return self.workflow, self.starts
 
     @property
+    def is_new(self) -> bool:
+        """True if the schedule is missing, or has not been set up."""
+        return self.existing is None or self.history.is_unfinished
+
+    @property
     def schedule(self) -> Address | None:
         """The address of the existing schedule."""
         return None if self.existing is None else self.existing.schedule

@@ -13,7 +13,7 @@ from hourglass.operations.consumer_lookup import (
     consumer_slots,
     find_unlisted_destinations,
 )
-from hourglass.operations.declared.plan import Starters
+from hourglass.operations.declared.plan import Blocker, Starters
 from hourglass.operations.declared.rollback import keep_feeds_in_rollback
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.settings import find_project
@@ -22,7 +22,7 @@ from hourglass.operations.releases.handover import batch_cancellations
 from hourglass.operations.releases.history import read_history, require_releases, short_digest
 from hourglass.operations.releases.publishing import load_workflows
 from hourglass.operations.releases.schedule_checks import check_schedules
-from hourglass.operations.releases.starter_admission import admit_starters
+from hourglass.operations.releases.starter_admission import open_listings
 from hourglass.operations.releases.switching import Switch, SwitchOptions, open_bus, switch_to
 from hourglass.operations.releases.waiting import announce_restarts
 from hourglass.operations.schedules.account import open_schedule_account
@@ -95,8 +95,10 @@ async def roll_back(payer: Payer, digest: str | None, project: str | None, optio
         starters = {
             name: Starters({each.schedule for each in active if each.workflow == name}) for name in versions
         }
-        # Without the source, nothing shows that the project declares these schedules, so none is listed.
-        switch.blockers = await admit_starters(payer, definitions, starters)
+        # Without the source, an unlisted schedule may repeat a listed one, so no command is advised.
+        remedy = "Unless its owner removed them on purpose, publish the source that declares them."
+        async with open_listings(payer, definitions, starters, is_registered=True) as (listings, blockers):
+            switch.blockers = [*blockers, *(Blocker(f"{each.problem} {remedy}") for each in listings)]
         switch.blockers += [each async for each in find_unfunded(payer, active)]
     await batch_cancellations(payer, switch.handovers)
     return switch

@@ -32,8 +32,6 @@ class Listing:
     planned: Sequence[str]
     """A phrase for each starter that does not exist yet."""
     missing: Sequence[Address]
-    replaced: Sequence[Address]
-    """The schedules to remove in the same transaction, so that no event acts twice."""
     listed: Set[Address]
     """The starters that the policy lists already."""
 
@@ -52,7 +50,6 @@ class Listing:
         """Return the step of a plan. Listing an existing starter needs consent, because it may have been removed."""
         policy, starters = self.found.policy, " and ".join((*map(str, self.missing), *self.planned))
         text = f"the policy {policy.address} accept executions of {self.workflow} from {starters}"
-        text += "".join(f", and no longer from {each}" for each in self.replaced)
         if not self.is_permitted:
             text = f"Have its owner {self.owner} let {text}, with `hourglass policy allow-starter`."
         elif self.owner == self.found.payer.address:
@@ -61,16 +58,17 @@ class Listing:
             text = f"Let {text}, through the timelock {self.owner}. That takes a second run after its delay."
         return Step(policy.chain.chain_id, text, None, is_routine=not (self.is_permitted and self.missing))
 
+    @property
+    def problem(self) -> str:
+        """The sentence that names the missing starters."""
+        starters = " and ".join(map(str, self.missing))
+        return f"The policy {self.found.policy} rejects executions of {self.workflow} from {starters}."
+
     async def advance(self, source_id: int, may_send: bool) -> Blocker | None:
         """Send what the account may send, and return what remains. Raises ConfigError or ChainError."""
-        policy, payer = self.found.policy, self.found.payer
-        changes = dict.fromkeys(self.missing, True) | dict.fromkeys(self.replaced, False)
-        problem = (
-            f"The policy {policy} rejects executions of {self.workflow} from "
-            f"{' and '.join(map(str, self.missing))}, which are charged nevertheless."
-        )
+        policy, payer, problem = self.found.policy, self.found.payer, self.problem
         if self.is_permitted and may_send:
-            calls = [policy.build_call("allowStarter", str(each), value) for each, value in changes.items()]
+            calls = [policy.build_call("allowStarter", str(each), True) for each in self.missing]
             if (step := await send_as_owner(payer, self.owner, calls)).is_done:
                 return None
             ready_at = format_timestamp(step.ready_at)
@@ -85,8 +83,7 @@ class Listing:
         if policy.chain.chain_id != source_id:
             option = f"--chain {policy.chain.chain_id} {option}"
         commands = (
-            f"hourglass policy allow-starter {policy.address} {each}{' --remove' * (not value)} {option}"
-            for each, value in changes.items()
+            f"hourglass policy allow-starter {policy.address} {each} {option}" for each in self.missing
         )
         return Blocker(f"{problem} {party}:", tuple(commands))
 
@@ -114,9 +111,7 @@ async def open_listings(
             for found in await stack.enter_async_context(opening):
                 if not await (policy := found.policy).read_one("listsStarters"):
                     continue
-                listed = {
-                    each for each in own.existing | own.replaced if await policy.read_one("isStarter", each)
-                }
+                listed = {each for each in own.existing if await policy.read_one("isStarter", each)}
                 missing = []
                 # A timelock finds its operation again only if the calls have the same order.
                 for each in sorted(own.existing - listed):
@@ -127,10 +122,7 @@ async def open_listings(
                 if missing or own.planned:
                     owner = await policy.read_one("owner")
                     is_permitted = await choose_owner(found.payer, [owner]) is not None
-                    replaced = sorted(own.replaced & listed)
-                    listings.append(
-                        Listing(found, name, owner, is_permitted, own.planned, missing, replaced, listed)
-                    )
+                    listings.append(Listing(found, name, owner, is_permitted, own.planned, missing, listed))
         blockers += [
             Blocker(
                 f"The policies on chain {each} cannot be read, and may reject the schedules. Restore its endpoint."

@@ -590,7 +590,7 @@ async def test_a_schedule_outlives_its_trigger_until_a_safe_lists_the_successor_
         """Run the printed commands that list a starter."""
         commands = [each.split()[1:] for blocker in answer["blockers"] for each in blocker["commands"]]
         assert len(commands) == count
-        for words in (each for each in commands if "--remove" not in each):
+        for words in commands:
             (batch,) = (await author.user.run_json(*words))["batches"]
             await author.safes[batch["chain id"]].execute_file(batch["file"])
 
@@ -598,10 +598,11 @@ async def test_a_schedule_outlives_its_trigger_until_a_safe_lists_the_successor_
     await follow(first, 4)  # the schedule and the renewal account, on two chains
     author.source = SOURCE.replace('every("1d"', 'every("12h"')
     second, running = await publish(Exit.PENDING)
-    assert running == ["86400s", "43200s"]
+    assert running == ["86400s"]
     assert [step["chain id"] for step in second["plan"] if "allow-starter" in step["step"]] == list(CHAINS)
-    await follow(second, 4)  # the successor is added and the old schedule is removed, on two chains
+    await follow(second, 2)
     assert (await publish(Exit.FINE))[1] == ["43200s"]
+    assert (await publish(Exit.FINE))[0]["plan"] == []
 
 
 async def test_a_rollback_restores_the_replaced_feed_if_its_successor_cannot_follow_the_release(
@@ -657,7 +658,7 @@ async def test_a_forced_release_keeps_the_feed_on_an_unreachable_chain_connected
     assert await author.connected() == (2, feeds)
     # The unreadable policy may list only the old schedule.
     old, new = await author.user.run_json("schedule", "list")
-    assert (old["state"], new["state"]) == ("running", "running")
+    assert (old["state"], new["state"]) == ("running", "ended")
     assert (await author.user.run("schedule", "delete", old["schedule"])).exit_code == 0
 
     # A chain for which the project declares nothing is not contacted.

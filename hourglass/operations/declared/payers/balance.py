@@ -63,7 +63,9 @@ class PlannedBalance(PlannedPayer):
             await self._sponsor(overview)
 
     async def _sponsor(self, overview: ScheduleOverview) -> bool:
-        has_ended = not is_active(replace(overview, is_paused=False))
+        # A successor is a starter, but has no runs until it is finished.
+        is_starter = overview.schedule in self.plan.starters[overview.workflow].existing
+        has_ended = not is_starter and not is_active(replace(overview, is_paused=False))
         return await self.balance.add_existing(
             "the schedule", overview.schedule, overview.balance_wei, has_ended
         )
