@@ -159,6 +159,7 @@ async def test_a_successor_starts_nothing_until_a_timelock_lists_it_and_each_eve
     rollback = await service.command(f"release rollback {answer['digest']} --force --no-wait")
     assert (rollback["blockers"], await list_running(service)) == ([], [old, kept])
 
+    await service.send(Address.parse(new), "EventSchedule", "setPaused", False)  # too early, and harmless
     owed, waiting = await withdraw(service, 9), await withdraw(service, 7)
     with pytest.raises(RevertedError, match="Paused"):
         await starter(service, new).start(owed)

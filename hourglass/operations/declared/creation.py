@@ -106,13 +106,14 @@ class Creation:
         )
         (created,) = (await creator.create(self.starts, renewal_deposit_wei=renewal_wei)).schedules
         address, overview = created.address, created.overview
-        if self.is_paused and not overview.is_paused:
+        lacks_runs = overview.limits is not None and not overview.limits.runs
+        # An owner who resumed it early has set a block from which the predecessor started events too.
+        if (self.is_paused or lacks_runs) and not overview.is_paused:
             await account.send_owner_call(address, "setPaused", True)
         if not self.waits:
-            resumes = overview.is_paused and not self.is_paused
-            if overview.limits and not overview.limits.runs and (resumes or limits.runs != held.runs):
+            if lacks_runs and (not self.is_paused or limits.runs != held.runs):
                 await account.send_owner_call(address, "setLimits", held.as_tuple())
-            if resumes:
+            if not self.is_paused and (lacks_runs or overview.is_paused):
                 await account.send_owner_call(address, "setPaused", False)
             await account.send_owner_call(address, "setLimits", limits.as_tuple())
         latest = await account.schedules.get_overview(address)

@@ -139,6 +139,5 @@ def _may_succeed(new: Declared, old: Undeclared) -> bool:
         return (trigger.kind, trigger.traits) == (old.trigger.kind, old.trigger.traits)
     if trigger.workflow != old.trigger.workflow or (old.has_ended and trigger.kind != old.trigger.kind):
         return False
-    is_new = new.has_new_release or new.is_unfinished
-    was_edited = is_new and trigger.kind != "time" and trigger.resemblance(old.trigger) > 0
-    return _is_claimed(old) or was_edited
+    is_similar = trigger.kind != "time" and trigger.resemblance(old.trigger) > 0
+    return _is_claimed(old) or (is_similar and (new.has_new_release or new.is_unfinished))
