@@ -598,7 +598,8 @@ async def test_a_schedule_outlives_its_trigger_until_a_safe_lists_the_successor_
     await follow(first, 4)  # the schedule and the renewal account, on two chains
     author.source = SOURCE.replace('every("1d"', 'every("12h"')
     second, running = await publish(Exit.PENDING)
-    assert running == ["86400s"]
+    assert running == ["86400s", "43200s"]
+    assert [row["state"] for row in await author.user.run_json("schedule", "list")] == ["running", "paused"]
     assert [step["chain id"] for step in second["plan"] if "allow-starter" in step["step"]] == list(CHAINS)
     await follow(second, 2)
     assert (await publish(Exit.FINE))[1] == ["43200s"]
@@ -658,7 +659,7 @@ async def test_a_forced_release_keeps_the_feed_on_an_unreachable_chain_connected
     assert await author.connected() == (2, feeds)
     # The unreadable policy may list only the old schedule.
     old, new = await author.user.run_json("schedule", "list")
-    assert (old["state"], new["state"]) == ("running", "ended")
+    assert (old["state"], new["state"]) == ("running", "paused")
     assert (await author.user.run("schedule", "delete", old["schedule"])).exit_code == 0
 
     # A chain for which the project declares nothing is not contacted.
