@@ -29,6 +29,7 @@ from hourglass.chain.fees.gas_deposits import (
     build_call,
 )
 from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.cli.common.exit_codes import Exit
 from hourglass.extensions.delivery.contracts.reimbursement import Reimbursements
 
 __all__ = ["service"]
@@ -228,7 +229,7 @@ async def test_no_publication_undoes_a_stop(service, monkeypatch):
     await launch(service, monkeypatch, "price-oracle", "oracle")
     oracle_limits = await limits(service)
     await service.command("fees deposit 0 --per-day 0")
-    for ran in (await launch(service, monkeypatch, "keeper"), await publish(service)):
+    for ran in (await launch(service, monkeypatch, "keeper", exit_code=Exit.PENDING), await publish(service)):
         said = " ".join(ran.output.split())
         assert "has no daily budget" in said
         assert "has a daily limit of 0" in said
