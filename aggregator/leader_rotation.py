@@ -393,17 +393,21 @@ class LeaderRotation:
         return preceding_aggregators(self.me, self.allowlist, rotation_seed, index)
 
     def turn_starts_at(
-        self, progress: RetryState, rotation_seed: ExecutionId, index: PhaseIndex = FIRST_PHASE
+        self,
+        progress: RetryState,
+        rotation_seed: ExecutionId,
+        index: PhaseIndex = FIRST_PHASE,
+        not_before: float = 0.0,
     ) -> float:
         """Return the time at which this node's turn for a job starts.
 
-        After a failure, the turns are counted again from the time of the next retry.
+        After a failure, the turns are counted again from the time of the next retry, or from `not_before` if later.
         """
         if not self.allowlist:
             return float("inf")
         if progress.turn is None or progress.turn[0] is not self.allowlist:
             progress.turn = self.allowlist, len(self.predecessors(rotation_seed, index))
-        return max(progress.since, progress.next_try) + progress.turn[1] * self.leader_turn_s
+        return max(progress.since, progress.next_try, not_before) + progress.turn[1] * self.leader_turn_s
 
     def set_block_time(self, block_s: float) -> None:
         """Update the measured block time, so that a turn is long enough to mine a transaction."""

@@ -379,11 +379,12 @@ class StartWork(Work[DueStart]):
     def earliest_start_time(self, start: DueStart) -> float:
         """Return the time at which this node may start the occurrence, given backoff and the leader rotation."""
         schedule = start.occurrence.schedule
-        backoff_until = max(
-            self._unpaid_backoff.retry_at(schedule),
-            self._revert_backoff.retry_at(self._backoff_key(schedule)),
+        # Every aggregator backs off from an unpaid schedule, perhaps until the same moment, so the turns begin then.
+        unpaid_until = self._unpaid_backoff.retry_at(schedule)
+        turn_at = self.turns.turn_starts_at(
+            start.progress, rotation_seed(start.occurrence), not_before=unpaid_until
         )
-        return max(backoff_until, self.turns.turn_starts_at(start.progress, rotation_seed(start.occurrence)))
+        return max(turn_at, self._revert_backoff.retry_at(self._backoff_key(schedule)))
 
     def fairness_group(self, start: DueStart) -> Hashable:
         """Group by schedule, so that one schedule cannot starve another."""
