@@ -87,8 +87,8 @@ async def test_timed_payments_through_a_forwarder_of_0_8_0_all_act():
         async for execution in start_as_a_trusted_starter(network, 2):
             await network.completed(execution, pay)
         await asyncio.sleep(1)
-        target.is_open = True
         await network.restart_aggregators()  # both results now wait in order, as after an outage
+        target.is_open = True
         await pass_time(network, 12)
     assert [each.execution_number for each in mined(network)] == [1, 2]
 
@@ -138,8 +138,8 @@ async def test_the_newest_of_two_waiting_decisions_is_the_one_in_effect():
         rates[0] = 2
         await network.completed(await network.execute(), set_rate)
         await asyncio.sleep(1)
-        target.is_open = True
         await network.restart_aggregators()  # both results now wait in order, as after an outage
+        target.is_open = True
         await pass_time(network, 12)
     assert mined(network)[-1].result[-1] == 2
 
@@ -188,8 +188,8 @@ async def test_a_watcher_that_finds_its_need_again_acts_once_on_an_own_consumer(
     async with memory_network(workflow, consumers={FORWARDER: (target := Target())}) as network:
         async for execution in start_as_a_trusted_starter(network, 3):
             await network.completed(execution, sell)
-        target.is_open = True
         await network.restart_aggregators()
+        target.is_open = True
         await pass_time(network, 12)
     assert [each.execution_number for each in mined(network)] == [3]
 
@@ -214,8 +214,8 @@ def test_the_newest_timed_decision_stays_in_effect(also):
             rates[0] = 2
             await network.completed(await network.execute(), set_rate)
             await asyncio.sleep(1)
-            target.is_open = True
             await network.restart_aggregators()
+            target.is_open = True
             await pass_time(network, 12)
             await pass_time(network, 12)
         order = [each.result[-1] for each in mined(network)]
