@@ -73,6 +73,11 @@ WHOLE_PHASE = Tick(0)
 NEVER = float("inf")
 TIMER_MARGIN_S = 0.001
 """Margin added when waiting for a tick, because a timer can fire slightly early."""
+MIN_BACKUP_WAIT_DIVISOR = 20
+"""A backup whose turn has come still waits 1/20 of the turns before it, to find a leader's result in the mempool.
+
+After a wait for confirmations, all aggregators get their signatures at the same moment.
+"""
 RECERTIFY_REASONS = frozenset(
     {
         Reason.CALL_REFUSED,
@@ -323,7 +328,8 @@ class PhaseSession:
         if self.tick_tracker is None or tick == WHOLE_PHASE:
             # Count the time that this node already waited as a backup, during which the leaders could have submitted.
             passed_s = max(0.0, self.terms.delay_s - (now - collection.opened_at))
-            self._submit_at = now + max(0.0, self._rotation_position() * self._leader_turn_s - passed_s)
+            turns_s = self._rotation_position() * self._leader_turn_s
+            self._submit_at = now + max(turns_s / MIN_BACKUP_WAIT_DIVISOR, turns_s - passed_s)
             return effects
         certificate = TickCertificate(
             self.terms.slot,

@@ -300,7 +300,7 @@ MUTANTS = (
         "no aggregator takes over",
         "if the first in line is down, nobody submits",
         SESSION,
-        "            self._submit_at = now + max(0.0, self._rotation_position() * self._leader_turn_s - passed_s)",
+        "            self._submit_at = now + max(turns_s / MIN_BACKUP_WAIT_DIVISOR, turns_s - passed_s)",
         "            self._submit_at = now + self._rotation_position() * 1_000_000",
         test="tests/unit/aggregator/test_session.py::test_the_second_aggregator_waits_its_turn",
     ),
