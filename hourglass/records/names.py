@@ -5,20 +5,27 @@ Names and decoded strings are untrusted. Every text from this module is printabl
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from itertools import islice
+from itertools import count, islice, takewhile
 from typing import Self
 
 from hourglass.common.terminal_text import printable
 from hourglass.records.abi_values import format_abi_values
-from hourglass.records.declared_values import format_arguments
 from hourglass.records.result_text import truncate
+from hourglass.workflow.encoding.abi import WORD
 from hourglass.workflow.encoding.abi_declarations import Declaration, Parameter
 from hourglass.workflow.encoding.abi_json import read_entry
-from hourglass.workflow.encoding.abi_signatures import SELECTOR_BYTES, EventSignature, FunctionSignature
+from hourglass.workflow.encoding.abi_signatures import (
+    SELECTOR_BYTES,
+    EventSignature,
+    FunctionSignature,
+    format_value,
+)
 from hourglass.workflow.encoding.calls import Call
+from hourglass.workflow.encoding.contract_strings import bytes_to_text
+from hourglass.workflow.encoding.topics import decode_topic
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.starting_event import StartingEvent
 
@@ -35,6 +42,9 @@ MAX_SIGNATURE_CHARS, MAX_DEPTH = 1_024, 8
 MAX_ENTRIES = 2_048
 """The most declarations, and the most addresses, that are read from an aggregator's response."""
 MAX_LISTED_FUNCTIONS = 3
+MAX_VALUES = 256
+"""Later values are omitted. Each takes at least two characters, so `Names` would cut them off."""
+DYNAMIC_TYPE = re.compile(r"\[\]|string|bytes\b")
 
 
 @dataclass(frozen=True, slots=True)
@@ -175,3 +185,46 @@ def _is_fit(parameters: Iterable[Parameter]) -> bool:
 def _shorten(values: str) -> str:
     values = LONG_BYTES.sub(lambda match: f"0x…{match[0][-8:]} ({len(match[0]) // 2 - 1:,} bytes)", values)
     return printable(values if len(values) <= MAX_VALUES_CHARS else f"{values[:MAX_VALUES_CHARS]}…)")
+
+
+def format_arguments(parameters: Sequence[Parameter], data: bytes, topics: Sequence[bytes] = ()) -> str:
+    """Return a text such as `(to=0x…, amounts=[1, 2])`. `topics` are the indexed arguments. Raises ValueError.
+
+    An untrusted author declares the types. The codec compiles and caches each type, at a cost that the author would
+    choose. Here it sees only elementary types. At most the data's length is read, and reading stops where the shown
+    text ends.
+    """
+    indexed = dict(zip((id(each) for each in parameters if each.is_indexed), topics, strict=True))
+    bytes_left, values_left = len(data), MAX_VALUES
+
+    def read(start: int, size: int = WORD) -> bytes:
+        nonlocal bytes_left
+        if (bytes_left := bytes_left - size) < 0 or start + size > len(data):
+            raise ValueError("the data is truncated, or its offsets point to the same bytes repeatedly")
+        return data[start : start + size]
+
+    def join(members: Iterable[Parameter], heads: Iterator[int], base: int) -> str:
+        shown = takewhile(lambda _: values_left > 0, members)
+        return ", ".join(f"{each.name}=" * bool(each.name) + describe(each, heads, base) for each in shown)
+
+    def describe(parameter: Parameter, heads: Iterator[int], base: int) -> str:
+        """Format the value at the next of the `heads`. Offsets count from `base`."""
+        nonlocal values_left
+        values_left, length = values_left - 1, parameter.length
+        if id(parameter) in indexed:
+            return format_value(decode_topic(parameter, indexed[id(parameter)]))
+        if DYNAMIC_TYPE.search(parameter.type):
+            base += int.from_bytes(read(next(heads)))
+            if length is None and not parameter.components:
+                length, base = int.from_bytes(read(base)), base + WORD
+            heads = count(base, WORD)
+        if parameter.components:
+            return f"({join(parameter.components, heads, base)})"
+        if length is None:  # A topic has the same encoding as an elementary value.
+            return format_value(decode_topic(parameter, read(next(heads))))
+        if (item := parameter.item) is not None:
+            return f"[{join((item for _ in range(length)), heads, base)}]"
+        content = read(base, length)
+        return format_value(bytes_to_text(content) if parameter.type == "string" else content)
+
+    return f"({join(parameters, count(0, WORD), 0)})"

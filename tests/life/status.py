@@ -22,8 +22,7 @@ from hourglass.extensions.services.health import ServiceState
 from hourglass.extensions.services.reader import ServiceReader
 from hourglass.extensions.services.sources import ServiceSources
 from hourglass.operations.releases.readiness import Quorum
-from hourglass.operations.services.monitor import declare_service
-from hourglass.operations.services.sources import describe_presence
+from hourglass.operations.services.monitor import declare_service, describe_presence
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.fakes.chain.initiators import MemoryInitiators

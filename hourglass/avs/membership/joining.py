@@ -14,7 +14,6 @@ from hourglass.avs.config import CORE_NAMES, OperatorSetConfig
 from hourglass.avs.deployment import KEYS, MANAGER, PERMISSIONS
 from hourglass.avs.membership.allocations import Allocation, read_allocations
 from hourglass.avs.membership.invitation import Invitation
-from hourglass.avs.membership.operator_metadata import read_metadata_uri
 from hourglass.avs.networks import BUILT_IN, STAKE_CHAIN_OF
 from hourglass.avs.slashing.exposure import Exposure
 from hourglass.avs.slashing.offences import describe_liability
@@ -24,11 +23,13 @@ from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.equivocation_judge import Judge
 from hourglass.chain.encoding.codec import SELECTOR_BYTES, load_contract
+from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
 from hourglass.operations.payer import Payer
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, OperatorSetId
+from hourglass.workflow.encoding.abi import decode_leniently
+from hourglass.workflow.identifiers import WORD_BYTES, ZERO_ADDRESS, Address, BlockNumber, OperatorSetId
 
 G1_BYTES = 64
 CONTRACTS = {
@@ -38,6 +39,7 @@ CONTRACTS = {
     "permission_controller": PERMISSIONS,
 }
 """The ABIs of the contracts that an operator calls, by their fields in `EigenLayerAddresses`."""
+METADATA_TOPIC = keccak(b"OperatorMetadataURIUpdated(address,string)")
 
 
 @dataclass(frozen=True, slots=True)
@@ -485,3 +487,16 @@ async def send_operator_calls(payer: Payer, calls: Sequence[OperatorCall]) -> No
     for step in calls:
         await payer.send(step.call)
         payer.progress.mark_rerun_safe()
+
+
+async def read_metadata_uri(chain: EvmChain, delegation_manager: Address, operator: Address) -> str | None:
+    """Return an operator's latest metadata URI, which EigenLayer keeps only in events. Raises ChainError."""
+    read = partial(
+        chain.logs_matching, delegation_manager, (METADATA_TOPIC, operator.rjust(WORD_BYTES, b"\0"))
+    )
+    blocks = BlockNumber(0), (await chain.head()).number
+    async for _, logs in read_in_ranges(read, *blocks, newest_first=True, size=sparse_search_range_size()):
+        if logs:
+            (uri,) = decode_leniently(["bytes"], logs[-1].data)
+            return bytes(uri).decode("utf-8", "replace")
+    return None

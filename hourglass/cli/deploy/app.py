@@ -4,7 +4,7 @@ No Solidity toolchain is required.
 """
 
 from collections.abc import Awaitable, Callable
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
@@ -31,7 +31,6 @@ from hourglass.cli.common.policy_options import (
     require_policy_for,
 )
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.deploy.adapters import execution_cover, load_pricer
 from hourglass.cli.deploy.consumers import ConsumedWorkflow, print_deployment
 from hourglass.cli.deploy.keyed_feed import key_adapter, keyed_feed
 from hourglass.cli.deploy.other_chains import remote_deliveries, reports
@@ -43,9 +42,11 @@ from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.operations.deploying.extensions import (
     ExtensionDeployment,
     deploy_deliveries,
+    deploy_execution_cover,
     deploy_releases,
     deploy_schedules,
 )
+from hourglass.operations.deploying.load_pricer import deploy_load_pricer
 from hourglass.operations.feeds.bounds import BoundOptions, parse_period
 from hourglass.operations.feeds.consumers import (
     ConsumerDeployer,
@@ -89,6 +90,61 @@ RemoteCreatorOption = Annotated[
         "destination chain. Default: the creator.",
     ),
 ]
+
+
+async def load_pricer(
+    context: AccountContext,
+    floor: Annotated[str, typer.Option(help="The price per phase when no phases are open, such as 0.001.")],
+    ceiling: Annotated[str, typer.Option(help="The maximum price per phase.")],
+    busy: Annotated[
+        int,
+        typer.Option(
+            min=1,
+            help="The sustained number of open phases at which the price reaches --ceiling.",
+            metavar="PHASES",
+        ),
+    ] = 100,
+    gas: Annotated[
+        int,
+        typer.Option(
+            min=0,
+            help="The gas per result submission that the price must cover. Ignored if the vault charges gas at cost.",
+        ),
+    ] = 400_000,
+    charge: Annotated[
+        bool,
+        typer.Option(
+            "--charge", help="Make the fee vault use the pricer. The account must be a fee manager."
+        ),
+    ] = False,
+    output: Output = Format.table,
+) -> None:
+    """Deploy a dynamic pricing contract that raises prices while operators are busy.
+
+    An open phase raises the price only after 10 to 20 minutes. Starting executions and cancelling them at once
+    therefore has no effect. Amounts are in the fee vault's currency, which is ether or a token. With an earlier vault,
+    which pays for gas out of the fee, the price also rises while gas is expensive.
+    """
+    payer = await context.payer()
+    pricer = await deploy_load_pricer(payer, floor, ceiling, busy, gas, charges=charge)
+    fields: dict[str, Any] = {"load pricer": str(pricer.address), "fee vault": str(pricer.vault)}
+    show_record(output, fields | {"a phase costs now": pricer.phase_price, "gas used": pricer.gas_used})
+    if not charge:
+        print_note(
+            "→ The fee vault does not use this pricer yet: a fee manager must run the same command with "
+            "--charge."
+        )
+
+
+async def execution_cover(context: AccountContext, output: Output = Format.table) -> None:
+    """Deploy the insurance contract that `hourglass cover` uses.
+
+    The contract only reads from the state machine. No settings need to change.
+    """
+    payer = await context.payer()
+    deployed = await deploy_execution_cover(payer)
+    fields = {"execution cover": str(deployed.address), "state machine": str(payer.chain.state_machine)}
+    show_record(output, fields | {"gas used": deployed.gas_used})
 
 
 @app.command(name="price-feed")

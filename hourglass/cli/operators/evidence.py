@@ -9,20 +9,28 @@ import typer
 from agent.config import AgentConfig
 from agent.signer.keys import operator_address
 from agent.signer.opening import open_signer
+from hourglass.avs.log_cache import LogCache
+from hourglass.avs.slashing.enforcing import execute_due_slashes, veto_slashes
 from hourglass.avs.slashing.judging import commit_operator, require_cross_round_support, submit_evidence
+from hourglass.avs.slashing.slash_record import Payout, SlashRecord
+from hourglass.avs.slashing.slashed_set import SlashedSet
 from hourglass.bls.signatures import default_backend
 from hourglass.certificate.evidence import Equivocation, Statement, is_covered_by_commitment
 from hourglass.certificate.evidence_file import MAX_FILE_BYTES, decode_evidence
 from hourglass.chain.contracts.equivocation_judge import Judge
+from hourglass.chain.contracts.slashing import ExecutedSlash, read_leave_deadline
 from hourglass.chain.tables.operator_sets import operator_set_state, require_table
 from hourglass.cli.common.arguments import ConfigFile, parse_address_argument, parse_operator_set, read_file
 from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
+from hourglass.cli.common.pending_check import CheckOption, IgnoreOption, parse_ignored, require_complete_view
+from hourglass.cli.common.screen import print_note
 from hourglass.cli.operators.signers import signers
-from hourglass.cli.operators.slashes import slashes
+from hourglass.cli.operators.slashed_set import connect_slashed_set, slash_fields, stake_payer
 from hourglass.common.timestamps import format_timestamp
+from hourglass.operations.safe_mode import is_for_safe
 from hourglass.settings.loading import load_node_settings
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.execution.speculation import format_round
@@ -37,6 +45,129 @@ JudgeOption = Annotated[
         "--judge", help="Address of the EquivocationJudge contract. Default: `judge` in the network file."
     ),
 ]
+
+
+async def slashes(
+    context: AccountContext,
+    operator_set: Annotated[str, typer.Argument(metavar="AVS/NUMBER", help="The operator set.")],
+    veto: Annotated[
+        list[str] | None,
+        typer.Option(metavar="ID", help="As the vetoer, cancel this slash for good. Repeatable."),
+    ] = None,
+    execute: Annotated[
+        bool,
+        typer.Option(
+            "--execute",
+            help="Execute each slash whose veto window has ended, and pay out or burn the stake. Any account may.",
+        ),
+    ] = False,
+    check: CheckOption = False,
+    ignore: IgnoreOption = None,
+    yes: YesOption = False,
+    output: Output = Format.table,
+) -> None:
+    """List an operator set's slashes and its slashing terms, and veto or execute slashes.
+
+    A slash takes nothing unless someone executes it before it expires. With --execute, the command exits with 1 if
+    EigenLayer rejected a slash or a payout, which you can then retry. EigenLayer holds slashed stake for about a week:
+    the command lists each payout's date, from which --execute pays it out.
+
+    The command also lists the last 30 days' executed slashes and changes of slasher, whoever the slasher was. For
+    --check, these are pending: a slash that can still be vetoed or executed, a due payout, and a pending slasher.
+    If a slasher cannot be read completely, a listing shows the rest, and exits with 1.
+    """
+    ignored = parse_ignored(ignore)
+    # With --safe, the chain is a simulation, whose logs must not be cached.
+    cache = None if is_for_safe() else LogCache.of_user(print_note)
+    slashed = await connect_slashed_set(context, parse_operator_set(operator_set), cache)
+    if veto:
+        await _veto(context, slashed, veto, yes)
+    failed = await execute_due_slashes(stake_payer(context, slashed), slashed) if execute else []
+    rejections = [{"step": rejection.step, "error": rejection.error} for rejection in failed]
+    found, now = await slashed.read()
+    fields: dict[str, Any] = {
+        "slasher": str(slashed.exposure.slasher.address),
+        "allocated stake": " ".join(exposure.describe() for exposure in slashed.exposures),
+    }
+    rows = [slash_fields(slash, now) for slash in found]
+    payouts = [_payout_fields(payout) for payout in await slashed.payouts()]
+    record = await slashed.record()
+    executed, changes = list(map(_executed_fields, record.slashes)), await _change_rows(slashed, record)
+    if not (executed or changes or payouts or slashed.unreadable):
+        slashed.require_terms()
+    if output is Format.json:
+        fields |= {"executed": executed, "slasher changes": changes}
+        show_record(output, fields | {"slashes": rows, "payouts": payouts, "rejected": rejections})
+    else:
+        show_record(output, fields)
+        print_rows(output, "Slashes" if rows else "There are no slashes." * (not executed), rows)
+        print_rows(output, "Executed by EigenLayer in the last 30 days" * bool(executed), executed)
+        print_rows(output, "Changes of slasher" * bool(changes), changes)
+        print_rows(output, "Payouts: run with --execute once they are due" * bool(payouts), payouts)
+        print_rows(output, "Rejected" * bool(rejections), rejections)
+    if rejections:
+        raise typer.Exit(Exit.FAILED)
+    if check:
+        changes = [row for row in changes if row["slasher"] not in ignored]
+        if any(row["state"] in ("pending", "due") for row in (*rows, *payouts, *changes)):
+            raise typer.Exit(Exit.PENDING)
+        await require_complete_view(slashed.chain, record.first_block)
+        if slashed.exposure.terms is None and not slashed.unreadable:
+            print_note(
+                f"! {slashed.exposure.slasher.address} can slash without a proposal that this command sees."
+            )
+            raise typer.Exit(Exit.FAILED)
+    # A veto or an execution must succeed regardless, or a Safe would get no batch.
+    if slashed.unreadable and (check or not (veto or execute)):
+        raise typer.Exit(Exit.FAILED)
+
+
+async def _change_rows(slashed: SlashedSet, record: SlashRecord) -> list[dict[str, Any]]:
+    rows = [
+        {"slasher": str(change.slasher), "state": "done", "from block": change.effect_block, "leave by": ""}
+        for change in record.changes
+    ]
+    for pending in slashed.exposures[1:]:
+        slasher, head = pending.slasher, await slashed.chain.head()
+        _, time = await read_leave_deadline(slashed.chain, slasher.scope.manager, head, pending.from_block)
+        rows.append(
+            {
+                "slasher": str(slasher.address),
+                "state": "pending",
+                "from block": pending.from_block,
+                "leave by": format_timestamp(time),
+            }
+        )
+    return rows
+
+
+def _executed_fields(slash: ExecutedSlash) -> dict[str, Any]:
+    return {
+        "operator": str(slash.operator),
+        "share of stake": f"{slash.share * 100:.4g}%",
+        "block": slash.block,
+        "transaction": "0x" + slash.transaction.hex(),
+    }
+
+
+async def _veto(context: AccountContext, slashed: SlashedSet, identifiers: list[str], yes: bool) -> None:
+    found, now = await slashed.read()
+    wanted = {text.lower() for text in identifiers}
+    if unknown := sorted(wanted - {"0x" + slash.id.hex() for slash in found}):
+        raise invalid_config_error(
+            f"Operator set {slashed.key} has no slash {unknown[0]}: omit --veto to list them."
+        )
+    chosen = [slash for slash in found if "0x" + slash.id.hex() in wanted]
+    await veto_slashes(stake_payer(context, slashed), slashed, chosen, now, partial(require_consent, yes=yes))
+
+
+def _payout_fields(payout: Payout) -> dict[str, Any]:
+    return {
+        "slash": payout.number,
+        "state": "due" if payout.is_due else "held",
+        "from block": payout.first_block,
+        "expected": format_timestamp(payout.expected_at),
+    }
 
 
 @app.command(name="show")

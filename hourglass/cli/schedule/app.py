@@ -1,18 +1,19 @@
 """The commands of `hourglass schedule`."""
 
+from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import Annotated, Any
 
 import typer
 
-from hourglass.chain.fees.tokens import ETHER, read_currency
+from hourglass.chain.fees.tokens import ETHER, Currency, read_currency
 from hourglass.cli.common.arguments import (
     CreatorOption,
     parse_address_argument,
     parse_payload,
     require_latest_workflow,
 )
-from hourglass.cli.common.context import AccountContext
+from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.schedule_rows import (
@@ -22,12 +23,16 @@ from hourglass.cli.common.schedule_rows import (
     warn_about_low_deposits,
 )
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.schedule.reading import describe_leftovers, find_ended_leftovers, find_only_creator
 from hourglass.common.amounts import GWEI_DECIMALS, format_gwei, to_wei
+from hourglass.common.timestamps import format_timestamp
+from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
+from hourglass.extensions.schedules.contracts.client import EvmSchedules
+from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.schedules.contracts.renewals import RenewalAccount
 from hourglass.extensions.schedules.contracts.status import format_ether
 from hourglass.extensions.schedules.contracts.status_reader import diagnose_schedule
+from hourglass.operations.pay.locks import Lock
 from hourglass.operations.policies.starters import allow_in_policies
 from hourglass.operations.schedules.account import (
     find_abandoned,
@@ -42,7 +47,7 @@ from hourglass.operations.schedules.creating import (
     parse_sponsored_limits,
 )
 from hourglass.operations.schedules.funding import warn_about_used_limit
-from hourglass.operations.schedules.leftovers import Leftovers
+from hourglass.operations.schedules.leftovers import Leftovers, read_leftovers
 from hourglass.operations.schedules.managing import (
     add_funds,
     cancel_started,
@@ -52,6 +57,7 @@ from hourglass.operations.schedules.managing import (
     start_now,
     trust_schedule,
 )
+from hourglass.operations.schedules.owned import has_ended
 from hourglass.operations.schedules.renewals import (
     explain_missing_cover,
     fund_renewals,
@@ -64,6 +70,7 @@ from hourglass.operations.schedules.sponsoring import (
 )
 from hourglass.project.workflow_files import load_workflow
 from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.workflow.identifiers import Address
 from hourglass.workflow.schedules.terms import build_schedule
 
 app = typer.Typer()
@@ -454,3 +461,50 @@ def _renewal_row(account: RenewalAccount) -> dict[str, Any]:
         row["per day"] = format_ether(min(account.limits.per_day_wei, sponsor.budget))
         row["paid from"] = "owner's balance"
     return row
+
+
+async def find_only_creator(schedules: EvmSchedules, workflow: str | None) -> Address:
+    """Return the only creator that has a schedule, of this workflow if one is named. Raises ConfigError."""
+    overviews = *await schedules.list_timed_overviews(), *await schedules.list_event_overviews()
+    creators = dict.fromkeys(
+        overview.creator
+        for overview in overviews
+        if overview.is_creator_owned and workflow in (None, overview.workflow)
+    )
+    if len(creators) != 1:
+        raise invalid_config_error(
+            f"The network file names no account, and {len(creators)} creators have a schedule"
+            f"{'' if workflow is None else f' of {workflow!r}'}. Choose the account with --safe ADDRESS."
+        )
+    (creator,) = creators
+    print_note(
+        f"The network file names no account, so this shows the only creator with a schedule: {creator}."
+    )
+    return creator
+
+
+async def find_ended_leftovers(
+    context: Context, overviews: Sequence[ScheduleOverview]
+) -> dict[Address, Leftovers]:
+    """Return the leftovers of the ended schedules, or none with a warning if the search fails."""
+    ended = {each.schedule: each.owner for each in overviews if has_ended(each)}
+    try:
+        return await read_leftovers(await context.chain(), ended)
+    except ChainError as error:
+        print_note(f"! Ended schedules may have refunds, but the search for them failed. {error}")
+        return {}
+
+
+def describe_leftovers(leftovers: Leftovers) -> str:
+    """Return the refunds that are ready and those that are to come, or "" if there are none."""
+    parts = [f"{credit.amount} ready" for credit in leftovers.credits]
+    by_currency: dict[Currency, list[Lock]] = {}
+    for lock in leftovers.locks:
+        by_currency.setdefault(lock.currency, []).append(lock)
+    for currency, locks in by_currency.items():
+        dates = [lock.due_at for lock in locks if lock.due_at is not None]
+        when = (
+            f"from {format_timestamp(max(dates))}" if len(dates) == len(locks) else "after its executions end"
+        )
+        parts.append(f"up to {currency.format_amount(sum(lock.amount for lock in locks))} {when}")
+    return "; ".join(parts)

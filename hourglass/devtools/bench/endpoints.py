@@ -16,6 +16,7 @@ from typing import Any
 import yaml
 
 from hourglass.bus.nats import NatsBus
+from hourglass.chain.loop_time import loop_time
 from hourglass.cli.common.log_setup import set_up_logs
 from hourglass.cli.workflow.executing import start_execution
 from hourglass.devtools.bench.endpoint_proxy import EndpointProxy, endpoint_proxy
@@ -64,7 +65,7 @@ class _RequestRecorder:
             async for delivery in deliveries:
                 message = decode(delivery.data)
                 if isinstance(message, PhaseRequest):
-                    self.requested_at.setdefault((message.payload, message.aggregator), _now())
+                    self.requested_at.setdefault((message.payload, message.aggregator), loop_time())
                 await delivery.ack()
 
     async def wait_for_request(self, payload: bytes, aggregator: Address) -> float:
@@ -161,7 +162,7 @@ async def _measure_delays(network: LocalNetwork, payer: Payer, runs: int) -> tup
                 starting = asyncio.create_task(start_execution(payer, "bench-slow", payload))
                 while await chain.next_nonce(payer.address) == await chain.mined_nonce(payer.address):
                     await asyncio.sleep(0.01)
-                began = _now()
+                began = loop_time()
                 await anvil.mine()
                 await anvil.set_automine(True)
                 execution = await starting
@@ -176,7 +177,3 @@ async def _measure_delays(network: LocalNetwork, payer: Payer, runs: int) -> tup
             await asyncio.gather(listening, return_exceptions=True)
     polling, subscribed = (statistics.median(samples[WARM_UP:]) for samples in delays.values())
     return polling, subscribed
-
-
-def _now() -> float:
-    return asyncio.get_running_loop().time()

@@ -3,7 +3,6 @@
 The production aggregator runs on virtual time, so every RPC request takes exactly `LATENCY_S`.
 """
 
-import asyncio
 import logging
 from contextlib import aclosing
 from functools import partial
@@ -15,6 +14,7 @@ from hourglass.certificate.operator_table import Operator
 from hourglass.chain.calls import Account, ExecuteWorkflow
 from hourglass.chain.contracts.registration import register
 from hourglass.chain.events.watcher import HeadAdvanced, watch
+from hourglass.chain.loop_time import loop_time
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.log_setup import set_up_logs
 from hourglass.devtools.bench.long_chain import CountingChain, LongLedger, run_aggregator_on_chain
@@ -53,12 +53,12 @@ async def _build_result_row(blocks: int, limit: int) -> dict[str, Any]:
     all_s, all_requests = await _scan_all_events(endpoint)
     ledger.skip_empty_blocks(blocks - part + 1)
     endpoint.request_counts.clear()
-    began = _now()
+    began = loop_time()
     async with run_aggregator_on_chain(endpoint, THIRD_PARTY) as aggregator:
         started = (await creator.send(ExecuteWorkflow(workflow, b"payload"))).events[0].event
         assert isinstance(started, WorkflowExecutionStarted)
         await aggregator.wait_for_request(started.execution_id, FIRST)
-        start_s, requests = _now() - began, endpoint.request_counts.total()
+        start_s, requests = loop_time() - began, endpoint.request_counts.total()
     all_s, all_requests = all_s * blocks / part, all_requests * blocks // part
     return {
         "blocks a request": limit,
@@ -81,13 +81,9 @@ def _create_ledger() -> LongLedger:
 
 async def _scan_all_events(chain: CountingChain) -> tuple[float, int]:
     """Read all past events, as the aggregator of version 0.5.0 does. Return the seconds and requests needed."""
-    began = _now()
+    began = loop_time()
     async with aclosing(watch(chain, await chain.start_block(), 1.0)) as events:
         async for event in events:
             if isinstance(event, HeadAdvanced):
                 break
-    return _now() - began, chain.request_counts.total()
-
-
-def _now() -> float:
-    return asyncio.get_running_loop().time()
+    return loop_time() - began, chain.request_counts.total()

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from math import inf
 
 from hourglass.certificate.digests import definition_hash
+from hourglass.chain.loop_time import loop_time
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.trust_policy import PolicyState
@@ -87,7 +88,7 @@ class Proposal:
         else:
             left_s = state.admitted_at - (await policy.chain.head()).timestamp
             earlier = self.ready_at if self.admitted_at == state.admitted_at else inf
-            self.admitted_at, self.ready_at = state.admitted_at, min(earlier, _now() + left_s)
+            self.admitted_at, self.ready_at = state.admitted_at, min(earlier, loop_time() + left_s)
         return state
 
     def _refusal(self, cause: str) -> ConfigError:
@@ -139,18 +140,18 @@ class Admission:
         If a delay ends later than the timeout, the proposals that are still waiting are returned at once.
         """
         return await self.creator.progress.during(
-            "Waiting for trust policies", self._wait(_now() + timeout_s)
+            "Waiting for trust policies", self._wait(loop_time() + timeout_s)
         )
 
     async def _wait(self, deadline: float) -> list[Proposal]:
         while True:
             for proposal in self.proposals:
                 await proposal.refresh()
-            waiting = [proposal for proposal in self.proposals if proposal.ready_at > _now()]
+            waiting = [proposal for proposal in self.proposals if proposal.ready_at > loop_time()]
             last = max((proposal.ready_at for proposal in waiting), default=inf)
             if not waiting or last > deadline:
                 return waiting
-            await asyncio.sleep(min(POLL_S, last - _now()))
+            await asyncio.sleep(min(POLL_S, last - loop_time()))
 
     async def _explain(self, proposal: Proposal, state: PolicyState) -> None:
         policy, name = proposal.found.policy, proposal.definition.name
@@ -159,7 +160,7 @@ class Admission:
                 f"! Policy {policy} admits another definition at {format_timestamp(state.admitted_at)}, and then "
                 "retires this one. If that proposal is not wanted, ask the guardian to veto it."
             )
-        if proposal.ready_at - _now() <= QUIET_WAIT_S:
+        if proposal.ready_at - loop_time() <= QUIET_WAIT_S:
             return
         self.creator.progress.note(
             f"Policy {policy} admits the new definition of {name} at {format_timestamp(proposal.admitted_at)}, "
@@ -223,7 +224,3 @@ def resume_advice(waiting: Sequence[Proposal]) -> str:
     last = format_timestamp(max(proposal.admitted_at for proposal in waiting))
     text = f"A trust policy's delay has not ended, so nothing was registered. → Run this command again at {last}."
     return text + "".join(dict.fromkeys(proposal.retirement for proposal in waiting))
-
-
-def _now() -> float:
-    return asyncio.get_running_loop().time()

@@ -4,6 +4,7 @@ Authors create schedules with `Workflow.every`, and `occurrences.py` computes wh
 timestamps in UTC, without daylight saving time.
 """
 
+import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -13,8 +14,8 @@ from math import ceil
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.definition import MAX_PAYLOAD_BYTES, WorkflowDefinition
+from hourglass.workflow.durations import has_unit
 from hourglass.workflow.phase_arguments import Duration, parse_seconds, require_int
-from hourglass.workflow.schedules.notations import is_cron, normalize_schedule_notation
 
 MAX_DURATION_S = 2**32 - 1
 EVERY_DAY, EVERY_WEEKDAY = 2**32 - 2, 2**7 - 1
@@ -22,6 +23,22 @@ LAST_DAY = 1
 """The day-of-month mask that means "the last day of the month"."""
 UNLIMITED_RUNS = 2**32 - 1
 """The value of `runs` that the contract treats as unlimited."""
+CRON_ALIASES = {
+    "@hourly": "0 * * * *",
+    "@daily": "0 0 * * *",
+    "@midnight": "0 0 * * *",
+    "@weekly": "0 0 * * 0",
+    "@monthly": "0 0 1 * *",
+    "@yearly": "0 0 1 1 *",
+    "@annually": "0 0 1 1 *",
+}
+ZONE = re.compile(r"(?:CRON_)?TZ=(\S*) ?(.*)", re.IGNORECASE)
+UTC_NAMES = frozenset({"UTC", "ETC/UTC", "GMT", "ETC/GMT"})
+EVERY = re.compile(r"@?every (.+)", re.IGNORECASE)
+YEAR = re.compile(r"[0-9]{4}.*")
+ANY = ("*", "?")
+FIELDS = 5
+SECONDS_PER_MINUTE = 60
 
 
 class Overlap(IntEnum):
@@ -270,3 +287,102 @@ def _fraction_of_matching_days(cron: Cron) -> float:
     of_week = 1.0 if cron.weekdays == EVERY_WEEKDAY else cron.weekdays.bit_count() / DAYS_OF_WEEK
     both = of_month + of_week - of_month * of_week if cron.either_day else of_month * of_week
     return both * cron.months.bit_count() / MONTHS
+
+
+def normalize_schedule_notation(written: str) -> str:
+    """Normalize a schedule string to a duration or a five-field cron expression.
+
+    Raises DefinitionError, with a suggested replacement, if the schedule is ambiguous or the contract does not support
+    it.
+    """
+    text = " ".join(written.split()).partition(" #")[0]
+    try:
+        return _normalize(_strip_time_zone(text))
+    except ValueError as error:
+        raise DefinitionError(f"schedule {written!r}: {error}") from None
+
+
+def is_cron(notation: str) -> bool:
+    """Return True if a normalized schedule string should be parsed as a cron expression instead of a duration."""
+    return " " in notation and not has_unit(notation)
+
+
+def _strip_time_zone(text: str) -> str:
+    zoned = ZONE.fullmatch(text)
+    if zoned is None:
+        return text
+    if zoned[1].strip("\"'").upper() not in UTC_NAMES:
+        raise ValueError(
+            f"schedules run in UTC, since the chain knows no time zone or daylight saving. Convert {zoned[2]!r} "
+            f"from {zoned[1]} to UTC, and omit the zone."
+        )
+    return zoned[2]
+
+
+def _normalize(text: str) -> str:
+    if text.lower() in CRON_ALIASES:
+        return CRON_ALIASES[text.lower()]
+    every = EVERY.fullmatch(text)
+    interval, _, offset = (every[1] if every else text).partition("/")
+    if has_unit(interval) and offset:
+        raise ValueError(
+            f'an interval cannot have an offset. Write "{interval}", and give the first occurrence as `starts=`.'
+        )
+    if every:
+        return every[1]
+    if text.startswith("@"):
+        raise ValueError(f'write one of {", ".join(CRON_ALIASES)}, "@every 5m", or a cron expression.')
+    if not is_cron(text):
+        return text
+    fields = _to_five_field_cron(text.split())
+    if "?" in fields and any(map(str.isdigit, fields[-1])):
+        raise ValueError(
+            "the weekday number is ambiguous: `?` suggests Quartz or AWS syntax, where Sunday is 1, but in crontab "
+            "Sunday is 0. Write weekdays by name, such as MON-FRI."
+        )
+    return " ".join("*" if field == "?" else field for field in fields)
+
+
+def _to_five_field_cron(fields: list[str]) -> list[str]:
+    """Reduce a cron expression to five fields by dropping a leading seconds field and a trailing year field."""
+    if len(fields) not in (FIELDS + 1, FIELDS + 2):
+        return fields
+    has_year = len(fields) == FIELDS + 2 or YEAR.fullmatch(fields[-1]) is not None
+    if has_year and fields[-1] not in ANY:
+        raise ValueError(
+            f"a schedule has no year. Write '{' '.join(fields[-FIELDS - 1 : -1])}' with `starts=` and `ends=`."
+        )
+    second, rest = fields[0], fields[1 : FIELDS + 1]
+    is_on_the_minute = set(second) == {"0"}
+    with_seconds = " ".join(rest) if is_on_the_minute else _equivalent_interval(second, rest)
+    # Six fields that end in * may start with seconds or end with a year. The two readings differ up to sixtyfold.
+    if not has_year and fields[-1] == "*" and _could_be_cron(fields[:FIELDS]):
+        raise ValueError(
+            f"six fields are ambiguous. Write '{with_seconds or ' '.join(rest)}' if the first is seconds "
+            f"(Chainlink), or '{' '.join(fields[:FIELDS])}' if the last is the year (Temporal)."
+        )
+    if with_seconds is None:
+        raise ValueError(
+            f"cron schedules start on the minute. Write '{' '.join(rest)}', or an interval such as \"30s\"."
+        )
+    if not is_on_the_minute:
+        raise ValueError(f"cron schedules start on the minute. Write the interval '{with_seconds}'.")
+    return rest
+
+
+def _equivalent_interval(second: str, rest: list[str]) -> str | None:
+    """Return the interval equivalent to a seconds-based expression such as "*/30 * * * * *", or None."""
+    step = re.fullmatch(r"\*|[*0]/([1-9][0-9]?)", second)
+    if step is None or any(field not in ANY for field in rest) or SECONDS_PER_MINUTE % int(step[1] or 1):
+        return None
+    return f"{step[1] or 1}s"
+
+
+def _could_be_cron(fields: list[str]) -> bool:
+    from cronsim import CronSim, CronSimError  # imported lazily: only needed to define schedules
+
+    try:
+        CronSim(" ".join(fields).replace("?", "*"), datetime.min)
+    except CronSimError:
+        return False
+    return True

@@ -38,7 +38,7 @@ from agent.host.supervisor import Supervisor
 from agent.reading.call_chains import CallChains
 from agent.reading.chain_reads import ChainReads
 from agent.reading.read_point import ReadBlock, ReadPoint
-from agent.releases import following, installer, policy, reporting
+from agent.releases import installer, policy, reporting
 from agent.releases.config import ReleasesConfig
 from agent.releases.folder import RESERVED_REJECTIONS, CreatorFolder
 from agent.releases.jobs import Sources
@@ -293,7 +293,7 @@ async def test_rejection_outlasts_the_loss_of_the_decisions_folder(world: World)
 async def test_creator_cannot_flush_a_remembered_rejection(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(following, "MAX_RECORDS", 1)
+    monkeypatch.setattr("agent.releases.creator.MAX_RECORDS", 1)
     world.folder.write_decision(ONE.digest, Decision.REJECTED)
     async with world.agent(delay_s=None):
         for bundle in (ONE, TWO, THREE):

@@ -16,8 +16,7 @@ from hourglass.chain.calls import Account
 from hourglass.chain.tables import operator_sets
 from hourglass.errors import ConfigError
 from hourglass.localnet.anvil import Anvil
-from hourglass.localnet.rehearsal import STRATEGY
-from hourglass.localnet.state_history import RECENT_BLOCKS
+from hourglass.localnet.rehearsal import RECENT_BLOCKS, STRATEGY
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 

@@ -28,8 +28,7 @@ from typer.testing import CliRunner
 
 from agent.config import AgentConfig
 from hourglass.avs.deployment import MANAGER
-from hourglass.avs.membership.joining import Core
-from hourglass.avs.membership.operator_metadata import METADATA_TOPIC
+from hourglass.avs.membership.joining import METADATA_TOPIC, Core
 from hourglass.avs.networks import BASE, BUILT_IN
 from hourglass.cli.app import app
 from hourglass.errors import ConfigError

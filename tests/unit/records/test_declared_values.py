@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
-from hourglass.records.declared_values import MAX_VALUES
 from hourglass.records.names import (
     MAX_DEPTH,
     MAX_SIGNATURE_CHARS,
+    MAX_VALUES,
     MAX_VALUES_CHARS,
     NO_NAMES,
     Names,

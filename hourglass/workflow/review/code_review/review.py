@@ -9,28 +9,28 @@ import ast
 import inspect
 import re
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from types import FunctionType
 from typing import Any
 
 from hourglass.workflow.authoring.authored_phase import Phase, event_filters_of
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.encoding.abi_signatures import parse_event_signature
+from hourglass.workflow.handler.permissions import covers
 from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.reducers.fields import leaf_reducers
 from hourglass.workflow.review.code_review.address_keys import find_mixed_address_lookups
-from hourglass.workflow.review.code_review.contract_uses import find_contract_misuse
+from hourglass.workflow.review.code_review.contract_uses import Violation, find_contract_misuse
 from hourglass.workflow.review.code_review.dispatch import find_dispatched_functions
 from hourglass.workflow.review.code_review.expressions import find_order_dependent_sets, find_unawaited_calls
-from hourglass.workflow.review.code_review.guards import find_guarded_nodes
-from hourglass.workflow.review.code_review.http_requests import find_undeclared_hosts
 from hourglass.workflow.review.code_review.names import NameResolver, ResolvedName
 from hourglass.workflow.review.code_review.rules import (
     ADDRESS_KEY,
     CONTEXT_TYPES,
     ENVIRONMENT,
     FAILS_IN_SANDBOX,
+    HTTP_VERBS,
     INDEXED,
     NETWORK,
     NOT_AWAITED,
@@ -38,6 +38,7 @@ from hourglass.workflow.review.code_review.rules import (
     OPERATOR,
     POLARS,
     SET_ORDER,
+    UNDECLARED_HOST,
     UNDEFINED,
     CodeRule,
     find_blocking_rule,
@@ -62,6 +63,12 @@ _EntryPoint = tuple[object, bool, bool]
 """An entry point to check: the function, whether it must be deterministic, and whether it runs on the event loop."""
 ReadSource = Callable[[str], str | None]
 """Returns the text of a source file, or None if the file does not exist."""
+COLLECTS_ERRORS = frozenset({"return_exceptions", "as_completed", "wait"})
+"""The keyword and the functions with which asyncio runs coroutines without raising their errors."""
+URL_START = re.compile(r"(?P<scheme>https?)://(?P<host>[a-z0-9_.-]*[a-z0-9])(:(?P<port>\d+))?($|[/?#])")
+DEFAULT_PORTS = {"http": 80, "https": 443}
+UNKNOWN_TEXT = "\0"
+"""Stands for a computed part of a URL. `URL_START` does not match a host that contains it."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -406,3 +413,60 @@ def _is_logging_call(call: ast.Call, meaning: ResolvedName) -> bool:
         and "log" in ast.unparse(call.func.value)
     )
     return meaning.qualified_name == "builtins.print" or is_log
+
+
+def find_guarded_nodes(function: ast.AST, names: NameResolver) -> set[ast.AST]:
+    """Return the nodes whose errors may be caught, and those that a constant may switch off."""
+    guarded = list(_guarded_parts(function, names))
+    if guarded:  # a nested function may be called there
+        functions = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
+        guarded += [
+            node for node in ast.walk(function) if isinstance(node, functions) and node is not function
+        ]
+    return {node for part in guarded for node in ast.walk(part)}
+
+
+def _guarded_parts(function: ast.AST, names: NameResolver) -> Iterator[ast.AST]:
+    for node in ast.walk(function):
+        match node:
+            case ast.Try(body=body, handlers=[_, *_]) | ast.TryStar(body=body):
+                yield from body
+            case ast.With(items=items) if any("suppress" in ast.unparse(item) for item in items):
+                yield node
+            case ast.If(test=test) | ast.IfExp(test=test):
+                if not any(isinstance(each, ast.Name) and names.is_local(each.id) for each in ast.walk(test)):
+                    yield from (child for child in ast.iter_child_nodes(node) if child is not test)
+            case ast.keyword(arg=name) | ast.Attribute(attr=name) if name in COLLECTS_ERRORS:
+                yield function
+
+
+def find_undeclared_hosts(
+    function: ast.AST, names: NameResolver, hosts: Sequence[str]
+) -> Iterator[Violation]:
+    """Yield the requests that the agent would refuse in every run."""
+    for node in ast.walk(function):
+        if not isinstance(node, ast.Call) or not _is_request(node.func, names):
+            continue
+        for url in (*node.args, *(keyword.value for keyword in node.keywords if keyword.arg == "url")):
+            found = URL_START.match(_known_text(url, names).lower())
+            if found and not covers(hosts, found["host"], found["port"] or DEFAULT_PORTS[found["scheme"]]):
+                yield node, replace(UNDECLARED_HOST, remedy=UNDECLARED_HOST.remedy.format(found["host"]))
+
+
+def _is_request(method: ast.expr, names: NameResolver) -> bool:
+    if isinstance(method, ast.Attribute) and method.attr in (*HTTP_VERBS, "stream"):
+        match names.follow_assignments(method.value):
+            case ast.Attribute(value=owner, attr="http" | "httpx2"):
+                return ast.unparse(owner) == "ctx" or names.resolve(owner).qualified_name in CONTEXT_TYPES
+    return False
+
+
+def _known_text(node: ast.expr, names: NameResolver) -> str:
+    match names.follow_assignments(node):
+        case ast.JoinedStr(values=parts):
+            return "".join(_known_text(part, names) for part in parts)
+        case ast.BinOp(left=left, op=ast.Add(), right=right):
+            return _known_text(left, names) + _known_text(right, names)
+        case ast.FormattedValue(value=value):
+            return _known_text(value, names)
+    return text if isinstance(text := names.resolve_constant(node), str) else UNKNOWN_TEXT

@@ -5,7 +5,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from hourglass.cli.common.delivery_states import DeliveryState
-from hourglass.cli.executions.recovery import PENDING_ADVICE, advise_recovery
+from hourglass.cli.executions.explaining import PENDING_ADVICE, advise_recovery
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.starting_event import StartingEvent, encode_event_payload
