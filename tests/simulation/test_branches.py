@@ -5,13 +5,14 @@ import asyncio
 import pytest
 from support.waiting import on_virtual_time
 
-from hourglass import Call, Context, Workflow, at_time, contract, contract_address, delivered
+from hourglass import Call, Context, Workflow, at_time, contract, delivered
 from hourglass.testing.fakes.chain.transitions import CallState
 from hourglass.testing.network import memory_network
 from hourglass.workflow.conditions.trigger_encoding import decode
 from hourglass.workflow.conditions.trigger_rules import evaluate_from_results
 
 COVER = contract("0x" + "11" * 20, abi="function pay(uint256 mm); function reject();")
+FORWARDER = "0x" + "f0" * 20
 flow = Workflow("cover", operator_set=1, threshold="66.67%")
 
 
@@ -20,7 +21,7 @@ async def rain(ctx: Context) -> int:
     return int(ctx.payload)
 
 
-@flow.when(rain > 50, calls_expire="never")
+@flow.when(rain > 50, calls_expire="never", deliver_to=FORWARDER)
 async def pay(ctx: Context) -> Call:
     return COVER.pay(ctx.result(rain))
 
@@ -56,7 +57,7 @@ def statuses(network, execution):
 @on_virtual_time
 async def test_the_branch_that_is_not_taken_costs_no_wait(mm, expected, closed, calls):
     seen = []
-    async with memory_network(flow, consumers={contract_address("Forwarder"): seen.append}) as network:
+    async with memory_network(flow, consumers={FORWARDER: seen.append}) as network:
         execution = await network.execute(b"%d" % mm)
         assert await network.result(execution, close, timeout_s=60) == closed
         assert statuses(network, execution) == expected

@@ -93,8 +93,8 @@ class Branch:
     """The other terms of its condition: that its gates are taken, and that the earlier alternatives are not."""
     previous: "Phase[Any] | None" = None
     """The alternative before this one, after whose dependencies it runs."""
-    awaited: "tuple[Phase[Any], ...]" = ()
-    """The derived dependencies, whose skip does not stop it."""
+    awaited: tuple[str, ...] = ()
+    """The names of the derived dependencies, whose skip does not stop it."""
 
 
 @dataclass(frozen=True, slots=True, eq=False, kw_only=True)

@@ -8,7 +8,7 @@ from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring.authored_phase import FixedCondition, Phase
 from hourglass.workflow.authoring.gates import check_gates
 from hourglass.workflow.authoring.triggers import to_condition
-from hourglass.workflow.conditions.trigger_conditions import Always, Condition, Not, alarm_phases_in
+from hourglass.workflow.conditions.trigger_conditions import Condition, alarm_phases_in
 from hourglass.workflow.conditions.trigger_encoding import (
     decode,
     decode_filtered_condition,
@@ -130,7 +130,7 @@ def validate_dynamic_condition(given: Any, phase: Phase[Any], definition: Workfl
     Raises DefinitionError if the condition is invalid.
     """
     try:
-        condition = (Always() if given else Not(Always())) if isinstance(given, bool) else to_condition(given)
+        condition = to_condition(given)
         decode_filtered_condition(
             *encode_filtered_condition(condition), definition.phases[phase.index].dependencies
         )
@@ -147,6 +147,11 @@ def _check_condition(phase: Phase[Any], condition: Condition, definition: Workfl
     """
     compiled = definition.phases[phase.index]
     by_operators = compiled.options.trigger_mode is TriggerMode.OPERATORS
+    if phase._branch and phase._branch.own and needs_offchain_data(condition):
+        raise DefinitionError(
+            f"phase {phase.name!r}: a branch has no watched value and no approvals. Compare a phase, as in "
+            "`price > 3_000`, or use `conditional` with `watch`."
+        )
     if by_operators and needs_offchain_data(condition) and phase.watch is None and not compiled.dependencies:
         raise DefinitionError(
             f"phase {phase.name!r}: its condition has no value to compare: add a `watch`, or a phase "

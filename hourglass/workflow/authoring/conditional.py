@@ -33,6 +33,7 @@ from hourglass.workflow.conditions.trigger_conditions import (
     leaves_of,
 )
 from hourglass.workflow.conditions.trigger_encoding import encode, has_event_filters, needs_code
+from hourglass.workflow.conditions.trigger_rules import needs_offchain_data
 from hourglass.workflow.definition import TriggerMode
 from hourglass.workflow.phase_arguments import (
     Duration,
@@ -161,6 +162,8 @@ class ConditionalPhases(PhaseGraph):
             and leaf.workflow == self.name
             and leaf.phase_index < len(self.phases)
         ]
+        if options.watch is None and not base_phase.settings.after and any(map(needs_offchain_data, leaves)):
+            named = []  # a derived dependency must not become the watched value
         return replace(
             with_dependencies(base_phase, [*sources, *named]),
             metadata=require_metadata_bytes(options.metadata, where),

@@ -91,7 +91,7 @@ def add_gates(phase: Phase[Any], earlier: Phases) -> Phase[Any]:
         phase_type=PhaseType.CONDITIONAL,
         trigger_condition=_encode_terms(phase, [*terms, *whole]),
         skip_if_unmet=True,
-        _branch=replace(branch, path=(*branch.path, *terms), awaited=awaited),
+        _branch=replace(branch, path=(*branch.path, *terms), awaited=tuple(each.name for each in awaited)),
     )
 
 
@@ -150,7 +150,7 @@ def ignored_gates(phase: Phase[Any], phases: Phases) -> list[Phase[Any]]:
             may_lack_result = _may_be_skipped(other, phases) or (
                 other.index in negated and _may_fail(other, phases)
             )
-            gates |= {other} if may_lack_result and other not in awaited else set()
+            gates |= {other} if may_lack_result and other.name not in awaited else set()
         # A false condition stops the later phases only by a skip, or by failing the execution.
         if current is not phase and not current.skip_if_unmet and current.settings.on_failure != "fail":
             return frozenset(gates)
@@ -189,11 +189,19 @@ def check_gates(phases: Phases) -> None:
         if settings.consumer or settings.remote_consumers:
             check_follows_gates(phase, phases, "deliver its result")
         branch = next((other for other in listed if other._branch), None)
-        waits = phase.trigger_condition or phase.phase_type is PhaseType.AGGREGATION
-        if branch is not None and waits and not (phase._branch or settings.run_if_skipped):
+        fallbacks = _with_fallbacks(phase, phases)[1:]
+        if any(other._branch and other._branch.previous for other in fallbacks):
             raise DefinitionError(
-                f"phase {phase.name!r} cannot be skipped with {branch.name!r}, and would then wait in vain or fail. "
-                "Use `when`, repeat that branch's condition instead of following it, or add `run_if_skipped=True`."
+                f"phase {phase.name!r}: an `otherwise` cannot be a fallback: use another phase."
+            )
+        if (
+            branch is not None
+            and not PLANS[phase.phase_type].observes
+            and not (phase._branch or settings.run_if_skipped)
+        ):
+            raise DefinitionError(
+                f"phase {phase.name!r} cannot be skipped with {branch.name!r}. Make it a `when` phase that is defined "
+                "after that branch, repeat the branch's condition instead of listing it, or add `run_if_skipped=True`."
             )
 
 

@@ -562,7 +562,7 @@ def to_condition(given: Condition | PhaseReference[bool] | bool) -> Condition:
     if isinstance(given, bool):
         raise TriggerError(
             f"the condition is {given}, because Python has evaluated `==`, `!=` or `not`: write result_equals(phase, "
-            "value), result_differs(phase, value) or not_(phase)."
+            "value), result_differs(phase, value) or not_(phase). Compare a phase itself, not `ctx.result(phase)`."
         )
     returned = getattr(given, "result_type", None)
     if not isinstance(returned, ValueType):

@@ -52,8 +52,21 @@ def are_contradictory(terms: Sequence[Condition], conditions: Sequence[Condition
     implied = implied_by(terms, conditions)
     if any(set(conjuncts(opposite(term))) <= implied for term in implied):
         return True
-    comparisons = [term for term in implied if isinstance(term, ResultCompare)]
-    return any(_are_disjoint(one, other) for one in comparisons for other in comparisons)
+    compared = {term.phase_index for term in implied if isinstance(term, ResultCompare)}
+    values = {leaf.value for term in implied for leaf in leaves_of(term) if isinstance(leaf, ResultCompare)}
+    # If any integer satisfies all comparisons of a phase, one beside a compared value does.
+    candidates = [value + step for value in values for step in (-1, 0, 1)]
+    return any(
+        not any(all(_allows(term, index, result) for term in implied) for result in candidates)
+        for index in compared
+    )
+
+
+def _allows(term: Condition, index: PhaseIndex, result: int) -> bool:
+    test = term.condition if isinstance(term, Not) else term
+    if not isinstance(test, ResultCompare) or test.phase_index != index:
+        return True
+    return test.comparison.evaluate(result, test.value) == (test is term)
 
 
 def implied_by(terms: Sequence[Condition], conditions: Sequence[Condition | None]) -> set[Condition]:
@@ -70,12 +83,3 @@ def implied_by(terms: Sequence[Condition], conditions: Sequence[Condition | None
         if isinstance(term, HasResult) and term.phase_index < len(conditions):
             pending.extend(conjuncts(conditions[term.phase_index]))
     return implied
-
-
-def _are_disjoint(one: ResultCompare, other: ResultCompare) -> bool:
-    # If any integer satisfies both comparisons, one beside a compared value does.
-    candidates = (value + step for value in (one.value, other.value) for step in (-1, 0, 1))
-    return one.phase_index == other.phase_index and not any(
-        one.comparison.evaluate(result, one.value) and other.comparison.evaluate(result, other.value)
-        for result in candidates
-    )

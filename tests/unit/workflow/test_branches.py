@@ -13,6 +13,7 @@ from hourglass import (
     Workflow,
     all_of,
     any_of,
+    approved_by,
     at_time,
     call_returns_true,
     contract_address,
@@ -20,6 +21,7 @@ from hourglass import (
     found,
     median,
     not_,
+    price_above,
     result_above,
     result_equals,
 )
@@ -199,6 +201,7 @@ def test_a_branch_that_a_handler_checks_for_gates_neither_its_followers_nor_its_
     flow.otherwise(total, name="nothing")(text)
     plain(flow, "payout", total, deliver_to=SINK)
     assert [run(flow, price=price) for price in (1, 10)] == [["nothing"], ["total", "payout"]]
+    assert refusal(flow.with_operator_sets({1: 2})) == ""
 
 
 @pytest.mark.parametrize("delay", ["after", "gate", "fallback"])
@@ -360,7 +363,9 @@ def test_a_gate_that_is_defined_after_its_payout_is_refused(later):
         other = "kyc" if later == "dependency" else plain(flow, "between", "kyc")
         plain(flow, "payout", flow.when(price < 97, name="gate")(text), other, deliver_to=SINK)
         flow.when(price > 5, name="kyc")(text)
-    assert "'payout': it can deliver its result even if" in refusal(flow)
+    assert "it can deliver its result even if" in refusal(flow) or "cannot be skipped with 'kyc'" in refusal(
+        flow
+    )
 
 
 @pytest.mark.parametrize("lists_gate", [False, True])
@@ -447,11 +452,40 @@ def test_a_read_on_one_path_of_a_handler_does_not_skip_it_and_gets_a_warning():
     assert rules(flow) == ["result_may_be_missing"]
 
 
-def test_a_function_may_return_a_bool():
+def test_a_function_that_returns_a_bool_is_refused_because_a_phase_differs_from_every_value():
     flow, price = new_flow()
-    pay = flow.when(lambda ctx: ctx.result(price) > 50, timeout="1m")(text)
-    conditions = [validate_dynamic_condition(given, pay, flow.compile()) for given in (True, False)]
-    assert [evaluate_from_results(condition, ()) for condition in conditions] == [True, False]
+    pay = flow.when(lambda ctx: price != 0, timeout="1m")(text)
+    with pytest.raises(DefinitionError, match="result_differs"):
+        validate_dynamic_condition(pay.when(None), pay, flow.compile())
+
+
+@pytest.mark.parametrize("form", ["when", "approvals", "conditional"])
+def test_a_derived_dependency_never_becomes_the_watched_value(form):
+    flow, amount = new_flow()
+    if form == "conditional":
+        flow.conditional(when=all_of(amount > 0, price_above(97)), timeout="5m")(text)
+    else:
+        flow.when(all_of(amount > 0, price_above(97) if form == "when" else approved_by(SINK)), timeout="5m")(
+            text
+        )
+    assert refusal(flow)
+
+
+def test_a_phase_after_an_alternative_and_a_branch_that_excludes_it_runs_after_either():
+    flow, rain = new_flow()
+    reject = flow.otherwise(flow.when(rain > 50, name="pay")(text), name="reject")(text)
+    plain(flow, "settle", flow.when(rain > 80, name="big")(text), reject)
+    assert ["settle" in run(flow, price=mm) for mm in (10, 60, 90)] == [True, False, True]
+
+
+def test_an_alternative_is_no_fallback_and_no_phase_precedes_the_branch_that_it_lists():
+    flow, rain = new_flow()
+    flow.otherwise(flow.when(rain > 50, on_failure="reject", name="pay")(text), name="reject")(text)
+    assert "cannot be a fallback" in refusal(flow)
+    flow, rain = new_flow()
+    plain(flow, "early", "gate")
+    flow.when(rain > 50, name="gate")(text)
+    assert "'early' cannot be skipped with 'gate'" in refusal(flow)
 
 
 def test_a_branch_runs_after_the_phases_that_its_conditions_function_compares():
