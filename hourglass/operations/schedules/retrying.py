@@ -53,6 +53,11 @@ async def retry_event(account: ScheduleAccount, execution_id: ExecutionId) -> Ex
     find_consumed = partial(_find_consumed, account, failed)
     if objection := await objection_to_retry(account.chain, executions, find_consumed, may_cancel=True):
         raise _refusal(objection, Reason.RETRY_REFUSED.advice)
+    if replacement := await _find_replacement(account, executions[0]):
+        remedy = (
+            "Check that execution with `hourglass why`. If it has not acted, start another in the same way."
+        )
+        raise _refusal(f"Its event was run again by hand, as execution 0x{replacement.hex()}.", remedy)
     event = await _require_event(account, failed)
     if failed.status is ExecutionStatus.RUNNING:
         remedy = f"Wait for its end, or run `hourglass workflow cancel {label}` and then retry."
@@ -92,6 +97,25 @@ async def find_executions(
     return found or [execution]
 
 
+async def _find_replacement(account: ScheduleAccount, first: ExecutionView) -> ExecutionId | None:
+    """Return an execution of the same workflow and event that the creator or this account has started directly."""
+    chain, version = account.chain, await fetch_execution_workflow(account.chain, first.execution_id)
+    starters = {account.address, version.creator} - {first.initiator}
+    topics = None, None, [each.rjust(WORD_BYTES, b"\0") for each in starters]
+    async for logged in events_since(
+        chain, first.started_at, "WorkflowExecutionStarted", topics, account.progress
+    ):
+        if (
+            starters
+            and isinstance(event := logged.event, WorkflowExecutionStarted)
+            and event.payload == first.payload
+        ):
+            other = await fetch_execution_workflow(chain, event.execution_id)
+            if (other.creator, other.definition.name) == (version.creator, version.definition.name):
+                return event.execution_id
+    return None
+
+
 async def _find_consumed(
     account: ScheduleAccount, latest: ExecutionView, phases: Sequence[VersionPhase]
 ) -> VersionPhase | None:
@@ -113,7 +137,7 @@ async def _require_event(account: ScheduleAccount, failed: ExecutionView) -> Sta
     event, retried = (None, []) if claimed is None else await trace_retries(chain, claimed)
     root = retried[-1] if retried else failed
     command = f"hourglass workflow execute {name} --input 0x{root.payload.hex()}"
-    by_hand = f"To start an unrelated execution, run `{command}`."
+    by_hand = f"To start an unrelated execution, run `{command}`. Its results start other workflows again."
     if (owner := await account.schedules.owner_of(schedule)) == schedule:
         if event is not None:
             by_hand = "A schedule may have run the same event, so retry that schedule's execution."

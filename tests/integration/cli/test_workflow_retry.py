@@ -239,3 +239,13 @@ async def test_an_execution_that_no_schedule_can_repeat_gets_another_remedy(auth
     assert "first release" in await author.refusal(
         await insurer.fail(await insurer.start(await insurer.emit()))
     )
+
+
+async def test_an_event_that_was_executed_by_hand_is_not_retried(author):
+    insurer = author.insurer
+    await insurer.register(with_release(cover(), b"1" * 32), PAY)
+    event = await insurer.emit()
+    failed = await insurer.fail(await insurer.start(event), RAINFALL)
+    by_hand = await insurer.world.execute(insurer.version, encode_event_payload(event))
+    await insurer.complete(by_hand, RAINFALL, PAYOUT, b"")
+    assert f"by hand, as execution 0x{by_hand.hex()}" in await author.refusal(failed)
