@@ -32,7 +32,7 @@ SECTIONS = {
     "Workflow authors": {
         "new": CommandEntry(
             "hourglass.cli.project.new:new",
-            "Create a project with a workflow, contracts, tests, and a schedule or trigger.",
+            "Create a project with a workflow, tests, and a schedule or trigger.",
         ),
         "solidity": CommandEntry(
             "hourglass.cli.project.solidity:solidity",

@@ -79,12 +79,12 @@ def test_every_remedy_names_a_command_that_exists_or_a_section_of_the_manual() -
     docs = Path(__file__).parents[2] / "docs"
     for remedy in {flaw.remedy for flaws in REPLACED_BUILDS.values() for flaw in flaws}:
         commands = re.findall(r"`hourglass ([^`]+)`", remedy)
-        sections = re.findall(r"docs/([\w/-]+\.md)#([\w-]+)", remedy)
+        sections = re.findall(r"the manual's page ([\w/-]+)#([\w-]+)", remedy)
         assert commands or sections, remedy
         for command in commands:
             assert CliRunner().invoke(app, [*command.split()[:2], "--help"]).exit_code == 0, command
         for page, anchor in sections:
-            headings = re.findall(r"^#+ (.+)", (docs / page).read_text("utf-8"), re.MULTILINE)
+            headings = re.findall(r"^#+ (.+)", (docs / f"{page}.md").read_text("utf-8"), re.MULTILINE)
             assert anchor in {heading.lower().replace(" ", "-") for heading in headings}, remedy
 
 

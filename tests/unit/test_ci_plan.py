@@ -139,11 +139,12 @@ def test_the_github_workflow_runs_every_share():
 def test_no_end_to_end_or_container_test_is_left_to_the_soak_suite() -> None:
     """The exceptions repeat tests of CI: on each Debian release, with the real pandas and OpenAI SDK, with a keeper
     guide's own contract in place of the template's, with every template in every mode, with keys in place of Safes, and
-    from further commits of version 0.5.0.
+    from further commits of version 0.5.0. The rehearsal is repeated on 12 s blocks, for each template, and interrupted.
     """
     sources = [path for folder in ("e2e", "containers") for path in (ROOT / "tests" / folder).rglob("*.py")]
     marked = {path.name for path in sources if "mark.soak" in path.read_text("utf-8")}
     assert marked == {
+        "test_rehearsal.py",
         "test_debian.py",
         "test_keeper_guides.py",
         "test_launch_guide.py",

@@ -324,7 +324,7 @@ async def test_conditions_handlers_and_causes_use_the_creators_connection() -> N
     async with clients(answer) as (_, creator, _):
         handlers, agent = AsyncMock(), Mock()
         handlers.releases.chain.return_value, handlers.watch.return_value = creator, None
-        handlers.releases.other_chains = Mock()
+        handlers.releases.other_chains, handlers.raise_if_given_up = Mock(), Mock()
         handlers.compute_condition.return_value = CallReturnsTrue(TARGET, bytes(4))
         identity = Identity(samples.OPERATORS[0], samples.CHAIN_ID, samples.MACHINE)
         io = NodeIO(identity, Connections(agent, Mock(), Mock(), handlers), Mock())

@@ -247,7 +247,9 @@ async def test_a_rehearsal_rejects_a_placeholder_in_any_workflow_of_a_release(re
 
 async def test_dev_prints_the_warning_about_the_caller(project: Project) -> None:
     project.write("contracts: {Till: [Owned]}", Owned=OWNED)
-    anvil = SimpleNamespace(rpc_url=project.chain.rpc.url, chain_id=LOCAL_CHAIN)
+    anvil = SimpleNamespace(
+        rpc_url=project.chain.rpc.url, chain_id=LOCAL_CHAIN, rpc=None, accounts=(), block_s=0
+    )
     network = SimpleNamespace(anvil=anvil, deployment=project.deployment, second=None, upstream=None)
     await LocalProject(project.folder, project.notes.append).prepare(cast("Any", network))
     assert ["msg.sender" in note for note in project.notes] == [True, False]
