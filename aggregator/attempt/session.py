@@ -74,10 +74,7 @@ NEVER = float("inf")
 TIMER_MARGIN_S = 0.001
 """Margin added when waiting for a tick, because a timer can fire slightly early."""
 MIN_BACKUP_WAIT_DIVISOR = 20
-"""A backup whose turn has come still waits 1/20 of the turns before it, to find a leader's result in the mempool.
-
-After a wait for confirmations, all aggregators get their signatures at the same moment.
-"""
+"""A backup waits at least 1/20 of the turns before its own, so that it finds a leader's result in the mempool."""
 RECERTIFY_REASONS = frozenset(
     {
         Reason.CALL_REFUSED,
