@@ -139,6 +139,13 @@ class BranchPhases(ConditionalPhases):
                 f"workflow {self.name!r}: `otherwise` takes a phase that `when` has added to this workflow, as in "
                 f"`@workflow.otherwise(pay)`, not {getattr(branch, 'name', branch)!r}."
             )
+        if rival := next(
+            (each for each in self.phases if each._branch and each._branch.previous is branch), None
+        ):
+            raise DefinitionError(
+                f"phase {branch.name!r} has the alternative {rival.name!r} already, and both would run. To continue a "
+                f"chain, as `else` does after `elif`, write `otherwise({rival.name})`."
+            )
         if common.get("run_if_skipped"):
             raise DefinitionError(
                 f"the alternative of {branch.name!r} would run without a value to compare: remove `run_if_skipped`."

@@ -144,23 +144,24 @@ def ignored_gates(phase: Phase[Any], phases: Phases) -> list[Phase[Any]]:
         entered.add(current)
         terms = [*conjuncts(stored_condition(current)), *_terms_in_code(current)]
         negated, awaited = _tested_phases(terms)[1], current._branch.awaited if current._branch else ()
+        # A false condition stops the later phases only by a skip, or by failing the execution.
+        is_barrier = current is phase or current.skip_if_unmet or current.settings.on_failure == "fail"
+        handled = _handled_phases(terms, phases, conditions) if is_barrier else set()
         gates: set[Phase[Any]] = set()
         for other in resolve_phases(current.settings.after, phases):
-            gates |= ignored_by(other)
+            inherited = ignored_by(other)
+            # A dependency that follows several alternatives needs only one of them.
+            chosen = [each.index for each in inherited if each.index in handled]
+            gates |= {
+                each
+                for each in inherited
+                if not any(exclude_each_other(each.index, one, conditions) for one in chosen)
+            }
             may_lack_result = _may_be_skipped(other, phases) or (
                 other.index in negated and _may_fail(other, phases)
             )
             gates |= {other} if may_lack_result and other.name not in awaited else set()
-        # A false condition stops the later phases only by a skip, or by failing the execution.
-        if current is not phase and not current.skip_if_unmet and current.settings.on_failure != "fail":
-            return frozenset(gates)
-        handled = _handled_phases(terms, phases, conditions)
-        return frozenset(
-            gate
-            for gate in gates
-            if gate.index not in handled
-            and not any(exclude_each_other(gate.index, each, conditions) for each in handled)
-        )
+        return frozenset(gate for gate in gates if gate.index not in handled)
 
     return [] if phase.settings.run_if_skipped else sorted(ignored_by(phase), key=lambda gate: gate.index)
 

@@ -3,6 +3,7 @@
 import random
 from decimal import Decimal
 from itertools import combinations, product
+from textwrap import indent
 
 import pytest
 
@@ -478,6 +479,27 @@ def test_a_phase_after_an_alternative_and_a_branch_that_excludes_it_runs_after_e
     assert ["settle" in run(flow, price=mm) for mm in (10, 60, 90)] == [True, False, True]
 
 
+def test_a_branch_has_only_one_alternative():
+    flow, rain = new_flow()
+    pay = flow.when(rain > 50, name="pay")(text)
+    flow.otherwise(pay, when=rain > 20, name="half")(text)
+    with pytest.raises(DefinitionError, match=r"write `otherwise\(half\)`"):
+        flow.otherwise(pay)
+
+
+@pytest.mark.parametrize("lists_both", [False, True])
+def test_a_join_after_a_phase_that_cannot_be_skipped_must_list_both_alternatives(lists_both):
+    flow, rain = new_flow()
+    big = flow.when(rain > 50, name="big")(text)
+    small = flow.otherwise(big, name="small")(text)
+    amount = flow.coordination(after=[big], timeout="1m", reduce=median, name="amount")(number)
+    plain(flow, "pay", amount, small, *[big] * lists_both, deliver_to=SINK)
+    if lists_both:
+        assert all("pay" in run(flow, price=mm) for mm in (10, 90))
+    else:
+        assert "Add 'big' to its `after`" in refusal(flow)
+
+
 def test_an_alternative_is_no_fallback_and_no_phase_precedes_the_branch_that_it_lists():
     flow, rain = new_flow()
     flow.otherwise(flow.when(rain > 50, on_failure="reject", name="pay")(text), name="reject")(text)
@@ -680,3 +702,12 @@ def test_conditions_that_python_would_join_are_a_finding(decorator, errors):
     source, names = JOINED.format(decorator), {}
     exec(compile(source, "joined.py", "exec"), names)
     assert [finding.is_error for finding in review_conditions(names["flow"], lambda _: source)] == errors
+
+
+def test_conditions_that_python_would_join_in_a_factory_are_a_finding():
+    imports, body = JOINED.format("when(valid and price < 97").strip().split("\n", 1)
+    source, names = f"{imports}\ndef build():{indent(body, '    ')}\n    return flow", {}
+    exec(compile(source, "joined.py", "exec"), names)
+    assert [each.code for each in review_conditions(names["build"](), lambda _: source)] == [
+        "valid and price < 97"
+    ]

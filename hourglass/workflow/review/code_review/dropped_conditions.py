@@ -23,14 +23,34 @@ def review_conditions(workflow: Workflow, read: ReadSource) -> Iterator[CodeFind
         reviewed.add(file)
         if sources.find_function_node(function) is None:
             continue
-        # Inside a function, a local variable may hide a phase's name.
-        for node in _outside_functions(sources.trees[file]):
-            operands = node.values[:-1] if isinstance(node, ast.BoolOp) else []
-            if any(_is_condition(operand, function.__globals__) for operand in operands):
-                assert isinstance(node, ast.BoolOp)
-                if not sources.is_suppressed(file, node, DROPPED_CONDITION):
-                    is_error = any(other._branch for other in workflow.phases)
-                    yield CodeFinding(file, node.lineno, ast.unparse(node), DROPPED_CONDITION, None, is_error)
+        tree, names = sources.trees[file], function.__globals__
+        # Inside a function, only a decorator's condition is certain to be one, whatever its variables are.
+        conditions = {
+            each for argument in _condition_arguments(tree) for each in _outside_functions(argument)
+        }
+        for node in ast.walk(tree):
+            if not isinstance(node, ast.BoolOp) or sources.is_suppressed(file, node, DROPPED_CONDITION):
+                continue
+            is_local = node in conditions and any(_is_local(each, names) for each in node.values[:-1])
+            is_known = any(_is_condition(each, names) for each in node.values[:-1])
+            if is_local or (is_known and (node in conditions or node in _outside_functions(tree))):
+                is_error = any(other._branch for other in workflow.phases)
+                yield CodeFinding(file, node.lineno, ast.unparse(node), DROPPED_CONDITION, None, is_error)
+
+
+def _condition_arguments(tree: ast.AST) -> Iterator[ast.expr]:
+    for call in ast.walk(tree):
+        if isinstance(call, ast.Call) and getattr(call.func, "attr", "") in (
+            "when",
+            "otherwise",
+            "conditional",
+        ):
+            given = (*call.args[:1], *(each.value for each in call.keywords if each.arg == "when"))
+            yield from (each for each in given if not isinstance(each, ast.Lambda))
+
+
+def _is_local(node: ast.expr, names: dict[str, object]) -> bool:
+    return not isinstance(node, ast.Name) or node.id not in names
 
 
 def _outside_functions(node: ast.AST) -> Iterator[ast.AST]:
