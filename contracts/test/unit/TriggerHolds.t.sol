@@ -448,7 +448,9 @@ contract TriggerHoldsTest is Conditions {
         for (uint256 i = 0; i < outcomes.length; ++i) {
             (facts.results[1], facts.present[1]) = (outcomes[i], i == 3);
             vm.assertEq(uint256(triggers.decide(_aboutPhase(address(0), hasResult, 7), facts)), ofResult[i], "result");
-            vm.assertEq(uint256(triggers.decide(_aboutPhase(address(0), delivered, 7), facts)), ofDelivery[i], "delivery");
+            vm.assertEq(
+                uint256(triggers.decide(_aboutPhase(address(0), delivered, 7), facts)), ofDelivery[i], "delivery"
+            );
             vm.assertEq(uint256(triggers.decide(_aboutPhase(address(0), hasResult, 8), facts)), 0, "no dependency");
             vm.assertEq(uint256(triggers.decide(_aboutPhase(address(1), delivered, 7), facts)), 0, "a real event");
             vm.assertEq(uint256(triggers.decide(_aboutPhase(address(0), "other", 7), facts)), 0, "another topic");

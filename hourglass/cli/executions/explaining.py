@@ -207,17 +207,20 @@ async def advise_recovery(chain: EvmChain, story: Story, cause: Reason | None) -
     is_event = decode_event_payload(execution.payload) is not None
     pending = [state for state in states if state.is_pending]
     if is_event and (stuck := next((each for each in pending if each.error.startswith("the call ")), None)):
-        if any(state.is_delivered for state in states):
-            return {"advice": f"{REVERT_ADVICE} Another result has acted, so do the remaining work by hand."}
+        if len(pending) > 1 or any(state.is_delivered for state in states):
+            return {
+                "advice": f"{REVERT_ADVICE} Another result has acted or can act, so do the remaining work by hand."
+            }
         name = (await story.log.workflow_of(execution)).definition.name
         retried = await find_retried(chain, execution.payload)
         payload = retried[-1].payload if retried else execution.payload
+        execute = f"hourglass workflow execute {name} --input 0x{payload.hex()}"
         steps = (
-            "Publish the fix, and wait until the calls of other executions are delivered.",
+            "Cancel this execution if it is running. Publish the fix, and wait for the calls of other executions.",
             f"As the policy's owner, call `ignoreEarlier()` on {stuck.consumer}. That drops ALL waiting calls.",
-            f"Check that no call was delivered in the meantime: hourglass why {label}",
+            f"Check that it has no other call, and that none was delivered: hourglass why {label}",
             "As the policy's owner: hourglass policy allow-starter POLICY CREATOR",
-            f"As the creator, and only once: hourglass workflow execute {name} --input 0x{payload.hex()}",
+            f"As the creator, only once. Workflows that follow this one run again too: {execute}",
             "Once the new call is delivered, repeat step 4 with --remove.",
         )
         return {"advice": f"{REVERT_ADVICE} To replace a call that can never succeed:", "steps": steps}

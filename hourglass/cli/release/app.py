@@ -225,7 +225,7 @@ async def rollback(
 
     Needs no source, and runs none of the release's code. Policies and executions switch as with `release publish`, and
     schedules stay as they are. Repeating the command resumes the same rollback; to go further back, name a digest.
-    The exit codes are those of `release publish`.
+    The exit codes are those of `release publish`, but only the schedules are checked.
     """
     from hourglass.cli.release.switch_output import show_switch, switch_exit_code
     from hourglass.operations.releases.rollback import roll_back

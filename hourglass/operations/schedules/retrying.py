@@ -33,7 +33,7 @@ from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import unknown_name_error
 from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.execution.state import ExecutionStatus
-from hourglass.workflow.identifiers import WORD_BYTES, ExecutionId
+from hourglass.workflow.identifiers import WORD_BYTES, ChainTime, ExecutionId
 from hourglass.workflow.starting_event import (
     StartingEvent,
     decode_event_payload,
@@ -79,8 +79,7 @@ async def find_executions(
     if (claimed := decode_event_payload(execution.payload)) is None:
         return [execution]
     # Anyone can start a retry's payload, so the search starts at the event.
-    event, located = (await trace_retries(chain, claimed))[0], await locate_starting_event(chain, claimed)
-    since = execution.started_at if located is None else min(execution.started_at, located[1].time)
+    event, since = (await trace_retries(chain, claimed))[0], await _search_start(chain, execution)
     initiator = None, None, [execution.initiator.rjust(WORD_BYTES, b"\0")]
     logs = events_since(chain, since, "WorkflowExecutionStarted", initiator, progress)
     latest = {
@@ -97,21 +96,34 @@ async def find_executions(
     return found or [execution]
 
 
+async def _search_start(chain: EvmChain, execution: ExecutionView) -> ChainTime:
+    """Return a time that precedes every execution of this one's event."""
+    claimed = decode_event_payload(execution.payload)
+    located = claimed and await locate_starting_event(chain, claimed)
+    return min(execution.started_at, located[1].time) if located else execution.started_at
+
+
 async def _find_replacement(account: ScheduleAccount, first: ExecutionView) -> ExecutionId | None:
-    """Return an execution of the same workflow and event that the creator or this account has started directly."""
+    """Return an execution of the event that the creator or this account has started directly, unless it was in vain."""
     chain, version = account.chain, await fetch_execution_workflow(account.chain, first.execution_id)
-    starters = {account.address, version.creator} - {first.initiator}
-    topics = None, None, [each.rjust(WORD_BYTES, b"\0") for each in starters]
-    async for logged in events_since(
-        chain, first.started_at, "WorkflowExecutionStarted", topics, account.progress
-    ):
-        if (
-            starters
-            and isinstance(event := logged.event, WorkflowExecutionStarted)
-            and event.payload == first.payload
-        ):
+    starters = {account.address, version.creator}
+    if first.initiator in starters or decode_event_payload(first.payload) is None:
+        return None
+    topics, since = (
+        (None, None, [each.rjust(WORD_BYTES, b"\0") for each in starters]),
+        await _search_start(chain, first),
+    )
+    async for logged in events_since(chain, since, "WorkflowExecutionStarted", topics, account.progress):
+        if isinstance(event := logged.event, WorkflowExecutionStarted) and event.payload == first.payload:
             other = await fetch_execution_workflow(chain, event.execution_id)
-            if (other.creator, other.definition.name) == (version.creator, version.definition.name):
+            view = await chain.execution(event.execution_id)
+            may_act = (
+                view is None or view.status is ExecutionStatus.RUNNING or await completed_phases(chain, view)
+            )
+            if may_act and (other.creator, other.definition.name) == (
+                version.creator,
+                version.definition.name,
+            ):
                 return event.execution_id
     return None
 
@@ -158,6 +170,10 @@ async def _require_event(account: ScheduleAccount, failed: ExecutionView) -> Sta
     by_hand += " A trust policy that lists starters must list your account first."
     if upstream_trust_of(event.topics) is not None:
         by_hand = "An upstream policy guards its event, so run the upstream workflow again."
+    if failed.status is ExecutionStatus.RUNNING:
+        by_hand = (
+            "It is still running, and can act. Wait for its end or cancel it, and run this command again."
+        )
     first = await find_first_execution(chain, root, *found)
     latest = await chain.latest_workflow(version.creator, name) or version
     # The retry starts in a later second.

@@ -241,11 +241,23 @@ async def test_an_execution_that_no_schedule_can_repeat_gets_another_remedy(auth
     )
 
 
-async def test_an_event_that_was_executed_by_hand_is_not_retried(author):
+@pytest.mark.parametrize("has_result", [True, False])
+async def test_an_event_that_was_executed_by_hand_is_not_retried_unless_that_was_in_vain(author, has_result):
     insurer = author.insurer
-    await insurer.register(with_release(cover(), b"1" * 32), PAY)
     event = await insurer.emit()
-    failed = await insurer.fail(await insurer.start(event), RAINFALL)
     by_hand = await insurer.world.execute(insurer.version, encode_event_payload(event))
-    await insurer.complete(by_hand, RAINFALL, PAYOUT, b"")
-    assert f"by hand, as execution 0x{by_hand.hex()}" in await author.refusal(failed)
+    await (insurer.complete(by_hand, RAINFALL, PAYOUT, b"") if has_result else insurer.fail(by_hand))
+    await insurer.world.advance(600)
+    failed = await insurer.fail(await insurer.start(event), RAINFALL)
+    if has_result:
+        assert f"by hand, as execution 0x{by_hand.hex()}" in await author.refusal(failed)
+    else:
+        assert await insurer.verdict(await author.retry(failed), event) is None
+
+
+async def test_a_running_execution_gets_no_advice_to_execute_by_hand(author):
+    insurer = author.insurer
+    running = await insurer.start(await insurer.emit())
+    await insurer.call("setLimits", replace(LIMITS, runs=0).as_tuple())
+    refusal = await author.refusal(running)
+    assert ("workflow execute" in refusal, "still running" in refusal) == (False, True)

@@ -26,11 +26,21 @@ async def advise(cause: Reason, *states: DeliveryState) -> dict:
 @pytest.mark.parametrize("cause", [Reason.CONSUMER_FAILED, Reason.EXECUTION_CANCELLED])
 async def test_a_reverting_call_is_dropped_before_its_event_runs_again(cause: Reason) -> None:
     steps = " ".join((await advise(cause, STUCK))["steps"])
-    assert steps.index("ignoreEarlier()") < steps.index("allow-starter") < steps.index(PAYLOAD.hex())
+    assert (
+        steps.index("Cancel")
+        < steps.index("ignoreEarlier()")
+        < steps.index("allow-starter")
+        < steps.index(PAYLOAD.hex())
+    )
 
 
-async def test_an_event_of_which_another_call_has_acted_is_not_run_again() -> None:
-    assert list(await advise(Reason.CONSUMER_FAILED, DeliveryState(FORWARDER, True), STUCK)) == ["advice"]
+@pytest.mark.parametrize("is_delivered", [True, False])
+async def test_an_event_of_which_another_call_has_acted_or_can_act_is_not_run_again(
+    is_delivered: bool,
+) -> None:
+    assert list(await advise(Reason.CONSUMER_FAILED, DeliveryState(FORWARDER, is_delivered), STUCK)) == [
+        "advice"
+    ]
 
 
 async def test_a_cancelled_execution_with_a_pending_result_gets_a_warning() -> None:
