@@ -58,7 +58,8 @@ class BranchPhases(ConditionalPhases):
     ) -> ResultDecorator:
         """Add a branch: a CONDITIONAL phase that runs if the condition holds, and is otherwise skipped.
 
-        The branch runs after the phases that its condition names, and is skipped with them and with those in `after`.
+        The branch runs after the phases that its condition names, and those in `after`. It is skipped with them,
+        unless `any_of` offers an alternative.
         It also waits for the phases that its handler passes to `ctx.result` by name. The phases that follow it are
         skipped with it. If the handler returns calls, `deliver_to` defaults to the project's `Forwarder`. A list of
         calls gets 3,000,000 gas by default, or twice that with `calls_expire="never"`.

@@ -8,7 +8,17 @@ from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring.authored_phase import FixedCondition, Phase
 from hourglass.workflow.authoring.gates import check_gates
 from hourglass.workflow.authoring.triggers import to_condition
-from hourglass.workflow.conditions.trigger_conditions import Condition, alarm_phases_in
+from hourglass.workflow.conditions.trigger_conditions import (
+    AllOf,
+    AnyOf,
+    BlockThreshold,
+    ChainEvent,
+    Condition,
+    Not,
+    ResultDelivered,
+    TimeThreshold,
+    alarm_phases_in,
+)
 from hourglass.workflow.conditions.trigger_encoding import (
     decode,
     decode_filtered_condition,
@@ -152,6 +162,11 @@ def _check_condition(phase: Phase[Any], condition: Condition, definition: Workfl
             f"phase {phase.name!r}: a branch has no watched value and no approvals. Compare a phase, as in "
             "`price > 3_000`, or use `conditional` with `watch`."
         )
+    if phase._branch and phase._branch.own and _holds_before_its_wait(condition):
+        raise DefinitionError(
+            f"phase {phase.name!r}: `not_` of an event or a delivery holds at once, so the branch would not wait for "
+            "it. Join it with `at_time` in `all_of`. A call that is owed can still act after that time."
+        )
     if by_operators and needs_offchain_data(condition) and phase.watch is None and not compiled.dependencies:
         raise DefinitionError(
             f"phase {phase.name!r}: its condition has no value to compare: add a `watch`, or a phase "
@@ -190,6 +205,21 @@ def _check_condition(phase: Phase[Any], condition: Condition, definition: Workfl
                 if remote_chain_ids:
                     hint = " on the workflow's own chain: name the other chain, as delivered(…, chain=…)"
                 raise DefinitionError(f"{message_prefix}, but {candidate.name!r} has no consumer{hint}.")
+
+
+def _holds_before_its_wait(condition: Condition, is_negated: bool = False) -> bool:
+    """Return True if the condition negates an event or a delivery, and sets no time before which it is false."""
+    match condition:
+        case Not(part):
+            return _holds_before_its_wait(part, not is_negated)
+        case AllOf(parts) if not is_negated and any(
+            isinstance(each, TimeThreshold | BlockThreshold) for each in parts
+        ):
+            return False
+        case AllOf(parts) | AnyOf(parts):
+            return any(_holds_before_its_wait(part, is_negated) for part in parts)
+        case _:
+            return is_negated and isinstance(condition, ChainEvent | ResultDelivered)
 
 
 def _check_tick_value_size(phase: Phase[Any], compiled: PhaseDefinition) -> None:

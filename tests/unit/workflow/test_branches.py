@@ -102,7 +102,7 @@ def test_everything_after_a_skipped_gate_is_skipped_at_once():
     gate = flow.when(price < 97, name="gate")(text)
     payout = plain(flow, "payout", gate, deliver_to=SINK)
     flow.when(delivered(payout), timeout="5m", name="confirm")(text)
-    flow.when(not_(delivered(payout)), timeout="5m", name="complain")(text)
+    flow.when(all_of(at_time(1), not_(delivered(payout))), timeout="5m", name="complain")(text)
     flow.when(at_time(1), after=["gate"], timeout="7d", name="later")(text)
     flow.when(call_returns_true(SINK, "isDue()"), after=[gate], timeout="7d", name="due")(text)
     flow.when(lambda ctx: at_time(1), after=[gate], timeout="7d", name="computed")(text)
@@ -477,6 +477,13 @@ def test_a_phase_after_an_alternative_and_a_branch_that_excludes_it_runs_after_e
     reject = flow.otherwise(flow.when(rain > 50, name="pay")(text), name="reject")(text)
     plain(flow, "settle", flow.when(rain > 80, name="big")(text), reject)
     assert ["settle" in run(flow, price=mm) for mm in (10, 60, 90)] == [True, False, True]
+
+
+def test_a_branch_cannot_take_a_pending_delivery_for_a_missing_one():
+    flow, price = new_flow()
+    pay = flow.when(price > 50, name="pay", deliver_to=SINK)(text)
+    flow.when(all_of(price > 0, not_(delivered(pay))), timeout="1h", name="refund")(text)
+    assert "holds at once" in refusal(flow)
 
 
 def test_a_branch_has_only_one_alternative():
