@@ -53,15 +53,20 @@ async def retry_event(account: ScheduleAccount, execution_id: ExecutionId) -> Ex
     find_consumed = partial(_find_consumed, account, failed)
     if objection := await objection_to_retry(account.chain, executions, find_consumed, may_cancel=True):
         raise _refusal(objection, Reason.RETRY_REFUSED.advice)
-    if replacement := await _find_replacement(account, executions[0]):
-        remedy = (
-            "Check that execution with `hourglass why`. If it has not acted, start another in the same way."
+    if objection := await _objection_from_other_starts(account, executions):
+        raise _refusal(
+            objection, "Check that execution with `hourglass why`, and do any remaining work by hand."
         )
-        raise _refusal(f"Its event was run again by hand, as execution 0x{replacement.hex()}.", remedy)
-    event = await _require_event(account, failed)
-    if failed.status is ExecutionStatus.RUNNING:
-        remedy = f"Wait for its end, or run `hourglass workflow cancel {label}` and then retry."
-        raise _refusal(f"Execution {label} of the event is still running.", remedy)
+    is_running = failed.status is ExecutionStatus.RUNNING
+    wait = f"Wait for its end, or run `hourglass workflow cancel {label}` and then retry."
+    try:
+        event = await _require_event(account, failed)
+    except ConfigError as error:
+        if is_running:  # no remedy may start a second execution beside this one
+            error.advice = f"It is still running, and can act. {wait}"
+        raise
+    if is_running:
+        raise _refusal(f"Execution {label} of the event is still running.", wait)
     if await completed_phases(account.chain, failed):
         data = encode_start(Occurrence(schedule, 0, as_retry_of(failed.execution_id, event)))
     else:
@@ -103,29 +108,38 @@ async def _search_start(chain: EvmChain, execution: ExecutionView) -> ChainTime:
     return min(execution.started_at, located[1].time) if located else execution.started_at
 
 
-async def _find_replacement(account: ScheduleAccount, first: ExecutionView) -> ExecutionId | None:
-    """Return an execution of the event that the creator or this account has started directly, unless it was in vain."""
-    chain, version = account.chain, await fetch_execution_workflow(account.chain, first.execution_id)
-    starters = {account.address, version.creator}
+async def _objection_from_other_starts(account: ScheduleAccount, executions: Sequence[ExecutionView]) -> str:
+    """Return why an execution that operators do not link to these ones rules out their retry, or ""."""
+    chain, first = account.chain, executions[0]
+    version = await fetch_execution_workflow(chain, first.execution_id)
+    starters, ids = {account.address, version.creator}, {each.execution_id for each in executions}
     if first.initiator in starters or decode_event_payload(first.payload) is None:
-        return None
-    topics, since = (
-        (None, None, [each.rjust(WORD_BYTES, b"\0") for each in starters]),
-        await _search_start(chain, first),
+        return ""
+    # A retry could take another branch or a fallback, and so contradict a workflow that has acted on this one.
+    has_branches = any(
+        each.options.skip_if_unmet or each.fallback is not None for each in version.definition.phases
     )
-    async for logged in events_since(chain, since, "WorkflowExecutionStarted", topics, account.progress):
-        if isinstance(event := logged.event, WorkflowExecutionStarted) and event.payload == first.payload:
-            other = await fetch_execution_workflow(chain, event.execution_id)
-            view = await chain.execution(event.execution_id)
-            may_act = (
-                view is None or view.status is ExecutionStatus.RUNNING or await completed_phases(chain, view)
-            )
-            if may_act and (other.creator, other.definition.name) == (
-                version.creator,
-                version.definition.name,
-            ):
-                return event.execution_id
-    return None
+    since = await _search_start(chain, first)
+    async for logged in events_since(chain, since, "WorkflowExecutionStarted", (), account.progress):
+        if not isinstance(start := logged.event, WorkflowExecutionStarted):
+            continue
+        cause = decode_event_payload(start.payload)
+        is_follower = has_branches and cause is not None and not ids.isdisjoint(cause.topics[1:2])
+        if not is_follower and (start.initiator not in starters or start.payload != first.payload):
+            continue
+        other, view = (
+            await fetch_execution_workflow(chain, start.execution_id),
+            await chain.execution(start.execution_id),
+        )
+        is_related = other.creator == version.creator and (
+            is_follower or other.definition.name == version.definition.name
+        )
+        if is_related and (
+            view is None or view.status is ExecutionStatus.RUNNING or await completed_phases(chain, view)
+        ):
+            how = "One of its results has started" if is_follower else "Its event was run again by hand, as"
+            return f"{how} execution 0x{start.execution_id.hex()}."
+    return ""
 
 
 async def _find_consumed(
@@ -170,10 +184,6 @@ async def _require_event(account: ScheduleAccount, failed: ExecutionView) -> Sta
     by_hand += " A trust policy that lists starters must list your account first."
     if upstream_trust_of(event.topics) is not None:
         by_hand = "An upstream policy guards its event, so run the upstream workflow again."
-    if failed.status is ExecutionStatus.RUNNING:
-        by_hand = (
-            "It is still running, and can act. Wait for its end or cancel it, and run this command again."
-        )
     first = await find_first_execution(chain, root, *found)
     latest = await chain.latest_workflow(version.creator, name) or version
     # The retry starts in a later second.

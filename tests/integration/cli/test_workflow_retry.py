@@ -43,12 +43,19 @@ from hourglass.extensions.schedules.contracts.calls import build_create_call
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import THIRD_PARTY
+from hourglass.testing.chain_under_test import THIRD_PARTY, build_phase_definition
 from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId
+from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.release import with_release
 from hourglass.workflow.schedules.terms import build_schedule
-from hourglass.workflow.starting_event import MAX_EVENT_AGE_S, MAX_RETRY_AGE_S, encode_event_payload
+from hourglass.workflow.starting_event import (
+    MAX_EVENT_AGE_S,
+    MAX_RETRY_AGE_S,
+    PHASE_COMPLETED_TOPIC,
+    StartingEvent,
+    encode_event_payload,
+)
 from messages.types import ReportRequest
 
 
@@ -261,3 +268,16 @@ async def test_a_running_execution_gets_no_advice_to_execute_by_hand(author):
     await insurer.call("setLimits", replace(LIMITS, runs=0).as_tuple())
     refusal = await author.refusal(running)
     assert ("workflow execute" in refusal, "still running" in refusal) == (False, True)
+
+
+async def test_a_workflow_with_branches_is_not_retried_once_a_result_has_started_another(author):
+    insurer, definition = author.insurer, cover()
+    branch = build_phase_definition("dry", RAIN, kind=PhaseType.CONDITIONAL, skip_if_unmet=True)
+    await insurer.register(replace(definition, phases=(*definition.phases, branch)), PAY)
+    failed = await insurer.fail(await insurer.start(await insurer.emit()), RAINFALL)
+    result = StartingEvent(
+        evm(insurer.world).state_machine, bytes(32), 0, (PHASE_COMPLETED_TOPIC, failed), b""
+    )
+    payer = await insurer.world.register_workflow(replace(definition, name="payer"))
+    follower = await insurer.world.execute(payer, encode_event_payload(result))
+    assert f"has started execution 0x{follower.hex()}" in await author.refusal(failed)
