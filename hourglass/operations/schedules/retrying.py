@@ -115,30 +115,28 @@ async def _objection_from_other_starts(account: ScheduleAccount, executions: Seq
     starters, ids = {account.address, version.creator}, {each.execution_id for each in executions}
     if first.initiator in starters or decode_event_payload(first.payload) is None:
         return ""
-    # A retry could take another branch or a fallback, and so contradict a workflow that has acted on this one.
-    has_branches = any(
-        each.options.skip_if_unmet or each.fallback is not None for each in version.definition.phases
-    )
     since = await _search_start(chain, first)
     async for logged in events_since(chain, since, "WorkflowExecutionStarted", (), account.progress):
         if not isinstance(start := logged.event, WorkflowExecutionStarted):
             continue
-        cause = decode_event_payload(start.payload)
-        is_follower = has_branches and cause is not None and not ids.isdisjoint(cause.topics[1:2])
-        if not is_follower and (start.initiator not in starters or start.payload != first.payload):
-            continue
-        other, view = (
-            await fetch_execution_workflow(chain, start.execution_id),
-            await chain.execution(start.execution_id),
-        )
-        is_related = other.creator == version.creator and (
-            is_follower or other.definition.name == version.definition.name
-        )
-        if is_related and (
-            view is None or view.status is ExecutionStatus.RUNNING or await completed_phases(chain, view)
-        ):
-            how = "One of its results has started" if is_follower else "Its event was run again by hand, as"
-            return f"{how} execution 0x{start.execution_id.hex()}."
+        label, cause = f"0x{start.execution_id.hex()}", decode_event_payload(start.payload)
+        # A retry could decide otherwise, and so contradict a workflow that has acted on this one, or still can.
+        is_follower = cause is not None and not ids.isdisjoint(cause.topics[1:2])
+        if is_follower and await account.schedules.owner_of(start.initiator) in starters:
+            return f"One of its results has started execution {label}."
+        if start.initiator in starters and start.payload == first.payload:
+            other, view = (
+                await fetch_execution_workflow(chain, start.execution_id),
+                await chain.execution(start.execution_id),
+            )
+            may_act = (
+                view is None or view.status is ExecutionStatus.RUNNING or await completed_phases(chain, view)
+            )
+            if may_act and (other.creator, other.definition.name) == (
+                version.creator,
+                version.definition.name,
+            ):
+                return f"Its event was run again by hand, as execution {label}."
     return ""
 
 

@@ -156,13 +156,14 @@ def _check_condition(phase: Phase[Any], condition: Condition, definition: Workfl
     For example, a comparison needs a value to compare, and a wait for a delivery needs a consumer.
     """
     compiled = definition.phases[phase.index]
+    is_strict = phase._branch or any(each._branch for each in phase.settings.after if isinstance(each, Phase))
     by_operators = compiled.options.trigger_mode is TriggerMode.OPERATORS
     if phase._branch and phase._branch.own and needs_offchain_data(condition):
         raise DefinitionError(
             f"phase {phase.name!r}: a branch has no watched value and no approvals. Compare a phase, as in "
             "`price > 3_000`, or use `conditional` with `watch`."
         )
-    if phase._branch and phase._branch.own and _holds_before_its_wait(condition):
+    if is_strict and _holds_before_its_wait(condition):
         raise DefinitionError(
             f"phase {phase.name!r}: `not_` of an event or a delivery holds at once, so the branch would not wait for "
             "it. Join it with `at_time` in `all_of`. A call that is owed can still act after that time."

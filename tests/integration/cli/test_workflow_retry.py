@@ -43,10 +43,9 @@ from hourglass.extensions.schedules.contracts.calls import build_create_call
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.reasons import Reason
-from hourglass.testing.chain_under_test import THIRD_PARTY, build_phase_definition
+from hourglass.testing.chain_under_test import THIRD_PARTY
 from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId
-from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.release import with_release
 from hourglass.workflow.schedules.terms import build_schedule
 from hourglass.workflow.starting_event import (
@@ -270,14 +269,13 @@ async def test_a_running_execution_gets_no_advice_to_execute_by_hand(author):
     assert ("workflow execute" in refusal, "still running" in refusal) == (False, True)
 
 
-async def test_a_workflow_with_branches_is_not_retried_once_a_result_has_started_another(author):
+async def test_an_event_is_not_retried_once_a_result_has_started_another_workflow(author):
     insurer, definition = author.insurer, cover()
-    branch = build_phase_definition("dry", RAIN, kind=PhaseType.CONDITIONAL, skip_if_unmet=True)
-    await insurer.register(replace(definition, phases=(*definition.phases, branch)), PAY)
     failed = await insurer.fail(await insurer.start(await insurer.emit()), RAINFALL)
     result = StartingEvent(
         evm(insurer.world).state_machine, bytes(32), 0, (PHASE_COMPLETED_TOPIC, failed), b""
     )
     payer = await insurer.world.register_workflow(replace(definition, name="payer"))
     follower = await insurer.world.execute(payer, encode_event_payload(result))
+    await insurer.fail(follower)  # it can still be retried
     assert f"has started execution 0x{follower.hex()}" in await author.refusal(failed)

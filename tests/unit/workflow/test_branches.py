@@ -479,10 +479,14 @@ def test_a_phase_after_an_alternative_and_a_branch_that_excludes_it_runs_after_e
     assert ["settle" in run(flow, price=mm) for mm in (10, 60, 90)] == [True, False, True]
 
 
-def test_a_branch_cannot_take_a_pending_delivery_for_a_missing_one():
+@pytest.mark.parametrize("form", ["when", "conditional"])
+def test_a_branch_cannot_take_a_pending_delivery_for_a_missing_one(form):
     flow, price = new_flow()
     pay = flow.when(price > 50, name="pay", deliver_to=SINK)(text)
-    flow.when(all_of(price > 0, not_(delivered(pay))), timeout="1h", name="refund")(text)
+    if form == "when":
+        flow.when(all_of(price > 0, not_(delivered(pay))), timeout="1h", name="refund")(text)
+    else:
+        flow.conditional(when=not_(delivered(pay)), skip_if_unmet=True, timeout="1h", name="refund")(text)
     assert "holds at once" in refusal(flow)
 
 
