@@ -216,8 +216,8 @@ async def advise_recovery(chain: EvmChain, story: Story, cause: Reason | None) -
         payload = retried[-1].payload if retried else execution.payload
         execute = f"hourglass workflow execute {name} --input 0x{payload.hex()}"
         steps = (
-            "Cancel this execution if it is running. Publish the fix, and wait for the calls of other executions.",
-            f"As the policy's owner, call `ignoreEarlier()` on {stuck.consumer}. That drops ALL waiting calls.",
+            "Cancel this execution, publish the fix, and wait until all others have ended and delivered.",
+            f"As the policy's owner, drop ALL started executions' calls: call `ignoreEarlier()` on {stuck.consumer}.",
             f"Check that it has no other call, and that none was delivered: hourglass why {label}",
             "As the policy's owner: hourglass policy allow-starter POLICY CREATOR",
             f"As the creator, only once. Workflows that follow this one run again too: {execute}",

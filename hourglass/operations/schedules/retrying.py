@@ -38,6 +38,7 @@ from hourglass.workflow.starting_event import (
     StartingEvent,
     decode_event_payload,
     encode_event_payload,
+    is_phase_result_log,
     upstream_trust_of,
 )
 
@@ -121,7 +122,7 @@ async def _objection_from_other_starts(account: ScheduleAccount, executions: Seq
             continue
         label, cause = f"0x{start.execution_id.hex()}", decode_event_payload(start.payload)
         # A retry could decide otherwise, and so contradict a workflow that has acted on this one, or still can.
-        is_follower = cause is not None and not ids.isdisjoint(cause.topics[1:2])
+        is_follower = cause is not None and is_phase_result_log(cause.topics) and cause.topics[1] in ids
         if is_follower and await account.schedules.owner_of(start.initiator) in starters:
             return f"One of its results has started execution {label}."
         if start.initiator in starters and start.payload == first.payload:

@@ -191,9 +191,15 @@ def check_gates(phases: Phases) -> None:
             check_follows_gates(phase, phases, "deliver its result")
         branch = next((other for other in listed if other._branch), None)
         fallbacks = _with_fallbacks(phase, phases)[1:]
-        if any(other._branch and other._branch.previous for other in fallbacks):
+        arms = [
+            arm
+            for each in phases
+            if each._branch and each._branch.previous
+            for arm in (each, each._branch.previous)
+        ]
+        if {other.name for other in fallbacks} & {arm.name for arm in arms}:
             raise DefinitionError(
-                f"phase {phase.name!r}: an `otherwise` cannot be a fallback: use another phase."
+                f"phase {phase.name!r}: an `otherwise` or its branch cannot be a fallback: use another phase."
             )
         if (
             branch is not None

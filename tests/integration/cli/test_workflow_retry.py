@@ -272,9 +272,8 @@ async def test_a_running_execution_gets_no_advice_to_execute_by_hand(author):
 async def test_an_event_is_not_retried_once_a_result_has_started_another_workflow(author):
     insurer, definition = author.insurer, cover()
     failed = await insurer.fail(await insurer.start(await insurer.emit()), RAINFALL)
-    result = StartingEvent(
-        evm(insurer.world).state_machine, bytes(32), 0, (PHASE_COMPLETED_TOPIC, failed), b""
-    )
+    topics = PHASE_COMPLETED_TOPIC, failed, *[bytes(32)] * 4
+    result = StartingEvent(evm(insurer.world).state_machine, bytes(32), 0, topics, b"")
     payer = await insurer.world.register_workflow(replace(definition, name="payer"))
     follower = await insurer.world.execute(payer, encode_event_payload(result))
     await insurer.fail(follower)  # it can still be retried
