@@ -41,6 +41,8 @@ CONTESTED_HOOK_DELAY_S = 1.0
 """The time for a backup's simulation to find the leader's result in the mempool. A second delivery would revert."""
 MAX_HOOK_TURNS = 2
 """The most aggregators for which a delivery waits in this way, so that it still reaches the next block."""
+MIN_SLACK_TIMEOUT_S = 60
+"""With a shorter timeout, every result is near its deadline, and the next phase may have no block to spare."""
 MIN_BLOCK_TIME_S = 2.0
 """Minimum block time for speculation. With faster blocks it saves no time."""
 BATCH_WINDOW_FRACTION = 0.5
@@ -154,7 +156,7 @@ class SpeculativeExecutor:
                 )
             position = [*speculative.certified].index(call.phase_index)
             placed = replace(call, is_contested=batch.is_contested, place=position)
-            if any(each.is_deadline_near for each in speculative.certified.values()):
+            if await self._may_miss_deadline(call.execution_id, speculative):
                 # If this result or one that it needs is mined too late, a companion reverts at this node's cost.
                 return await self.send(placed)
             # After a wait for confirmations, aggregators submit at the same moment, so their deliveries take turns.
@@ -166,6 +168,13 @@ class SpeculativeExecutor:
                 del speculative.certified[call.phase_index]
             if not speculative.certified and self.executions.get(call.execution_id) is speculative:
                 del self.executions[call.execution_id]
+
+    async def _may_miss_deadline(self, execution_id: ExecutionId, speculative: SpeculativeExecution) -> bool:
+        near = [index for index, each in speculative.certified.items() if each.is_deadline_near]
+        if not near or (execution := self.source.history.executions.get(execution_id)) is None:
+            return bool(near)
+        phases = (await self.source.workflow(execution.workflow_id)).definition.phases
+        return any(phases[index].timeout_s >= MIN_SLACK_TIMEOUT_S for index in near)
 
     def _is_speculation_worthwhile(self) -> bool:
         """Return True if blocks are slow enough for speculation, and log when that changes."""

@@ -265,7 +265,9 @@ async def _guardian_stops_both_chains(drill: Drill) -> None:
     records = await drill.until_refused(execution, Reason.GUARD_STOPPED)
     assert [record["next_try_in_s"] for record in records] == [None, None]
     assert Reason.GUARD_STOPPED.code in json.dumps(await drill.run_json("why", execution))
-    assert json.dumps(await drill.run_json("status", execution)).count("is still stopped") == 2
+    (row,) = await drill.run_json("status", execution)
+    assert row["delivery"].count("is still stopped") == 2
+    assert ["is still stopped" in each["text"] for each in row["deliveries"]] == [True, True]
     assert await drill.prices() == ["", ""]
 
 
