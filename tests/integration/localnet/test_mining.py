@@ -45,7 +45,7 @@ async def until_polled(count: int) -> None:
     """Wait for further polls of `keep_mining`, which does not poll while it mines batches."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(development_chain, "MINING_POLL_S", 0.01)
-        await until_more(record_calls(patch, development_chain, "_head_block_number"), count)
+        await until_more(record_calls(patch, development_chain.DevelopmentChain, "head_number"), count)
 
 
 async def test_the_clock_advances_without_transactions(anvil: Anvil) -> None:
