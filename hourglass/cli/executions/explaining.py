@@ -88,10 +88,9 @@ async def explain(
         row["advice"].startswith("Nothing to do") or row["cause"] in (None, "forgotten")
     ):
         # A phase that waits for the failed delivery, or is skipped, must not hide it.
-        row |= {
-            "cause": state.failure_reason.code,
-            "advice": without_self_reference(state.failure_reason.advice),
-        }
+        row["advice"] = without_self_reference(state.failure_reason.advice)
+        if row["cause"] != Reason.CONDITION_UNMET.code:
+            row["cause"] = state.failure_reason.code
     if departures is not None:
         row["sentence"] += f" {departures.describe(network.names)}"
         row["departed"] = [str(operator) for operator in departures.operators]
