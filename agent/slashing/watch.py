@@ -264,7 +264,7 @@ class LogWindow(Generic[T]):
     topics: tuple[bytes | None, ...]
     decode: Callable[[ChainLog], T | None]
     _events: dict[tuple[int, int], T] = field(default_factory=dict)
-    """By block and log index."""
+    """The decoded events, keyed by block and log index."""
     _searched: range | None = None
     _dropped_block: int = -1
     """The latest block with an event that exceeded MAX_EVENTS."""

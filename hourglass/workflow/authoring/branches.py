@@ -25,7 +25,7 @@ from hourglass.workflow.conditions.trigger_conditions import (
     ResultDelivered,
     leaves_of,
 )
-from hourglass.workflow.conditions.waiting import is_awaited
+from hourglass.workflow.conditions.waiting import is_awaited, is_left_to_operators
 from hourglass.workflow.definition import DEFAULT_CONSUMER_GAS
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.phase_arguments import Duration, parse_consumers, return_annotation
@@ -151,7 +151,7 @@ class BranchPhases(ConditionalPhases):
             raise DefinitionError(
                 f"the alternative of {branch.name!r} would run without a value to compare: remove `run_if_skipped`."
             )
-        if _is_left_to_operators(branch._branch.own):
+        if is_left_to_operators(branch._branch.own):
             raise DefinitionError(
                 f"phase {branch.name!r} can have no `otherwise`: only operators can check its condition, so the chain "
                 "cannot tell a false condition from a failed handler. Return the test from a `bool` phase, and make "
@@ -196,7 +196,7 @@ class BranchPhases(ConditionalPhases):
             phase = with_reads_at(phase, reads_at)
         own = None if is_else else stored_condition(phase)
         settings = phase.settings
-        if _is_left_to_operators(own) and (settings.attempts > 1 or settings.on_failure != "fail"):
+        if is_left_to_operators(own) and (settings.attempts > 1 or settings.on_failure != "fail"):
             raise DefinitionError(
                 f"{where}: only operators can check its condition, so a missed deadline skips it, and `attempts` and "
                 "`on_failure` would have no effect. Give it a longer `timeout`, or use `conditional`."
@@ -205,10 +205,6 @@ class BranchPhases(ConditionalPhases):
         if reads_at is not None:
             _check_read_dependency(phase, reads_at, self.phases)
         return phase
-
-
-def _is_left_to_operators(condition: Condition | None) -> bool:
-    return condition is not None and any(map(is_awaited, leaves_of(condition)))
 
 
 def _as_branch(phase: Phase[Any], own: Condition | None, previous: Phase[Any] | None) -> Phase[Any]:

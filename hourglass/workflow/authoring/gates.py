@@ -31,10 +31,9 @@ from hourglass.workflow.conditions.trigger_conditions import (
     ResultCompare,
     ResultDelivered,
     TriggerError,
-    leaves_of,
 )
 from hourglass.workflow.conditions.trigger_encoding import decode, encode
-from hourglass.workflow.conditions.waiting import is_awaited
+from hourglass.workflow.conditions.waiting import is_left_to_operators
 from hourglass.workflow.definition import MAX_PHASES, TriggerMode
 from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.phases import PLANS, PhaseType
@@ -104,7 +103,7 @@ def _required_by_code(phase: Phase[Any], conditions: Sequence[Condition | None])
 def _taken(gate: Phase[Any], phases: Phases) -> Condition:
     """Return the condition that a gate is not skipped. With `on_failure="continue"`, it may still have no result."""
     condition = stored_condition(gate) if gate.trigger_condition and _can_be_skipped(gate) else None
-    if condition is not None and _may_fail(gate, phases) and not any(map(is_awaited, leaves_of(condition))):
+    if condition is not None and _may_fail(gate, phases) and not is_left_to_operators(condition):
         return condition
     return HasResult(gate.index)
 

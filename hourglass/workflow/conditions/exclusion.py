@@ -12,7 +12,7 @@ from hourglass.workflow.conditions.trigger_conditions import (
     ResultDelivered,
     leaves_of,
 )
-from hourglass.workflow.conditions.waiting import is_awaited
+from hourglass.workflow.conditions.waiting import is_left_to_operators
 from hourglass.workflow.identifiers import PhaseIndex
 
 
@@ -77,7 +77,7 @@ def implied_by(terms: Sequence[Condition], conditions: Sequence[Condition | None
         term = pending.pop()
         if isinstance(term, ResultCompare | ResultDelivered):
             pending.append(HasResult(term.phase_index))
-        if term in implied or any(map(is_awaited, leaves_of(term))):
+        if term in implied or is_left_to_operators(term):
             continue
         implied.add(term)
         if isinstance(term, HasResult) and term.phase_index < len(conditions):

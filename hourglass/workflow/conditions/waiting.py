@@ -18,6 +18,11 @@ def is_awaited(leaf: Condition) -> bool:
     return not isinstance(leaf, Always | ResultCompare | HasResult)
 
 
+def is_left_to_operators(condition: Condition | None) -> bool:
+    """Return True if earlier phases' results do not decide every part of the condition."""
+    return condition is not None and any(map(is_awaited, leaves_of(condition)))
+
+
 def awaited_conditions(condition: bytes) -> list[Condition]:
     """Return the leaves of an encoded condition for which a phase may have to wait."""
     try:
