@@ -16,7 +16,7 @@ SHELL := /bin/bash
 # Tests start hundreds of processes. Without cached bytecode, each process would recompile every module that it imports.
 unexport PYTHONDONTWRITEBYTECODE
 .DELETE_ON_ERROR:
-.PHONY: help demo dev test test-typescript test-images test-containers plan next-share ready compiled system-tools images lint bench soak chaos mutants abi stubs docs site surface lock clean
+.PHONY: help demo dev test test-typescript lint-go test-images test-containers plan next-share ready compiled system-tools images lint bench soak chaos mutants abi stubs docs site surface lock clean
 
 help: ## Show this list
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 18
@@ -54,7 +54,11 @@ compiled: .setup/run .setup/contracts
 system-tools: .setup/dev ## Install the system programs that some tests need, such as Docker and Chromium, with apt
 	@PYTHONPATH=tests $(BIN)/python -m support.system_tools
 
-lint: .setup/dev .setup/contracts .setup/typescript ## Check style, types and the import rules
+# The example is built first, so that parallel jobs do not compile gRPC twice.
+lint-go: .setup/go-performer
+	cd clients/go && ! gofmt -l . | grep . && go vet ./... && go test ./...
+
+lint: .setup/dev .setup/contracts .setup/typescript lint-go ## Check style, types and the import rules
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy hourglass agent aggregator messages examples
@@ -194,6 +198,12 @@ clean: ## Remove the installed tools and environments
 .setup/geth: tests/amsterdam/node/go.mod
 	@echo "Setting up: go-ethereum (several minutes at first)"
 	@GOBIN="$(CURDIR)/.setup" go install github.com/ethereum/go-ethereum/cmd/geth@$$(awk '$$1 == "github.com/ethereum/go-ethereum" {print $$2}' $<)
+	@touch $@
+
+.setup/go-performer: $(shell find clients/go -type f 2> /dev/null)
+	@echo "Setting up: the example Go performer"
+	@mkdir -p .setup
+	@cd clients/go && go build -buildvcs=false -o ../../$@ ./example
 	@touch $@
 
 .setup/amsterdam-node: $(wildcard tests/amsterdam/node/*)

@@ -93,6 +93,7 @@ class Invocation:
             tick=slot.tick,
             payload=snapshot.payload or request.payload,
             results=request.dependency_results,
+            phases=snapshot.phases,
             trigger_data=request.trigger_data,
             operator=self.operator,
             deadline=view.deadline if ends is None else ends,

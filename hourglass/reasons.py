@@ -798,8 +798,8 @@ class Reason(Enum):
     TASK_POSES_AS_PHASE = (
         "task_poses_as_phase", Fault.PEER,
         "A TaskMailbox task's payload imitates a phase payload.",
-        "The task's creator used the prefix of phase payloads, so the performer would mistake the task for a phase.",
-        "Nothing to do: the task was not sent to the performer.",
+        "The payload has a phase's prefix or, with `performer.phase_format: json`, a key such as `phase_name`.",
+        "The task was not sent to the performer. If the task is yours, rename the key and create the task again.",
     )
 
     # ── Responses that an aggregator does not count ───────────────────────────────────────────────

@@ -1,5 +1,7 @@
 """Settings for connecting to a gRPC performer, or for launching one."""
 
+from typing import Literal
+
 from pydantic import Field, field_validator, model_validator
 
 from hourglass.settings.types import FilePath, StrictModel
@@ -52,6 +54,10 @@ class PerformerConfig(StrictModel):
     the agent's secrets here.
     """
     container: ContainerConfig | None = None
+    phase_format: Literal["binary", "json"] = "binary"
+    """The form in which the performer receives phases. The Go package needs `json`. With `json`, the agent refuses
+    TaskMailbox tasks that contain a key of that form, such as `phase_name`.
+    """
     idempotent: bool = False
     """If true, a request is retried after its connection breaks, so the task may run twice. If false, the agent reports
     the failure.

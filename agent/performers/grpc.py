@@ -2,7 +2,7 @@
 protocol.
 
 A TaskMailbox task is forwarded unchanged. A workflow phase is sent as a task whose payload describes the phase
-(`hourglass.workflow.phase_payload`). The call's deadline follows the phase's deadline.
+(`hourglass.workflow.phase_payload`, or `phase_json`). The call's deadline follows the phase's deadline.
 
 A request that the performer may have received is retried only if the operator sets `idempotent`. Availability is tested
 with health checks instead, which are safe to repeat.
@@ -23,6 +23,7 @@ from grpc_health.v1.health_pb2 import HealthCheckRequest, HealthCheckResponse
 
 from agent.performers.config import PerformerConfig
 from agent.performers.grpc_statuses import describe_probe_error, sanitize, to_handler_error
+from agent.performers.phase_json import PHASE_KEYS, encode_phase, has_phase_key
 from agent.performers.port import PerformerCall
 from agent.performers.reducing import BuiltinReducers
 from agent.performers.wire.performer_pb2 import StartSyncRequest, StartSyncResponse, TaskRequest, TaskResponse
@@ -132,7 +133,7 @@ class GrpcPerformer(BuiltinReducers):
                 "list the workflow under `workflows`.",
             )
         deadline = asyncio.get_running_loop().time() + timeout_s
-        request = build_task_request(work)
+        request = build_task_request(work, as_json=self.config.phase_format == "json")
         response = await self._execute_task(request, deadline)
         if response.task_id != request.task_id:
             response_task_id = sanitize(bytes(response.task_id).decode("ascii", errors="replace"))
@@ -282,15 +283,17 @@ class GrpcPerformer(BuiltinReducers):
         return None
 
 
-def build_task_request(work: PerformerCall) -> TaskRequest:
+def build_task_request(work: PerformerCall, *, as_json: bool = False) -> TaskRequest:
     """Build the gRPC request for a task or phase. Raises HandlerError(TASK_POSES_AS_PHASE)."""
     if work.kind is ContractKind.TASK:
         if is_phase_payload(work.payload):
             raise HandlerError(Reason.TASK_POSES_AS_PHASE)
+        if as_json and has_phase_key(work.payload):
+            raise HandlerError(Reason.TASK_POSES_AS_PHASE, f"Reserved keys: {', '.join(PHASE_KEYS)}.")
         return TaskRequest(task_id=format_task_id(work.execution_id), payload=work.payload)
     phase = PhasePayload(**payload_fields(work))
-    phase_task_id = task_id_of_phase(work.execution_id, work.phase_index, work.attempt, work.tick)
-    return TaskRequest(task_id=format_task_id(phase_task_id), payload=phase.encode())
+    payload = encode_phase(phase, work.phases) if as_json else phase.encode()
+    return TaskRequest(task_id=format_task_id(task_id_of_phase(phase)), payload=payload)
 
 
 def payload_fields(source: PerformerCall | PhasePayload) -> dict[str, Any]:

@@ -12,6 +12,7 @@ from grpc_health.v1 import health, health_pb2, health_pb2_grpc
 
 from agent.performers.grpc import MAX_MESSAGE_BYTES, SERVICE, payload_fields
 from agent.performers.grpc_statuses import REASON_KEY
+from agent.performers.phase_json import PREFIX, decode_phase
 from agent.performers.port import Performer, PerformerCall
 from agent.performers.wire.performer_pb2 import StartSyncRequest, StartSyncResponse, TaskRequest, TaskResponse
 from hourglass.certificate.slots import ContractKind
@@ -32,6 +33,7 @@ from hourglass.workflow.phase_payload import (
     UnsupportedVersionError,
     format_task_id,
     is_phase_payload,
+    task_id_of_phase,
 )
 from hourglass.workflow.phases import PhaseType
 
@@ -123,8 +125,12 @@ def parse_task_request(request: TaskRequest) -> PerformerCall:
         raise ValueError("the task id is not hexadecimal") from error
     if format_task_id(digest) != raw_task_id.lower() or len(digest) != WORD_BYTES:
         raise ValueError("the task id must be 0x followed by 32 bytes in hexadecimal")
-    if is_phase_payload(payload):
-        return PerformerCall(**payload_fields(PhasePayload.decode(payload)))
+    if is_phase_payload(payload) or payload.startswith(PREFIX):
+        phase = PhasePayload.decode(payload) if is_phase_payload(payload) else decode_phase(payload)
+        # A TaskMailbox task's ID is a hash that covers its payload, so its creator cannot make the two agree.
+        if task_id_of_phase(phase) != digest:
+            raise ValueError("the payload imitates a phase: the task id is not that phase's")
+        return PerformerCall(**payload_fields(phase))
     return PerformerCall(
         definition_hash=bytes(WORD_BYTES),
         execution_id=ExecutionId(digest),

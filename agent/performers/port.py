@@ -56,6 +56,8 @@ class PerformerCall:
     """Opens any of the operator's chains. The performer restricts it to the chains that the workflow declares."""
     event_position: EventPosition | None = None
     """The position of the event that started the execution."""
+    phases: tuple[PhaseDefinition, ...] = field(default=(), repr=False, compare=False)
+    """All phases of the workflow, which name the dependencies in a JSON phase."""
 
     @property
     def public_inputs(self) -> tuple[bytes, ...]:

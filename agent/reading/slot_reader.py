@@ -295,7 +295,7 @@ class SlotReader:
         phases = workflow.definition.phases
         alarms = frozenset(index for index in phase.dependencies if alarm_plan_of(phases[index]))
         return ChainSnapshot(
-            view, table, phase, release=release, creator=workflow.creator, alarm_phases=alarms
+            view, table, phase, release=release, creator=workflow.creator, alarm_phases=alarms, phases=phases
         )
 
     def _trigger_block(self, slot: ObservationSlot, view: PhaseView) -> BlockNumber:

@@ -184,6 +184,8 @@ class ChainSnapshot:
     """The workflow's creator. None for a TaskMailbox task."""
     alarm_phases: frozenset[PhaseIndex] = frozenset()
     """The phase's dependencies that are streams with `until`."""
+    phases: tuple[PhaseDefinition, ...] = field(default=(), repr=False, compare=False)
+    """All phases of the workflow. Empty for a TaskMailbox task."""
     needs_deferral: bool = True
     """False if no phase of the workflow gains from a deferral of speculation."""
     simulated_after: ChainTime | None = field(default=None, compare=False)

@@ -5,7 +5,7 @@ The format is an 8-byte magic prefix, a 1-byte version, and the `abi.encode` of 
 
 The prefix starts with a byte that never occurs in UTF-8, so it cannot be confused with text or JSON. The creator of a
 TaskMailbox task could still put the prefix in a payload to imitate a phase. Such a task is never sent to a performer
-(see `is_phase_payload`). docs/developers/performers.md specifies the format.
+(see `is_phase_payload`). docs/reference/performers.md specifies the format.
 """
 
 from collections.abc import Iterable
@@ -146,9 +146,10 @@ def is_phase_payload(payload: bytes) -> bool:
     return payload.startswith(MAGIC)
 
 
-def task_id_of_phase(execution: ExecutionId, phase: PhaseIndex, attempt: Attempt, tick: Tick) -> bytes:
+def task_id_of_phase(phase: PhasePayload) -> bytes:
     """Return the 32-byte task hash sent to a performer, which is unique per execution, phase, attempt and tick."""
-    return bytes(keccak(abi.encode(TASK_ID_ABI, [execution, phase, attempt, tick])))
+    values = [phase.execution_id, phase.phase_index, phase.attempt, phase.tick]
+    return bytes(keccak(abi.encode(TASK_ID_ABI, values)))
 
 
 def format_task_id(digest: bytes) -> bytes:

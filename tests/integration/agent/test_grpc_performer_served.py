@@ -8,6 +8,7 @@ from typing import Any
 
 import grpc
 import pytest
+from support import samples
 from support.cases.performer_work import TASK_HASH, phase, task, word
 from support.waiting import TIMEOUT_S, eventually
 
@@ -122,18 +123,21 @@ async def test_tasks_and_phases_give_the_very_bytes_of_the_handlers(
     python: PythonPerformer, performer: GrpcPerformer
 ) -> None:
     (definition,) = python.definition_hashes
-    first = phase(definition_hash=definition, payload=b"abc")
+    first = phase(definition_hash=definition, payload=b"abc", phases=(samples.phase(),))
     second = replace(first, phase_index=PhaseIndex(1), results=((PhaseIndex(0), word(7)),))
     tick = replace(first, phase_index=PhaseIndex(2), phase_type=PhaseType.CONTINUOUS, tick=Tick(2))
     for work, expected in (
         (task(b"abc"), b"ABC"),
+        (task(b'{"name":"a"}'), b'{"NAME":"A"}'),
         (task(b""), b""),
         (task(b"hash"), TASK_HASH),
         (first, word(7)),
         (second, word(8)),
         (tick, TickValue(True, word(20)).encode()),
     ):
-        assert await performer.perform(work, 10) == expected == await python.perform(work, 10)
+        for phase_format in ("binary", "json"):
+            performer.config = PerformerConfig(address=performer.config.address, phase_format=phase_format)
+            assert await performer.perform(work, 10) == expected == await python.perform(work, 10)
 
 
 async def test_a_rejection_crosses_with_its_reason(performer: GrpcPerformer) -> None:

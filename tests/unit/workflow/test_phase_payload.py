@@ -129,10 +129,16 @@ def test_the_example_has_these_very_bytes() -> None:
 
 def test_each_attempt_and_tick_has_an_id_of_its_own() -> None:
     slots = [
-        (ExecutionId(bytes([n]) * 32), PhaseIndex(p), Attempt(a), Tick(t))
+        replace(
+            EXAMPLE,
+            execution_id=ExecutionId(bytes([n]) * 32),
+            phase_index=PhaseIndex(p),
+            attempt=Attempt(a),
+            tick=Tick(t),
+        )
         for n in (1, 2)
         for p in (0, 1)
         for a in (1, 2)
         for t in (0, 1)
     ]
-    assert len({task_id_of_phase(*slot) for slot in slots}) == len(slots)
+    assert len({task_id_of_phase(slot) for slot in slots}) == len(slots)
