@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: MIT
-pragma solidity ^0.8.30;
+pragma solidity ^0.8.27;
 
 /// @title Limits on the sign, age and rate of change of a feed's prices
 /// @notice Change is measured in windows of `changePeriod` seconds of block time. For a window's first price, the

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: MIT
-pragma solidity ^0.8.30;
+pragma solidity ^0.8.27;
 
 import {IAggregator} from "../interfaces/IAggregator.sol";
 import {IAggregatorV3} from "../interfaces/IAggregatorV3.sol";

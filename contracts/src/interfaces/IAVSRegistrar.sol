@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: MIT
-pragma solidity ^0.8.30;
+pragma solidity ^0.8.27;
 
 /// @title Callbacks that EigenLayer's AllocationManager makes to an AVS
 /// @notice Derived from EigenLayer's ABI.

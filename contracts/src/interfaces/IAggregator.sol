@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: MIT
-pragma solidity ^0.8.30;
+pragma solidity ^0.8.27;
 
 /// @title Chainlink's legacy price feed getters, which older integrations such as Aave's oracle still call
 /// @notice All getters return 0 until the feed has its first value.

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: MIT
-pragma solidity ^0.8.30;
+pragma solidity ^0.8.27;
 
 /// @title Prepaid ether credit with daily spending allowances
 /// @notice An account deposits ether in the fee vault and grants contracts a daily allowance. Those contracts use the

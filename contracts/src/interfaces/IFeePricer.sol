@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: MIT
-pragma solidity ^0.8.30;
+pragma solidity ^0.8.27;
 
 /// @title Dynamic pricing hook that a fee schedule can use instead of a fixed fee per phase
 /// @dev The vault calls the pricer with `staticcall`. While the pricer reverts, no execution can start. Executions that

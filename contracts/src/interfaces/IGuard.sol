@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: MIT
-pragma solidity ^0.8.30;
+pragma solidity ^0.8.27;
 
 /// @title Emergency stop for an AVS's deliveries and feeds on one chain
 interface IGuard {

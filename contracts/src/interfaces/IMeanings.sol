@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: MIT
-pragma solidity ^0.8.30;
+pragma solidity ^0.8.27;
 
 /// @title What the values of a trust policy's definitions mean
 /// @notice A meaning is a phase's name and its decimals. The first admitted definition that has a stream, or a phase

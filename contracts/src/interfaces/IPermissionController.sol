@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: MIT
-pragma solidity ^0.8.30;
+pragma solidity ^0.8.27;
 
 /// @title EigenLayer's PermissionController, which records who may act for an account
 /// @notice Derived from EigenLayer's ABI.

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: MIT
-pragma solidity ^0.8.30;
+pragma solidity ^0.8.27;
 
 /// @title Pyth-compatible pull oracle interface, in which the reader submits price updates
 interface IPriceById {

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: MIT
-pragma solidity ^0.8.30;
+pragma solidity ^0.8.27;
 
 /// @notice A phase's certified result, with the context that a consumer needs to validate it.
 /// @param executionNumber The execution's sequence number in the state machine, starting at 1.

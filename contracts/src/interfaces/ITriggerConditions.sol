@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: MIT
-pragma solidity ^0.8.30;
+pragma solidity ^0.8.27;
 
 /// @title Data types for trigger conditions and their evaluation
 /// @notice A condition is the canonical encoding `abi.encode(TriggerConditionType, bytes params)`.

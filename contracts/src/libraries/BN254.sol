@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: MIT
-pragma solidity ^0.8.30;
+pragma solidity ^0.8.27;
 
 /// @title BN254 (alt_bn128) curve operations for EigenLayer's BLS signatures
 /// @notice Signatures are in G1, and public keys in both G1 and G2. Uses the precompiles 0x05 to 0x08 (EIP-196,

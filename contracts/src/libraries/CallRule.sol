@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: MIT
-pragma solidity ^0.8.30;
+pragma solidity ^0.8.27;
 
 /// @title The rule that both forwarders apply: a call acts once and soon, or not at all
 /// @notice A call is a decision about the state that its operators saw.

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: MIT
-pragma solidity ^0.8.30;
+pragma solidity ^0.8.27;
 
 /// @title Reads the aggregators from a state machine that the caller does not control
 /// @dev The machine's admin can upgrade it. No response may make the caller revert, or use unbounded gas.

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: MIT
-pragma solidity ^0.8.30;
+pragma solidity ^0.8.27;
 
 /// @title Strict ABI decoder that accepts only the canonical output of `abi.encode`
 /// @notice Solidity's decoder accepts many encodings of one value, and reverts on invalid input without error data.

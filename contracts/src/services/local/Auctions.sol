@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: MIT
-pragma solidity ^0.8.30;
+pragma solidity ^0.8.27;
 
 /// @title Mock protocol with Chainlink Automation's interface, for local networks
 /// @notice Anyone can open an auction, and a keeper closes the auctions that have ended.

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: MIT
-pragma solidity ^0.8.30;
+pragma solidity ^0.8.27;
 
 /// @title Mock ERC-20 token for local networks
 /// @notice Balances count as votes. The owner can mint, freeze accounts, and appoint a freezer.

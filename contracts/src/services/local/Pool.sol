@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: MIT
-pragma solidity ^0.8.30;
+pragma solidity ^0.8.27;
 
 /// @title Mock stablecoin pool for local networks
 /// @notice The pool holds no tokens, so anyone can withdraw any amount. The depeg guard example pauses it.

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: MIT
-pragma solidity ^0.8.30;
+pragma solidity ^0.8.27;
 
 /// @title Deliberately vulnerable mock protocol for local networks
 /// @notice Anyone can withdraw other accounts' deposits. The security monitor example detects this and pauses the
