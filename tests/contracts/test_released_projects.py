@@ -128,7 +128,8 @@ def test_the_library_keeps_every_released_declaration(projects: Projects) -> Non
     found: dict[str, set[str]] = {}
     for name, source in compile_with_library(sources, {"*": {"": ["ast"]}})["sources"].items():
         release, _, path = name.partition("/")
-        found.setdefault(release, set()).update(promises(source["ast"], path))
+        if not path.startswith("scripts/internal/"):  # documented as private
+            found.setdefault(release, set()).update(promises(source["ast"], path))
     for release in releases_since(FIRST_LIBRARY):
         broken = {promise.partition(":")[0] for promise in found[release] - found["hourglass"]}
         assert broken == ({PRIVATE_STORAGE} if release == FIRST_LIBRARY else set()), release

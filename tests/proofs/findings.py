@@ -35,7 +35,9 @@ def compiled() -> dict[str, Any]:
     Slither needs no bytecode, which would take minutes.
     """
     project = tomllib.loads((CONTRACTS / "foundry.toml").read_text("utf-8"))["profile"]["default"]
-    paths = [str(path.relative_to(CONTRACTS)) for path in sorted((CONTRACTS / "src").rglob("*.sol"))]
+    # Foundry runs the scripts, which never reach a chain.
+    sources = {*CONTRACTS.glob("src/**/*.sol")} - {*CONTRACTS.glob("src/scripts/**/*.sol")}
+    paths = [str(path.relative_to(CONTRACTS)) for path in sorted(sources)]
     question = {
         "language": "Solidity",
         "sources": {path: {"urls": [path]} for path in paths},

@@ -1,5 +1,6 @@
 """Installs the Solidity interfaces, libraries and base contracts in a Foundry project."""
 
+import json
 import posixpath
 import re
 import shutil
@@ -12,12 +13,14 @@ from hourglass.settings.usage_errors import invalid_config_error
 
 SOURCES = Path(__file__).resolve().parents[2] / "solidity"
 """The contracts' sources. In a checkout, this is a link to contracts/src."""
-PUBLIC_FOLDERS = ("interfaces", "libraries", "consumers", "services")
+PUBLIC_FOLDERS = ("interfaces", "libraries", "consumers", "services", "scripts")
 LIBRARY = Path("lib/hourglass")
 """The library's folder in a project. Foundry maps `hourglass/` to its `src` subfolder without any setting."""
 VERSION_FILE = ".version"
 """The file that records the installed version, and marks the folder as safe to replace."""
 IMPORT = re.compile(r'^(import [^;"]*")([^"]+)(";)', re.MULTILINE)
+BUILD_PLACEHOLDER = re.compile(r'"\{\{(\w+)\.(abi|bytecode)\}\}"')
+"""Stands for a bundled contract's ABI or creation code, so that scripts deploy the package's own builds."""
 
 
 def install_library(project: Path) -> int:
@@ -35,7 +38,8 @@ def install_library(project: Path) -> int:
         (target / VERSION_FILE).write_text(f"{__version__}\n", "utf-8")
         for name in files:
             (target / "src" / name).parent.mkdir(parents=True, exist_ok=True)
-            shutil.copyfile(SOURCES / name, target / "src" / name)
+            source = BUILD_PLACEHOLDER.sub(_build_literal, (SOURCES / name).read_text("utf-8"))
+            (target / "src" / name).write_text(source, "utf-8")
     except OSError as error:
         raise invalid_config_error(f"{target} cannot be written: {error.strerror}.") from error
     return len(files)
@@ -68,6 +72,14 @@ def editable_source(name: str, siblings: Collection[str]) -> str:
         return match[0] if imported in siblings else f"{match[1]}hourglass/{imported}{match[3]}"
 
     return IMPORT.sub(rewrite, (SOURCES / name).read_text("utf-8"))
+
+
+def _build_literal(placeholder: re.Match[str]) -> str:
+    contract, part = placeholder.groups()
+    build = json.loads((SOURCES.parent / "chain" / "abi" / f"{contract}.json").read_text("utf-8"))
+    if part == "bytecode":
+        return f'hex"{build[part].removeprefix("0x")}"'
+    return json.dumps(json.dumps(build[part], separators=(",", ":")))
 
 
 def _with_imports(name: str, found: set[str]) -> set[str]:
