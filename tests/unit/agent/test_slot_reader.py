@@ -8,6 +8,7 @@ from unittest.mock import AsyncMock, Mock
 
 from support import samples
 
+from agent.handlers import Invocation
 from agent.reading.slot_reader import SlotReader
 from agent.reading.stream_snapshots import CAUSE_REFRESH_S, MAX_AGE_S, REFRESH_S, UNFINALIZED_S
 from agent.rules.checks import Identity, check_confirmations
@@ -64,6 +65,14 @@ async def test_triggered_phase_runs_once_its_trigger_has_enough_confirmations() 
     assert [await works(block) for block in (100, 105)] == [False, False]
     assert [await works(block, others) for block in (105, 106, 111)] == [False, False, True], "taken back"
     assert await works(110, others) is False, "an endpoint that is behind"
+
+
+async def test_performer_call_has_the_definitions_that_name_its_dependencies() -> None:
+    reader = SlotReader(cast("Any", Endpoint(samples.view(PhaseType.CONDITIONAL))), None)
+    invocation = Invocation(
+        samples.request(), await reader.read(samples.OBSERVATION_SLOT), samples.OPERATORS[0]
+    )
+    assert invocation.to_performer_call(1).phases == (TRIGGERED,)
 
 
 def current_tick(chain: Endpoint) -> Any:
