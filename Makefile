@@ -69,6 +69,7 @@ lint: .setup/dev .setup/contracts .setup/typescript lint-go ## Check style, type
 	$(BIN)/lint-imports
 	$(BIN)/codespell
 	cd contracts && node_modules/.bin/forge fmt --check
+	cd contracts && node_modules/.bin/forge fmt --check $(CURDIR)/examples/existing_project/contracts/script $(CURDIR)/tests/e2e/scripts
 	cd clients/typescript && npm run --silent lint
 
 images: ## Build the container images (works without registry access)
