@@ -2,7 +2,8 @@
 
     feed events ─▶ not in the record? ─▶ wait for late ticks ─▶ find the proof ─▶ verdict ─▶ log and alert
 
-The job follows events instead of state, so it also finds a value that was overwritten at once.
+The job follows events instead of state, so it also finds a value that was overwritten at once. A quorum's
+certificate authenticates the event of an unknown contract.
 """
 
 import asyncio
@@ -10,6 +11,7 @@ from collections import Counter
 from collections.abc import Callable, Collection, Coroutine, Iterable
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import islice
 from math import ceil
 from typing import Any
 
@@ -18,18 +20,28 @@ import structlog
 from aggregator.extensions.delivery.audit.feed_logs import FeedLogs
 from aggregator.extensions.delivery.audit.findings import ALERT_S, Finding, Findings
 from aggregator.extensions.delivery.audit.genuine_feeds import is_genuine
-from aggregator.extensions.delivery.audit.proofs import ProofSearch, is_invented
 from aggregator.extensions.delivery.audit.tick_record import RETENTION_S, Verdict
 from aggregator.extensions.delivery.audit.witness import Witness
 from aggregator.work.base import Work
 from hourglass.bls.curve import Backend
+from hourglass.certificate.certification import signers_of
+from hourglass.certificate.stake_tally import quorum_reached
+from hourglass.certificate.submitted_ticks import FeedSource, SubmittedTick, find_ticks
+from hourglass.chain.client import EvmChain
+from hourglass.chain.encoding.submitted_certificate import decode_verified_certificate, find_certificates
 from hourglass.chain.port import Block, Chain, ChainLog
 from hourglass.common.amounts import format_units
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
-from hourglass.extensions.delivery.contracts.feed_events import FeedIdentity, FeedValue, decode_feed_value
+from hourglass.extensions.delivery.contracts.feed_events import (
+    FeedIdentity,
+    FeedValue,
+    decode_feed_value,
+    values_in,
+)
 from hourglass.extensions.delivery.contracts.feed_thresholds import find_streams, lower_to_feed, read_versions
-from hourglass.workflow.identifiers import Address, BasisPoints, BlockNumber, TxHash
+from hourglass.reasons import RETRYABLE_RPC_REASONS
+from hourglass.workflow.identifiers import Address, BasisPoints, BlockNumber, ReferenceTimestamp, TxHash
 
 POLL_INTERVAL_S = 30
 MAX_CLOCK_LEAD_S = 60
@@ -41,6 +53,8 @@ MAX_VALUES_PER_FEED, MAX_VALUES = 4_000, 40_000
 MAX_SETTLED = 20_000
 
 log = structlog.get_logger(__name__)
+MAX_CALLDATA_BYTES, MAX_PROOFS, MAX_CERTIFICATES = 2**18, 128, 8
+"""The limits for a transaction's calldata, and again for its trace."""
 
 
 @dataclass(slots=True)
@@ -266,3 +280,63 @@ class FeedAuditWork(Work[Any]):
         if not is_reported and suspect.values.keys() - verdicts.keys():
             self.unchecked += 1
             log.info("a feed's update was not checked", chain=place[0], feed=place[1], transaction=place[2])
+
+
+@dataclass
+class ProofSearch:
+    """The search for the proofs of one feed's values in one transaction."""
+
+    source_chain: Chain
+    backend: Backend
+    source: FeedSource
+    threshold: BasisPoints
+    values: Collection[FeedValue]
+    found: dict[FeedValue, SubmittedTick] = field(default_factory=dict)
+    """The values that a quorum has signed."""
+
+    async def run(self, chain: EvmChain, transaction: TxHash, feed: Address) -> None:
+        """Search the calldata, and then the trace if the endpoint has one. Raises ChainError."""
+        await self._search([await chain.calldata_of(transaction) or b""])
+        if len(self.found) < len(self.values):
+            await self._search([data for to, data in await chain.calls_of(transaction) if to == feed])
+
+    async def _search(self, calls: list[bytes]) -> None:
+        bytes_left, checks_left = MAX_CALLDATA_BYTES, MAX_CERTIFICATES
+        for call in calls[:MAX_PROOFS]:
+            if not (data := call[:bytes_left]):
+                continue
+            bytes_left -= len(data)
+            for tick, covered in await asyncio.to_thread(self._find_candidates, data):
+                for timestamp, encoded in islice(find_certificates(data, tick.message_hash), checks_left):
+                    if covered <= self.found.keys():
+                        break
+                    checks_left -= 1
+                    if await self._has_quorum(tick, timestamp, encoded):
+                        self.found |= dict.fromkeys(covered, tick)
+
+    def _find_candidates(self, data: bytes) -> list[tuple[SubmittedTick, set[FeedValue]]]:
+        ticks = islice(find_ticks(data, [self.source]), MAX_PROOFS)
+        return [(tick, values_in(tick.proof).intersection(self.values)) for tick in ticks]
+
+    async def _has_quorum(self, tick: SubmittedTick, timestamp: ReferenceTimestamp, encoded: bytes) -> bool:
+        try:
+            table = await self.source_chain.operator_table(self.source.operator_set, timestamp)
+        except ChainError as error:
+            if error.reason in RETRYABLE_RPC_REASONS:
+                raise
+            return False
+        certificate = await asyncio.to_thread(
+            decode_verified_certificate, encoded, tick.message_hash, table, self.backend
+        )
+        signers = set(signers_of(certificate, table)) if certificate else set()
+        return bool(signers) and quorum_reached(table.weight_of(signers), table.total_weights, self.threshold)
+
+
+async def is_invented(source_chain: Chain, tick: SubmittedTick) -> bool:
+    """Return True if the proof's attempt cannot have been open at the value's time. Raises ChainError."""
+    time, head = tick.proof.signed.time, await source_chain.head()
+    view = await source_chain.phase(tick.execution_id, tick.source.phase_index)
+    # An endpoint that is behind the value's time may lack the attempt's start.
+    if view is None:
+        return head.timestamp >= time
+    return view.as_of >= time and not (0 < tick.proof.attempt <= view.attempt and time <= view.deadline)
