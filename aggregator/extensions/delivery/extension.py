@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any
+from typing import Any, Protocol
 
 from aiohttp import web
 from prometheus_client.metrics_core import Metric as Family
@@ -29,21 +29,55 @@ from aggregator.extensions.delivery.metrics import (
     remote_delivery_metric_families,
 )
 from aggregator.extensions.delivery.routes import report_routes
-from aggregator.extensions.delivery.sponsorship import DeliveryPayers, classify_delivery_sponsor
 from aggregator.leader_rotation import DELIVERY_RETRY_POLICY
 from aggregator.responses import ResponseHandler
 from aggregator.sending.sending_order import SendingOrder
+from aggregator.sending.sponsorship import SponsorshipResolver, read_bool_with_timeout
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.calls import Call
 from hourglass.chain.client import EvmChain
+from hourglass.chain.encoding.codec import SELECTOR_BYTES
 from hourglass.chain.events.past_events import EventContract
 from hourglass.chain.port import Chain
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.extensions.delivery.contracts.port import Deliveries, DeliverResult
-from hourglass.extensions.delivery.contracts.reimbursement import Reimbursements
-from hourglass.extensions.delivery.contracts.reports_port import RemoteDeliveries, Reports
-from hourglass.workflow.identifiers import Address, ExecutionId
+from hourglass.extensions.delivery.contracts.reimbursement import ReimbursedFeedUpdate, Reimbursements
+from hourglass.extensions.delivery.contracts.reports_port import DeliverReport, RemoteDeliveries, Reports
+from hourglass.workflow.identifiers import WORD_BYTES, Address, ExecutionId
+
+
+class DeliveryPayers(Protocol):
+    """Reads which workflow creators reimburse deliveries."""
+
+    async def pays_for_deliveries(self, creator: Address) -> bool:
+        """Return True if the creator currently reimburses the gas of deliveries. Raises ChainError."""
+        ...
+
+
+async def classify_delivery_sponsor(
+    causes: SponsorshipResolver, payers: DeliveryPayers | None, call: Call
+) -> TransactionCause | None:
+    """Return the sponsor category of a delivery or a reimbursed feed update, or None for any other call.
+
+    An execution's fee does not cover deliveries. If a third party started the execution, the delivery therefore counts
+    as paid only when the workflow's creator reimburses it.
+    """
+    if isinstance(call, ReimbursedFeedUpdate):
+        # The creator can withdraw first, or make the feed revert. The third-party limit bounds such losses.
+        return TransactionCause.CREATOR if call.is_allowlisted else TransactionCause.PAYING_STRANGER
+    if not isinstance(call, DeliverResult):
+        return None
+    execution_id = (
+        call.execution_id
+        if isinstance(call, DeliverReport)
+        else ExecutionId(call.data[SELECTOR_BYTES : SELECTOR_BYTES + WORD_BYTES])
+    )
+    started = await causes.sponsorship_of(execution_id)
+    if started is None or started.cause is TransactionCause.CREATOR:
+        return TransactionCause.STRANGER if started is None else started.cause
+    is_paid = payers is not None and await read_bool_with_timeout(payers.pays_for_deliveries(started.creator))
+    return TransactionCause.PAYING_STRANGER if is_paid else TransactionCause.STRANGER
 
 
 @dataclass(frozen=True, slots=True)
