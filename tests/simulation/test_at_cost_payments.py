@@ -10,8 +10,7 @@ from simulation.test_stream_payments import Plant, skip, stall, wrap
 from aggregator.extensions.fees.corrections import CorrectionWork
 from aggregator.extensions.fees.payouts import PayoutWork
 from aggregator.extensions.fees.record_store import MemoryStore
-from aggregator.extensions.fees.recounts import RecountWork
-from aggregator.extensions.fees.refunds import LockRefundWork
+from aggregator.extensions.fees.recounts import LockRefundWork, RecountWork
 from hourglass.devtools.simulator import payouts
 from hourglass.devtools.simulator import simulate as simulation
 from hourglass.devtools.simulator.network import ADMIN, SimulatedNetwork

@@ -20,8 +20,7 @@ from aggregator.extensions.fees.metrics import overdue_family
 from aggregator.extensions.fees.payouts import PayoutWork
 from aggregator.extensions.fees.record_store import RecordStore
 from aggregator.extensions.fees.records import FeeRecords
-from aggregator.extensions.fees.recounts import RecountWork
-from aggregator.extensions.fees.refunds import LockRefundWork
+from aggregator.extensions.fees.recounts import LockRefundWork, RecountWork
 from aggregator.extensions.fees.tick_recorder import TickRecorder
 from aggregator.extensions.fees.vault_watch import VaultWatch
 from aggregator.leader_rotation import LeaderRotation
