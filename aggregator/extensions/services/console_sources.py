@@ -1,16 +1,21 @@
-"""Opens the contract clients through which an aggregator's console reads services, within a budget of requests."""
+"""Reads services for the console, one at a time, within a budget of requests, and only after a page view."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Awaitable, Callable, Hashable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
 
+import structlog
+
 from aggregator.config import AggregatorConfig
+from aggregator.extensions.services.console_listing import ServiceKey
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.initiators import EvmInitiators
 from hourglass.chain.endpoints.rpc import RpcConnection, isolated
 from hourglass.chain.tables.acceptance import TableChecker
+from hourglass.common.bounded_cache import BoundedCache
+from hourglass.errors import HourglassError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.guards import find_guard
 from hourglass.extensions.delivery.contracts.remote_deliveries import EvmRemoteDeliveries
@@ -19,7 +24,11 @@ from hourglass.extensions.delivery.contracts.reports_port import RemoteDeliverie
 from hourglass.extensions.schedules.contracts.client import open_schedules
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.schedules.contracts.renewals import open_renewals
+from hourglass.extensions.services.activity import DayActivity
+from hourglass.extensions.services.facts import ServiceFacts
+from hourglass.extensions.services.health import ServiceHealth
 from hourglass.extensions.services.sources import Destination, ServiceSources
+from hourglass.extensions.services.verdict import judge_service
 from hourglass.records.progress import Progress
 from hourglass.runtime.token_bucket import TokenBucket
 from hourglass.workflow.identifiers import ExecutionId
@@ -31,6 +40,19 @@ ListSchedules = Callable[[], Awaitable[Sequence[ScheduleOverview]]]
 ReadProgress = Callable[[Sequence[ExecutionId]], Awaitable[Sequence[Progress]]]
 OpenSources = Callable[[ListSchedules, ReadProgress], Awaitable[ServiceSources]]
 """Combines what the node already knows with contract clients. Raises HourglassError."""
+REFRESH_S, MIN_REFRESH_S = 60.0, 3.0
+"""The age from which a service is read again: normally, and after the node has seen the service change."""
+MAX_AGE_S = 600.0
+"""The age from which a verdict is no longer shown."""
+READ_TIMEOUT_S = 120.0
+"""The longest that one service can keep the others waiting."""
+FIRST_VIEW_WAIT_S = 2.0
+"""How long a page view waits for services that it is the first to request. Later readings refresh the page."""
+MAX_READINGS = 256
+
+ReadService = Callable[[ServiceKey], Awaitable[tuple[ServiceHealth, Sequence[DayActivity] | None]]]
+
+log = structlog.get_logger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,3 +115,71 @@ def _pace(chain: EvmChain, budget: TokenBucket) -> EvmChain:
     paced = replace(chain, rpc=PacedRpc(isolated(chain.rpc), budget))
     paced.max_lag = chain.max_lag
     return paced
+
+
+@dataclass(frozen=True, slots=True)
+class Reading:
+    """A service's verdict and activity at one time."""
+
+    health: ServiceHealth
+    activity: Sequence[DayActivity] | None
+    revision: Hashable
+    read_at: float
+    """The event loop's time."""
+
+
+@dataclass(slots=True)
+class ServiceReadings:
+    """A cache of verdicts. Use it only from the event loop."""
+
+    read: ReadService
+    on_read: Callable[[], None]
+    stopping: asyncio.Event
+    _readings: BoundedCache[ServiceKey, Reading] = field(default_factory=partial(BoundedCache, MAX_READINGS))
+    _queue: dict[ServiceKey, Hashable] = field(default_factory=dict)
+    """The latest page view's services that are due, with their revisions."""
+    _current: ServiceKey | None = None
+    _task: asyncio.Task[None] | None = None
+
+    async def look_up(self, revisions: Mapping[ServiceKey, Hashable]) -> dict[ServiceKey, Reading]:
+        """Return the recent readings of these services, and start to renew those that are due."""
+        due = [key for key in revisions if key != self._current and self._is_due(key, revisions[key])]
+        is_first_view = any(self._age_s(key) > MAX_AGE_S and key not in self._queue for key in due)
+        # The oldest go first, so that a service that changes constantly cannot starve the others.
+        self._queue = {key: revisions[key] for key in sorted(due, key=self._age_s, reverse=True)}
+        if self._queue and (self._task is None or self._task.done()):
+            self._task = asyncio.create_task(self._read_queue(), name="services")
+        if is_first_view and self._task is not None:
+            await asyncio.wait([self._task], timeout=FIRST_VIEW_WAIT_S)
+        return {key: self._readings[key] for key in revisions if self._age_s(key) <= MAX_AGE_S}
+
+    def _age_s(self, key: ServiceKey) -> float:
+        reading = self._readings.get(key)
+        return float("inf") if reading is None else asyncio.get_running_loop().time() - reading.read_at
+
+    def _is_due(self, key: ServiceKey, revision: Hashable) -> bool:
+        is_unchanged = key in self._readings and self._readings[key].revision == revision
+        return self._age_s(key) >= (REFRESH_S if is_unchanged else MIN_REFRESH_S)
+
+    async def _read_queue(self) -> None:
+        while self._queue and not self.stopping.is_set():
+            key = self._current = next(iter(self._queue))
+            revision = self._queue.pop(key)
+            health, activity = await self._read_or_explain(key)
+            now, self._current = asyncio.get_running_loop().time(), None
+            self._readings.put_most_recent(key, Reading(health, activity, revision, now))
+            self.on_read()
+
+    async def _read_or_explain(self, key: ServiceKey) -> tuple[ServiceHealth, Sequence[DayActivity] | None]:
+        try:
+            async with asyncio.timeout(READ_TIMEOUT_S):
+                return await self.read(key)
+        except TimeoutError:
+            cause = f"This aggregator could not read the service within {READ_TIMEOUT_S:.0f} s."
+        except HourglassError as error:
+            cause = f"The chain could not be read. {error}"
+        except Exception:
+            # Any author chooses the contracts that are read, and no response may stop the other services' readings.
+            log.exception("a service could not be read", creator=str(key.creator), workflow=key.name)
+            cause = "Reading the service raised an unexpected error, which the aggregator has logged."
+        return judge_service(ServiceFacts(name=key.name, creator=key.creator, unread=(cause,))), None

@@ -7,8 +7,7 @@ from aggregator.console.extension_points import ConsoleSection
 from aggregator.console.node_data import ConsoleData
 from aggregator.extension import Extension, NodeCore
 from aggregator.extensions.services.console_listing import ServiceKey, list_services
-from aggregator.extensions.services.console_readings import Reading, ServiceReadings
-from aggregator.extensions.services.console_sources import OpenSources
+from aggregator.extensions.services.console_sources import OpenSources, Reading, ServiceReadings
 from aggregator.extensions.services.console_view import ServiceCard, build_card
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.services.activity import DayActivity

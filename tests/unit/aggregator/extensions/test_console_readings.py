@@ -7,15 +7,17 @@ import pytest
 from support.waiting import on_virtual_time
 
 from aggregator.extensions.services.console_listing import ServiceKey
-from aggregator.extensions.services.console_readings import (
+from aggregator.extensions.services.console_sources import (
+    BURST_REQUESTS,
     FIRST_VIEW_WAIT_S,
     MAX_AGE_S,
     MIN_REFRESH_S,
     READ_TIMEOUT_S,
     REFRESH_S,
+    REQUESTS_PER_S,
+    PacedRpc,
     ServiceReadings,
 )
-from aggregator.extensions.services.console_sources import BURST_REQUESTS, REQUESTS_PER_S, PacedRpc
 from hourglass.chain.endpoints.rpc import isolated
 from hourglass.errors import ChainError
 from hourglass.extensions.services.health import ServiceHealth, ServiceState
