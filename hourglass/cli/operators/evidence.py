@@ -12,8 +12,7 @@ from agent.signer.opening import open_signer
 from hourglass.avs.log_cache import LogCache
 from hourglass.avs.slashing.enforcing import execute_due_slashes, veto_slashes
 from hourglass.avs.slashing.judging import commit_operator, require_cross_round_support, submit_evidence
-from hourglass.avs.slashing.slash_record import Payout, SlashRecord
-from hourglass.avs.slashing.slashed_set import SlashedSet
+from hourglass.avs.slashing.slashed_set import Payout, SlashedSet, SlashRecord
 from hourglass.bls.signatures import default_backend
 from hourglass.certificate.evidence import Equivocation, Statement, is_covered_by_commitment
 from hourglass.certificate.evidence_file import MAX_FILE_BYTES, decode_evidence

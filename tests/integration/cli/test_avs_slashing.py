@@ -31,7 +31,7 @@ from hourglass.avs.planning.discovery import open_deployment
 from hourglass.avs.record import Record
 from hourglass.avs.slashing.exposure import read_exposures
 from hourglass.avs.slashing.offences import describe_liability
-from hourglass.avs.slashing.slash_record import read_payouts
+from hourglass.avs.slashing.slashed_set import read_payouts
 from hourglass.avs.slashing.slasher import ACCUSER_ROLE, ADMIN_ROLE, JUDGE, SLASHER, WAD
 from hourglass.bls.signatures import SecretKey, default_backend, sign
 from hourglass.certificate import digests

@@ -334,7 +334,7 @@ async def test_the_alerts_command_needs_no_older_logs_than_the_agent(
     kept, logs_matching = (await drill.chain.head()).number, EventReader.logs_matching
     await drill.submit_double_signature("operator-2")
     span = BlockSpan(0, (await drill.chain.head()).number - kept)
-    monkeypatch.setattr("hourglass.avs.slashing.slash_record.SEARCH_SPAN", span)
+    monkeypatch.setattr("hourglass.avs.slashing.slashed_set.SEARCH_SPAN", span)
 
     async def silent(reader: EventReader, *query: Any) -> Any:
         return tuple(log for log in await logs_matching(reader, *query) if log.block >= kept)
@@ -352,6 +352,6 @@ async def test_the_alerts_command_needs_no_older_logs_than_the_agent(
         assert "could not be read" in answer["allocated stake"]
         assert [(row["state"], row["basis"]) for row in answer["slashes"]] == [("pending", "unknown")]
     monkeypatch.setattr(EventReader, "logs_matching", silent)
-    monkeypatch.setattr("hourglass.avs.slashing.slash_record.SEARCH_SPAN", BlockSpan(0, span.min_blocks + 10))
+    monkeypatch.setattr("hourglass.avs.slashing.slashed_set.SEARCH_SPAN", BlockSpan(0, span.min_blocks + 10))
     await drill.pass_time(WINDOW_S)
     assert await drill.execute_slashes() == ["executed"]
