@@ -1,17 +1,34 @@
 """The step that turns fees on or off, sets the prices, and replaces the vault."""
 
+from collections.abc import AsyncIterator
+
 from hourglass.avs.config import FeesConfig
+from hourglass.avs.default_fees import DEFAULT_FEES
 from hourglass.avs.deployment import AvsDeployment, AvsSite
 from hourglass.avs.planning.changes import Change, Findings, Note, Target
+from hourglass.avs.planning.fee_contracts import current_vault_address
 from hourglass.avs.steps.contracts import state_machine
-from hourglass.avs.steps.vault_swap import check_pricer, describe_removal, describe_swap
+from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.terms import Terms
-from hourglass.chain.fees.tokens import read_currency
+from hourglass.chain.fees.tokens import ETHER, read_currency
+from hourglass.chain.fees.vault import FeeVault
 from hourglass.common.amounts import format_gwei
+from hourglass.extensions.delivery.contracts.payment import GRACE_DAYS
 from hourglass.extensions.fees.earlier.meter import StreamMeter
 from hourglass.extensions.fees.earlier.prices import plan_prices
 from hourglass.extensions.fees.earlier.vault import EarlierVault
-from hourglass.workflow.identifiers import ZERO_ADDRESS
+from hourglass.extensions.schedules.contracts.client import EvmSchedules
+from hourglass.operations.schedules.sponsoring import EARLIER_SCHEDULES_NOTE, can_sponsor_new
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
+
+DEFAULTS = FeesConfig.model_validate(DEFAULT_FEES)
+LOW_GAS_PRICE_WEI = 100 * 10**9
+"""The gas price up to which the default fees are measured to pay every party."""
+SPONSORED_SCHEDULES_NOTE = (
+    "Schedules that an author's balance pays for stop at the switch, unless each has its own deposit: `hourglass "
+    "schedule deposit`."
+)
 
 
 async def configure_fees(deployment: AvsDeployment) -> Findings:
@@ -59,3 +76,123 @@ async def _set_earlier_prices(site: AvsSite, fees: FeesConfig) -> Findings:
             yield Note(site.chain_id, change.description)
         else:
             yield Change(site.chain_id, change.description, change.call, site.timelock)
+
+
+async def describe_newer_vault(deployment: AvsDeployment) -> str | None:
+    """Return how to move to this release's vault, unless the AVS has it, or chooses or needs the earlier kind."""
+    fees, site = deployment.config.fees, deployment.source
+    if fees is not None and fees.at_cost and await site.chain.has_code(site.addresses["fee_vault"]):
+        vault = await AtCostVault.at(site.chain, site.addresses["fee_vault"])
+        if vault is not None and not vault.has_overdraft:
+            return (
+                "This AVS uses the fee vault of release 0.8.0, in which one service can spend the budget that another "
+                f'needs. To replace it, set `chain.contracts.fee_vault: "{current_vault_address(site)}"`: '
+                "the manual's page reference/earlier/vaults#replace-the-first-at-cost-vault."
+            )
+    if fees is None or fees.token or "at_cost" in fees.model_fields_set:
+        return None
+    prices = ", ".join(f"{name}: {value}" for name, value in DEFAULT_FEES.items() if name != "at_cost")
+    return (
+        "This AVS uses the earlier fee vault. The current one charges gas at cost, and pays operators without claims. "
+        f"To move while services run, update the aggregators, and write `fees: {{at_cost: true, {prices}}}`. To stay, "
+        "set `fees.at_cost: false`."
+    )
+
+
+async def check_pricer(site: AvsSite, terms: Terms) -> AsyncIterator[str]:
+    """Yield the flaw of a `LoadPricer` that was made for another vault."""
+    if terms.pricer == ZERO_ADDRESS:
+        return
+    contract, remedy = (
+        load_contract("LoadPricer"),
+        "deploy one with `hourglass deploy load-pricer`, and name it there",
+    )
+    bound = await site.chain.view_or_none(contract, terms.pricer, "vault")
+    if bound not in (None, site.addresses["fee_vault"]):
+        yield (
+            f"The pricer {terms.pricer} reads the load of the vault {bound}, so it does not follow this vault's, and "
+            f"may charge for gas again. Remove `fees.pricer`. After the switch, {remedy}."
+        )
+    elif await site.chain.view_or_none(contract, terms.pricer, "gasPerPhase"):
+        yield f"The pricer {terms.pricer} charges for gas, which the vault does too. For `fees.pricer`, {remedy}."
+
+
+async def describe_swap(site: AvsSite, fees: FeesConfig, replaced: Address) -> AsyncIterator[str]:
+    """Yield what the owner should know before the state machine leaves the vault `replaced`."""
+    was_at_cost = await AtCostVault.at(site.chain, replaced) is not None
+    yield (
+        f"Running executions finish in the vault {replaced}. Balances, allowances and unclaimed pay stay there. For "
+        "its deliveries to be paid without a gap, each author runs `hourglass fees deposit` and `hourglass fees allow` "
+        f"with `--vault {site.addresses['fee_vault']}` once that vault is deployed. After the switch, `hourglass fees "
+        f"withdraw --vault {replaced}` returns a balance, and the refunds of the account's schedules. Operators run "
+        "`hourglass fees claim` before it."
+    )
+    if fees.at_cost and not was_at_cost:
+        yield (
+            "Aggregators of release 0.7.0 and earlier keep submitting results, but send no payouts, recounts or "
+            "refunds to the new vault. Update them before the switch."
+        )
+        yield (
+            f"Aggregators stop making expensive deliveries that the author's balance does not pay for: {GRACE_DAYS} "
+            "days after the switch, or with the author's next release. Tell the authors before the switch."
+        )
+        if not await _can_sponsor_schedules(site):
+            yield EARLIER_SCHEDULES_NOTE.removeprefix("! ")
+        async for text in _compare_prices(FeeVault(site.chain, replaced), fees.terms(site.owner)):
+            yield text
+    elif was_at_cost and not fees.at_cost:
+        yield f"The earlier vault has no budgets. {SPONSORED_SCHEDULES_NOTE}"
+    elif was_at_cost:
+        yield (
+            "Budgets and sponsorships do not move. Schedules that an author's balance pays for stop at the switch, "
+            "until the author runs `hourglass release publish` again. Tell the authors before the switch."
+        )
+
+
+async def describe_removal(site: AvsSite, removed: Address) -> AsyncIterator[str]:
+    """Yield what the owner should know before the state machine stops charging fees."""
+    if await AtCostVault.at(site.chain, removed) is not None:
+        yield (
+            f"{SPONSORED_SCHEDULES_NOTE} Tell the authors before the switch. Afterwards, `hourglass fees withdraw "
+            f"--vault {removed}` returns a balance."
+        )
+
+
+async def _can_sponsor_schedules(site: AvsSite) -> bool:
+    address = site.addresses["schedules"]
+    return not await site.chain.has_code(address) or await can_sponsor_new(EvmSchedules(site.chain, address))
+
+
+async def _compare_prices(earlier: FeeVault, terms: Terms) -> AsyncIterator[str]:
+    schedule, show = await earlier.fee_schedule(), ETHER.format_amount
+    if schedule.token:
+        yield (
+            f"Fees were paid in the token {schedule.token}, and will be paid in ether. A start fails unless it sends "
+            "ether, so every schedule needs a deposit and a daily limit that cover the quote."
+        )
+    elif (quote := terms.phase_fee + terms.gas_deposit) > schedule.phase_fee:
+        yield (
+            f"A start that no balance pays for must send {show(quote)} per phase, of which the unused gas deposit "
+            f"returns. The earlier vault's phase fee is {show(schedule.phase_fee)}. Existing schedules stop if their "
+            "deposit or daily limit is too low for that, and so do contracts that send a fixed amount. Tell the "
+            "authors, or lower `fees.gas_deposit`."
+        )
+    meter = await StreamMeter.of_vault(earlier)
+    rate = None if meter is None else await meter.rate(schedule.token)
+    prices = {
+        "phase_fee": (terms.phase_fee, schedule.phase_fee),
+        "stream_fee_per_tick": (terms.tick_fee, rate.per_tick if rate else 0),
+        "stream_fee_per_second": (terms.second_fee, rate.per_second if rate else 0),
+    }
+    kept = [
+        f"`{name}` is {show(new)} (a new AVS: {show(getattr(DEFAULTS, name))})"
+        for name, (new, old) in prices.items()
+        if new >= old and new > getattr(DEFAULTS, name)
+    ]
+    if kept:
+        yield f"Payers will be charged for gas on top of the fees, but {', and '.join(kept)}. Consider lower prices."
+    if terms.max_gas_price_wei < LOW_GAS_PRICE_WEI:
+        yield (
+            f"Above `fees.max_gas_price`, {format_gwei(terms.max_gas_price_wei)}, no bounty makes up for an "
+            "aggregator's loss. Remove the setting, or raise it."
+        )

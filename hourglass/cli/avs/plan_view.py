@@ -13,7 +13,7 @@ from hourglass.avs.planning.next_calls import next_turn
 from hourglass.avs.planning.permanent import list_permanent_choices
 from hourglass.avs.planning.preflight import check_applicable
 from hourglass.avs.steps import Plan, make_plan
-from hourglass.avs.steps.vault_swap import describe_newer_vault
+from hourglass.avs.steps.fees import describe_newer_vault
 from hourglass.cli.avs.files import describe_misread_numbers
 from hourglass.cli.common.output import print_wrapped
 from hourglass.common.amounts import ETHER_DECIMALS, format_gwei, format_units
