@@ -24,7 +24,6 @@ from nats.js.api import AckPolicy, ConsumerConfig, ConsumerInfo, DeliverPolicy
 
 from hourglass.bus.certificate_expiry import earliest_certificate_expiry
 from hourglass.bus.config import BusConfig
-from hourglass.bus.full_server import FullServerDetector
 from hourglass.bus.nats_client import (
     TRACEPARENT,
     TRANSIENT_REASONS,
@@ -48,7 +47,7 @@ from hourglass.bus.nats_connection import (
 from hourglass.bus.nats_consumer import DurableConsumer, PullSubscription
 from hourglass.bus.nats_publishing import TTL_HEADER
 from hourglass.bus.nats_streams import NatsStreams
-from hourglass.bus.node_health import NodeHealth
+from hourglass.bus.node_health import FullServerDetector, NodeHealth
 from hourglass.bus.permissions import (
     INBOX,
     Access,
