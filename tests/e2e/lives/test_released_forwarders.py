@@ -14,8 +14,7 @@ from support.waiting import TIMEOUT_S
 
 from hourglass.avs import deployment
 from hourglass.chain.anvil.installation import find_anvil
-from hourglass.chain.contracts.builds import Build, released_builds
-from hourglass.chain.contracts.code_identity import creates
+from hourglass.chain.contracts.builds import Build, creates, released_builds
 from hourglass.chain.encoding.codec import Contract, load_contract
 
 pytestmark = [pytest.mark.network, pytest.mark.timeout(10 * TIMEOUT_S)]

@@ -3,8 +3,7 @@
 Relayers treat a `StreamForwarder` as a feed with one key, whose stored time is the block number of the latest action.
 """
 
-from hourglass.chain.contracts.builds import Build
-from hourglass.chain.contracts.code_identity import creates
+from hourglass.chain.contracts.builds import Build, creates
 from hourglass.chain.port import Block, Chain
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.stream_feed import SINGLE, FeedPrices, reader_at_head

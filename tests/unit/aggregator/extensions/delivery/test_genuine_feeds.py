@@ -3,8 +3,7 @@
 import pytest
 
 from aggregator.extensions.delivery.audit.genuine_feeds import STREAM_FEEDS, RuntimeTemplate
-from hourglass.chain.contracts.builds import Build, builds_of
-from hourglass.chain.contracts.code_identity import PLACEHOLDER, _word_operands
+from hourglass.chain.contracts.builds import PLACEHOLDER, Build, _word_operands, builds_of
 
 
 @pytest.mark.parametrize("build", [build for name in STREAM_FEEDS for build in builds_of(name)], ids=str)
