@@ -10,13 +10,13 @@ from hourglass.checks.node.account import check_account_balance
 from hourglass.checks.node.bus import check_bus_certificate, check_bus_permissions, check_bus_server
 from hourglass.checks.node.chain import (
     check_aggregator_allowlisted,
+    check_destination_chains,
     check_endpoint_limits,
     check_event_history,
     check_source_endpoints,
     check_state_machine,
 )
 from hourglass.checks.node.clock import check_clock
-from hourglass.checks.node.destination_chains import check_destination_chains
 from hourglass.checks.node.feeds import check_stream_feeds
 from hourglass.checks.node.handlers import check_workflows
 from hourglass.checks.node.journal import check_journal
