@@ -11,7 +11,7 @@ from support.pacing import record_calls
 from support.projects.client_programs import agree, certify, client_of, oracle
 from support.waiting import TIMEOUT_S, eventually
 
-from hourglass.client.cursor import Cursor
+from hourglass.client.results import Cursor
 from hourglass.errors import ChainError
 from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.deployment import deploy_local

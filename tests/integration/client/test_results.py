@@ -14,7 +14,7 @@ from support.waiting import eventually
 
 from hourglass import Workflow, median
 from hourglass.client import Client, Execution, Result
-from hourglass.client.cursor import Cursor
+from hourglass.client.results import Cursor
 from hourglass.errors import ConfigError
 from hourglass.testing.chain_under_test import SET, TIMEOUT_S
 

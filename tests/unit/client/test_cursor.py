@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from hourglass.client.cursor import Cursor
+from hourglass.client.results import Cursor
 from hourglass.errors import ConfigError
 from hourglass.workflow.identifiers import SETTLED_DEPTH, BlockNumber, ExecutionId
 
