@@ -18,7 +18,7 @@ from aggregator.metrics import METRICS as CORE_METRICS
 from hourglass.chain.events.past_events import EventContract
 from hourglass.extensions.delivery.contracts.port import Deliveries
 from hourglass.extensions.delivery.contracts.reports_port import Reports
-from hourglass.extensions.fees.earlier.meters import Meters
+from hourglass.extensions.fees.earlier.meter import Meters
 from hourglass.extensions.schedules.contracts.port import Schedules
 from hourglass.extensions.schedules.contracts.renewals import RenewalAccounts
 

@@ -30,7 +30,7 @@ from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.calls import Call
 from hourglass.chain.port import Chain
 from hourglass.chain.transactions.pricing import TransactionCause
-from hourglass.extensions.fees.earlier.meters import Meters
+from hourglass.extensions.fees.earlier.meter import Meters
 from hourglass.workflow.execution.events import PhaseCompleted
 from hourglass.workflow.identifiers import Tick
 

@@ -41,7 +41,7 @@ from hourglass.extensions.delivery.contracts.guards import find_guard
 from hourglass.extensions.delivery.contracts.reimbursement import Reimbursements
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
-from hourglass.extensions.fees.earlier.meters import EvmMeters
+from hourglass.extensions.fees.earlier.meter import EvmMeters
 from hourglass.extensions.schedules.contracts.client import open_schedules
 from hourglass.extensions.schedules.contracts.renewals import open_renewals
 from hourglass.runtime.token_bucket import TokenBucket

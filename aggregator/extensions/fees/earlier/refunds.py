@@ -17,8 +17,7 @@ from aggregator.work.ticking_streams import TickingStreams
 from hourglass.chain.endpoints.shared_reads import CoalescedReads
 from hourglass.chain.port import Chain
 from hourglass.errors import ChainError
-from hourglass.extensions.fees.earlier.meter import Bill, Meter
-from hourglass.extensions.fees.earlier.meters import Meters
+from hourglass.extensions.fees.earlier.meter import Bill, Meter, Meters
 from hourglass.reasons import Reason
 from hourglass.workflow.execution.events import (
     LoggedEvent,

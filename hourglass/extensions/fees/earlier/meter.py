@@ -4,7 +4,7 @@ from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import astuple, dataclass, field, replace
 from functools import partial
-from typing import Any
+from typing import Any, Protocol
 
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.operator_table import OperatorTable
@@ -302,3 +302,31 @@ class StreamMeter(DeployedContract, Meter):
         """Return how many of the charged ticks an operator missed, and how many have been claimed."""
         missed, claimed = await self.read("ticksOf", astuple(stream), operator_index)
         return missed, claimed
+
+
+class Meters(Protocol):
+    """Finds the meters of a state machine's fee vaults. Every method may raise ChainError."""
+
+    async def find_current(self) -> Meter | None:
+        """Return the meter of the current vault, or None if no vault charges streams by time."""
+        ...
+
+    async def find_installed(self, first: BlockNumber, last: BlockNumber) -> Sequence[Meter]:
+        """Return the meters of the vaults that the state machine switched to in these blocks."""
+        ...
+
+
+@dataclass(frozen=True, slots=True)
+class EvmMeters:
+    """Implements `Meters` with the deployed contracts."""
+
+    chain: EvmChain
+
+    async def find_current(self) -> Meter | None:
+        """Return the meter of the current vault, or None if no vault charges streams by time."""
+        return await StreamMeter.of_vault(await FeeVault.find(self.chain))
+
+    async def find_installed(self, first: BlockNumber, last: BlockNumber) -> Sequence[Meter]:
+        """Return the meters of the vaults that the state machine switched to in these blocks."""
+        vaults = await FeeVault.find_installed(self.chain, first, last)
+        return [meter for vault in vaults if (meter := await StreamMeter.of_vault(vault)) is not None]

@@ -21,8 +21,16 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.vault import FeeSchedule
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import RevertedError
-from hourglass.extensions.fees.earlier.meter import Bill, Meter, Period, Progress, StreamId, StreamRate
-from hourglass.extensions.fees.earlier.meters import EvmMeters, Meters
+from hourglass.extensions.fees.earlier.meter import (
+    Bill,
+    EvmMeters,
+    Meter,
+    Meters,
+    Period,
+    Progress,
+    StreamId,
+    StreamRate,
+)
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.port import SpendingLimits, StartRejection
 from hourglass.extensions.schedules.contracts.renewals import RenewalAccount, RenewalAccounts, Renewals
