@@ -31,7 +31,6 @@ from hourglass.extensions.schedules.contracts.calls import (
     build_create_for_events_call,
     decode_terms,
 )
-from hourglass.extensions.schedules.contracts.creations import ScheduleCreations
 from hourglass.extensions.schedules.contracts.errors import check_gas_price, decode_start_revert
 from hourglass.extensions.schedules.contracts.event_names import describe_trigger_with_names
 from hourglass.extensions.schedules.contracts.events import LogBasedSchedules, decode_runs
@@ -41,7 +40,7 @@ from hourglass.extensions.schedules.contracts.listing import (
     ScheduleList,
     may_succeed_with_smaller_batch,
 )
-from hourglass.extensions.schedules.contracts.lists import ContractLists
+from hourglass.extensions.schedules.contracts.lists import ContractLists, ScheduleCreations
 from hourglass.extensions.schedules.contracts.overviews import (
     FORECAST_ERRORS,
     NEVER,
