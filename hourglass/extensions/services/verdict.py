@@ -9,7 +9,6 @@ from hourglass.extensions.services.facts import (
     separate_payloads,
 )
 from hourglass.extensions.services.health import ServiceHealth, ServiceState
-from hourglass.extensions.services.rules.calls import judge_calls
 from hourglass.extensions.services.rules.common import (
     AT_RISK,
     PUBLISH_ADVICE,
@@ -19,7 +18,7 @@ from hourglass.extensions.services.rules.common import (
     has_open_stream,
     running_runs,
 )
-from hourglass.extensions.services.rules.effects import find_last_effect, judge_receiver
+from hourglass.extensions.services.rules.effects import find_last_effect, judge_calls, judge_receiver
 from hourglass.extensions.services.rules.outlook import NOTE, judge_outlook, judge_shared_budget
 from hourglass.extensions.services.rules.phases import (
     current_reports,

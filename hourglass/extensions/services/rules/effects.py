@@ -1,30 +1,44 @@
-"""The rules for consumers and feeds."""
+"""The rules for consumers, feeds and forwarders.
 
-from collections.abc import Iterator, Sequence
+The chain does not show that the call of a `watch` is due, so aggregators report it.
+"""
 
+from collections.abc import Collection, Iterator, Sequence
+
+from hourglass.extensions.delivery.contracts.consumer_errors import error_text
 from hourglass.extensions.schedules.contracts.status import (
     format_time,
 )
 from hourglass.extensions.services.facts import (
+    EVENT_NOTICE_S,
     Receiver,
     Run,
     ServiceFacts,
 )
 from hourglass.extensions.services.health import ServiceEffect, ServiceProblem
 from hourglass.extensions.services.rules.common import (
+    AT_RISK,
     GRACE_S,
     UNHEALTHY,
     UNKNOWN,
     build_problem,
     why_advice,
 )
+from hourglass.extensions.services.rules.phases import current_reports, has_check
 from hourglass.reasons import Reason
-from hourglass.records.progress import PhaseProgress
+from hourglass.records.progress import CallAttempts, PhaseProgress
 from hourglass.records.typed_results import decode_result
 from hourglass.workflow.definition import FINALITY_S
 from hourglass.workflow.execution.state import ExecutionStatus
+from hourglass.workflow.streams.series import ContinuousPlan, decode_continuous_metadata, sends_calls
+from hourglass.workflow.streams.tick_depth import read_delay_s
 
 STARTER_ADVICE = "The owner of its policy must list the schedule, with `hourglass policy allow-starter`."
+ENDLESS_ACTIONS = 60
+"""The actions without an idle tick after which changing calls are reported. They may be real work, so they go on."""
+PACE_ADVICE = (
+    f"{Reason.CALL_INEFFECTIVE.advice} If calls are rightly always due, pass `max_backoff=0` to `watch`."
+)
 
 
 def judge_receiver(facts: ServiceFacts, receiver: Receiver) -> Iterator[ServiceProblem]:
@@ -95,3 +109,90 @@ def find_last_effect(
         if (age := phase["checked_s_ago"]) is not None and run.version.definition.has_only_streams
     ]
     return max(effects, key=lambda effect: effect.at, default=None)
+
+
+def judge_calls(facts: ServiceFacts, receiver: Receiver) -> Iterator[ServiceProblem]:
+    """Yield what keeps the due calls from acting, and what the aggregators' records show about earlier calls."""
+    assert facts.latest is not None
+    definition = facts.latest.definition.phases[receiver.phase]
+    if not sends_calls(definition):
+        return
+    # A version that is being replaced may still be the one that acts.
+    own = {
+        (run.label, index)
+        for run in facts.runs
+        for index in ((receiver.phase,) if run.version == facts.latest else run.state.open_phases)
+        if run.version.definition.phases[index].name == definition.name
+    }
+    plan = decode_continuous_metadata(definition.metadata)
+    reported = (each for report in current_reports(facts) for each in report.get("forwarders", ()))
+    records = [each for each in reported if (each["execution"], each["phase"]) in own]
+    # An aggregator that has missed the later ticks has not seen the need end.
+    fresh = [each for each in records if facts.now - each["checked_at"] <= plan.interval_s + GRACE_S]
+    backoff_s, actions = max(((each["backoff_s"], each["actions"]) for each in fresh), default=(0, 0))
+    if backoff_s or (actions >= ENDLESS_ACTIONS and plan.max_backoff_s > plan.interval_s):
+        detail = f"{_name(receiver)} has acted {actions:,} times, but every check still finds a need."
+        detail += f" The same calls are now repeated after {backoff_s:,} s." * bool(backoff_s)
+        yield build_problem(UNHEALTHY if backoff_s else AT_RISK, Reason.CALL_INEFFECTIVE, detail, PACE_ADVICE)
+    if not backoff_s:
+        problems = *_judge_misses(facts, receiver, plan, records), *_judge_due(facts, receiver, plan, own)
+        yield from {
+            each.reason: each for each in sorted(problems, key=lambda each: -each.state.rank)
+        }.values()
+
+
+def _name(receiver: Receiver) -> str:
+    return f"The forwarder {receiver.address} on chain {receiver.chain_id}"
+
+
+def _judge_misses(
+    facts: ServiceFacts, receiver: Receiver, plan: ContinuousPlan, records: Sequence[CallAttempts]
+) -> Iterator[ServiceProblem]:
+    """Yield the needs that no action has followed. The chain shows the actions that an aggregator has not seen."""
+    served_until = receiver.last_effect.at + read_delay_s(plan.depth) if receiver.last_effect else 0
+    misses = [each for each in records if each["missed_at"] > served_until]
+    # A restarted aggregator knows fewer needs, and one without an endpoint knows no cause.
+    time, error = max(((each["missed_at"], each["missed_error"][2:]) for each in misses), default=(0, ""))
+    is_repeated = any(
+        each["missed_needs"] > 1 or each["missed_at"] > each["missed_since"] + GRACE_S
+        for each in misses
+        if each["missed_since"] > served_until
+    )
+    # One brief failure of a keeper that has worked may only be a race that a rival won.
+    if misses and (is_repeated or not served_until or facts.now <= time + EVENT_NOTICE_S):
+        cause = error_text(bytes.fromhex(error)) if error else "they were not sent in time"
+        detail = f"{_name(receiver)} has not acted since it missed the calls of {format_time(time)}: {cause}"
+        reason = Reason.CALL_FAILS if error else Reason.CALL_EXPIRED
+        yield build_problem(UNHEALTHY if is_repeated else AT_RISK, reason, detail)
+
+
+def _judge_due(
+    facts: ServiceFacts, receiver: Receiver, plan: ContinuousPlan, own: Collection[tuple[str, int]]
+) -> Iterator[ServiceProblem]:
+    """Yield a problem if the latest calls would revert, or if calls have long been certified without an action."""
+    phases = [
+        phase
+        for report in current_reports(facts)
+        for phase in report["phases"]
+        if (phase["execution"], phase["phase"]) in own and has_check(phase)
+    ]
+    # An aggregator that has missed the later ticks still reports the calls of its last one.
+    latest_s = min((phase["checked_s_ago"] or 0 for phase in phases), default=0)
+    phases = [phase for phase in phases if (phase["checked_s_ago"] or 0) <= latest_s + GRACE_S]
+    if not (times := [phase["calls_since"] for phase in phases if "calls_since" in phase]):
+        return
+    due_at = min(times)
+    if (effect := receiver.last_effect) is not None and effect.at + read_delay_s(plan.depth) >= due_at:
+        # In a backlog, the next action waits for the first tick that has seen this one.
+        due_at = effect.at + read_delay_s(plan.depth) + plan.interval_s
+    is_overdue = facts.now > due_at + GRACE_S
+    if data := next((phase["revert_data"] for phase in phases if "revert_data" in phase), None):
+        # One failure may only mean that somebody else did the work after the operators had checked.
+        is_repeated = is_overdue and (
+            plan.interval_s <= GRACE_S or facts.now > due_at + plan.interval_s + GRACE_S
+        )
+        detail = f"{_name(receiver)} does not act: {error_text(bytes.fromhex(data[2:]))}"
+        yield build_problem(UNHEALTHY if is_repeated else AT_RISK, Reason.CALL_FAILS, detail)
+    elif is_overdue:
+        detail = f"{_name(receiver)} has not made the calls that have been due since {format_time(due_at)}."
+        yield build_problem(UNHEALTHY, Reason.CALL_OVERDUE, detail)
