@@ -13,8 +13,8 @@ from hourglass.operations.consumer_lookup import (
     consumer_slots,
     find_unlisted_destinations,
 )
+from hourglass.operations.declared.connected import keep_feeds_in_rollback
 from hourglass.operations.declared.plan import Blocker, Starters
-from hourglass.operations.declared.rollback import keep_feeds_in_rollback
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.settings import find_project
 from hourglass.operations.releases.blockers import find_unfunded
