@@ -35,12 +35,13 @@ from hourglass.operations.pay.balances import allow_spender, deposit_to_balance
 from hourglass.operations.pay.bills import ExecutionBill
 from hourglass.operations.pay.claims import refund_stream
 from hourglass.operations.pay.credit import (
+    collect_schedule_refund,
     find_balance_in_use,
     find_reachable_vaults,
+    find_schedule_refunds,
     read_credits,
     withdraw_credit,
 )
-from hourglass.operations.pay.schedule_refunds import collect_schedule_refund, find_schedule_refunds
 from hourglass.operations.project.settings import find_project
 from hourglass.operations.schedules.leftovers import release_refunds, withdraw_refund
 from hourglass.settings.usage_errors import invalid_config_error

@@ -20,9 +20,8 @@ from hourglass.common.amounts import format_gwei
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ChainError
 from hourglass.extensions.fees.earlier.prices import describe_stream_rate
-from hourglass.operations.pay.credit import find_vaults, read_credits
+from hourglass.operations.pay.credit import find_schedule_refunds, find_vaults, read_credits
 from hourglass.operations.pay.earnings import find_pending_shares, read_paid_wei, read_withheld_wei
-from hourglass.operations.pay.schedule_refunds import find_schedule_refunds
 from hourglass.workflow.identifiers import Address, BlockNumber
 
 BPS_PER_PERCENT = 100

@@ -1,17 +1,19 @@
-"""Finds the fee vaults that can hold an account's credit, and withdraws that credit."""
+"""Finds the fee vaults that can hold the credit of an account or its schedules, and withdraws that credit."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from hourglass.chain.client import EvmChain
+from hourglass.chain.config import ChainConfig
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.tokens import read_currency
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.errors import ChainError
 from hourglass.extensions.fees.earlier.vault import EarlierVault
-from hourglass.extensions.schedules.contracts.client import open_schedules
+from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules
 from hourglass.operations.payer import Payer
-from hourglass.workflow.identifiers import Address
+from hourglass.operations.schedules.owned import find_owned_accounts
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 
 AnyVault = AtCostVault | EarlierVault
 
@@ -89,3 +91,24 @@ async def withdraw_credit(
             await payer.send(vault.build_withdraw_call(token, receiver), "Paying out")
             amounts.append((await read_currency(payer.chain, token)).format_amount(amount))
     return amounts
+
+
+async def find_schedule_refunds(
+    chain: EvmChain, config: ChainConfig, vaults: Sequence[FeeVault], owner: Address
+) -> list[Credit]:
+    """Return the credits of the owner's schedules and renewal accounts in these vaults. Raises ChainError.
+
+    A schedule collects its refunds only from the current vault, so those in replaced vaults must be recovered.
+    """
+    if not vaults:
+        return []
+    accounts = await find_owned_accounts(chain, config, owner)
+    return await read_credits(vaults, *(account.address for account in accounts))
+
+
+async def collect_schedule_refund(payer: Payer, credit: Credit) -> None:
+    """Move a schedule's credit into its deposit. Raises ChainError."""
+    arguments = str(credit.vault.address), str(credit.token or ZERO_ADDRESS)
+    await payer.send(
+        EvmSchedules.build_owner_call(credit.account, "collect", *arguments), "Collecting a refund"
+    )

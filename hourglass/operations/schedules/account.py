@@ -14,8 +14,7 @@ from hourglass.errors import ConfigError
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.operations.cancelling import cancel_if_running, find_running
-from hourglass.operations.pay.credit import find_reachable_vaults, read_credits
-from hourglass.operations.pay.schedule_refunds import collect_schedule_refund
+from hourglass.operations.pay.credit import collect_schedule_refund, find_reachable_vaults, read_credits
 from hourglass.operations.payer import Payer
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, ExecutionId
