@@ -43,7 +43,7 @@ from hourglass.operations.pay.credit import (
     withdraw_credit,
 )
 from hourglass.operations.project.settings import find_project
-from hourglass.operations.schedules.leftovers import release_refunds, withdraw_refund
+from hourglass.operations.schedules.managing import release_refunds, withdraw_refund
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import ExecutionId
 
