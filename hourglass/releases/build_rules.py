@@ -6,9 +6,8 @@ here. The manifest's `format` does not identify the rules: it only says which ag
 
 from dataclasses import dataclass
 
-from hourglass.releases.lock_files import LOCK_FILES
+from hourglass.releases.lock_files import LOCK_FILES, REQUIREMENTS
 from hourglass.releases.manifest import FIRST_FORMAT, SECOND_FORMAT
-from hourglass.releases.requirements import REQUIREMENTS
 
 
 @dataclass(frozen=True, slots=True)

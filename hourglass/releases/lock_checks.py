@@ -12,9 +12,8 @@ from packaging.utils import canonicalize_name, parse_wheel_filename
 
 from hourglass.errors import ReleaseError
 from hourglass.reasons import Reason
-from hourglass.releases.lock_files import Lock
+from hourglass.releases.lock_files import OWN_PACKAGE, REQUIREMENTS, Lock
 from hourglass.releases.manifest import Dependency
-from hourglass.releases.requirements import OWN_PACKAGE, REQUIREMENTS
 from hourglass.releases.text import describe_toml_error, quoted
 from hourglass.secrets.files import decode_text
 

@@ -24,10 +24,9 @@ from hourglass.releases.lock_checks import (
     check_export,
     check_platforms,
 )
-from hourglass.releases.lock_files import UV_LOCK, Lock
+from hourglass.releases.lock_files import REQUIREMENTS, UV_LOCK, Lock
 from hourglass.releases.manifest import Dependency
 from hourglass.releases.patterns import Patterns
-from hourglass.releases.requirements import REQUIREMENTS
 from hourglass.releases.selection import read_lock
 from hourglass.releases.source_checks import Use, candidate_paths, find_uses
 from hourglass.releases.text import escaped, quoted

@@ -20,7 +20,7 @@ from agent.egress.gateway import Gateway
 from hourglass import Context, Workflow, median
 from hourglass.project.sandbox_errors import NO_EPOLL, NO_SOCKETS
 from hourglass.releases.install import install_dependencies
-from hourglass.releases.requirements import parse_requirements
+from hourglass.releases.lock_files import parse_requirements
 from hourglass.testing.handlers import context_for
 
 ROOT = Path(__file__).parents[3]

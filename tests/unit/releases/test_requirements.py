@@ -7,8 +7,8 @@ import pytest
 
 from hourglass.errors import ReleaseError
 from hourglass.reasons import Reason
+from hourglass.releases.lock_files import parse_requirements
 from hourglass.releases.manifest import Dependency
-from hourglass.releases.requirements import parse_requirements
 
 A, B = "a" * 64, "b" * 64
 LOCK = f"""\
