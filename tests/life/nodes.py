@@ -19,8 +19,7 @@ from hourglass.testing.fakes.bus import Link
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.fakes.chain.initiators import MemoryInitiators
 from hourglass.testing.fakes.chain.meters import MemoryMeters
-from hourglass.testing.fakes.chain.renewals import MemoryRenewals
-from hourglass.testing.fakes.chain.schedules import MemorySchedules
+from hourglass.testing.fakes.chain.schedules import MemoryRenewals, MemorySchedules
 from hourglass.testing.fakes.chain.table_facts import read_memory_table
 from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.testing.memory_settings import agent_settings, aggregator_settings, memory_chain_settings

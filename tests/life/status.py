@@ -26,8 +26,7 @@ from hourglass.operations.services.monitor import declare_service, describe_pres
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.fakes.chain.initiators import MemoryInitiators
-from hourglass.testing.fakes.chain.renewals import MemoryRenewals
-from hourglass.testing.fakes.chain.schedules import MemorySchedules
+from hourglass.testing.fakes.chain.schedules import MemoryRenewals, MemorySchedules
 from hourglass.testing.fakes.chain.table_facts import read_memory_table
 from hourglass.workflow.streams.series import interval_of
 from life import money, oracle

@@ -23,8 +23,7 @@ from hourglass.extensions.services.sources import ServiceSources
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.fakes.chain.initiators import MemoryInitiators
-from hourglass.testing.fakes.chain.renewals import MemoryRenewals
-from hourglass.testing.fakes.chain.schedules import MemorySchedules
+from hourglass.testing.fakes.chain.schedules import MemoryRenewals, MemorySchedules
 from hourglass.testing.fakes.chain.table_facts import read_memory_table
 
 TOKEN = "the token of the simulated console"

@@ -91,11 +91,10 @@ from hourglass.testing.fakes.chain.initiators import MemoryInitiators
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.mailbox import MemoryMailbox
 from hourglass.testing.fakes.chain.meters import MemoryMeters
-from hourglass.testing.fakes.chain.renewals import MemoryRenewals
 from hourglass.testing.fakes.chain.report_rules import REPORTS
 from hourglass.testing.fakes.chain.reports import MemoryReports
 from hourglass.testing.fakes.chain.rules import StateMachineSettings
-from hourglass.testing.fakes.chain.schedules import MemorySchedules
+from hourglass.testing.fakes.chain.schedules import MemoryRenewals, MemorySchedules
 from hourglass.testing.memory_settings import (
     agent_settings,
     aggregator_settings,
