@@ -1,15 +1,15 @@
-"""The `Phase` object that the decorators return, and support for trigger conditions that a function computes.
+"""The phase decorators' types and shared options, the `Phase` that they return, and computed trigger conditions.
 
 An on-chain workflow definition cannot contain a function. It therefore stores a placeholder instead of the computed
 condition.
 """
 
 import inspect
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from dataclasses import dataclass, field
 from decimal import Decimal
 from functools import partial, wraps
-from typing import Any, TypeVar
+from typing import Any, Protocol, TypedDict, TypeVar, overload
 
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import DefinitionError
@@ -23,6 +23,7 @@ from hourglass.workflow.conditions.trigger_conditions import (
     leaves_of,
 )
 from hourglass.workflow.definition import Consumer, TriggerMode
+from hourglass.workflow.encoding.calls import Contract
 from hourglass.workflow.encoding.value_codecs import ValueType
 from hourglass.workflow.handler.context import Context, PhaseReference
 from hourglass.workflow.handler.permissions import Permissions
@@ -32,6 +33,8 @@ from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.reducers.basic import Reducer
 from hourglass.workflow.reducers.tolerance import ValueTolerance
 from hourglass.workflow.schedules.terms import parse_uint32_seconds
+from hourglass.workflow.streams.keyed.tree import MerkleRoot
+from hourglass.workflow.streams.latest import Latest
 
 T = TypeVar("T")
 Handler = Callable[[Context], Coroutine[Any, Any, T]]
@@ -235,3 +238,46 @@ async def call_when_function(phase: Phase[Any], context: Context) -> object:
     assert phase.when is not None, "the phase has a static condition"
     given = phase.when(context)
     return await given if inspect.isawaitable(given) else given
+
+
+class PhaseKeywords(TypedDict, total=False):
+    """Keyword options accepted by every phase, including `Workflow.combine`. See `Workflow` for their meaning."""
+
+    avs: Address | str | None
+    required_stake: int | str
+    attempts: int
+    on_failure: str | Phase[Any]
+    run_if_skipped: bool
+    stored: str
+    calls_expire: Duration | None
+    deliver_to: Consumer | Contract | Address | str | Sequence[Consumer | Contract | Address | str] | None
+
+
+class DecoratorKeywords(PhaseKeywords, total=False):
+    """Keyword options accepted by every phase decorator. See `Workflow` for their meaning."""
+
+    after: Sequence[Phase[Any] | str]
+    name: str | None
+    decimals: int | None
+
+
+class ResultDecorator(Protocol):
+    """The decorator for a phase whose result is its handler's value. A `Decimal` becomes an integer."""
+
+    @overload
+    def __call__(self, handler: Handler[Decimal], /) -> Phase[int]: ...
+
+    @overload
+    def __call__(self, handler: Handler[T], /) -> Phase[T]: ...
+
+
+class StreamDecorator(Protocol):
+    """The decorator for a stream with the default reducer. The handler returns one integer, or one for each key."""
+
+    @overload
+    def __call__(self, handler: Handler[int | Decimal], /) -> Phase[Latest[int]]: ...
+
+    @overload
+    def __call__(
+        self, handler: Handler[dict[str, int] | dict[str, Decimal]], /
+    ) -> Phase[Latest[MerkleRoot]]: ...

@@ -7,10 +7,16 @@ from typing import Any, Unpack
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring.alarm_options import ACTION_TIMEOUT
-from hourglass.workflow.authoring.authored_phase import Branch, Handler, Phase, When
+from hourglass.workflow.authoring.authored_phase import (
+    Branch,
+    DecoratorKeywords,
+    Handler,
+    Phase,
+    ResultDecorator,
+    When,
+)
 from hourglass.workflow.authoring.call_expiry import with_reads_at
 from hourglass.workflow.authoring.conditional import ConditionalPhases, WaitOptions
-from hourglass.workflow.authoring.decorator_types import DecoratorKeywords, ResultDecorator
 from hourglass.workflow.authoring.gates import (
     Phases,
     resolve_phases,

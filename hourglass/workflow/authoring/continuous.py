@@ -19,11 +19,9 @@ from hourglass.workflow.authoring.alarm_options import (
     parse_max_backoff,
 )
 from hourglass.workflow.authoring.authored_phase import (
+    DecoratorKeywords,
     Handler,
     Phase,
-)
-from hourglass.workflow.authoring.decorator_types import (
-    DecoratorKeywords,
     StreamDecorator,
 )
 from hourglass.workflow.authoring.phase_graph import PhaseGraph, check_reducer

@@ -7,15 +7,13 @@ from typing import Any, TypeVar, get_args, get_origin
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.authoring.authored_phase import (
+    DecoratorKeywords,
     Handler,
     Phase,
     PhaseSettings,
     checkable,
 )
 from hourglass.workflow.authoring.call_expiry import check_calls_expire, parse_calls_expire
-from hourglass.workflow.authoring.decorator_types import (
-    DecoratorKeywords,
-)
 from hourglass.workflow.authoring.gates import add_gates
 from hourglass.workflow.authoring.start_rules import AutomaticStarts
 from hourglass.workflow.encoding.value_codecs import ValueType, value_type_of

@@ -11,13 +11,15 @@ from hourglass.workflow.authoring.action_streams import (
     check_starts,
 )
 from hourglass.workflow.authoring.authored_phase import (
+    DecoratorKeywords,
     Handler,
     Phase,
+    PhaseKeywords,
+    ResultDecorator,
 )
 from hourglass.workflow.authoring.branches import BranchPhases
 from hourglass.workflow.authoring.compiling import compile_workflow
 from hourglass.workflow.authoring.continuous import ContinuousPhases
-from hourglass.workflow.authoring.decorator_types import DecoratorKeywords, PhaseKeywords, ResultDecorator
 from hourglass.workflow.authoring.phase_graph import check_reducer
 from hourglass.workflow.authoring.tolerance_option import ToleranceOption, compile_tolerance
 from hourglass.workflow.definition import WorkflowDefinition
