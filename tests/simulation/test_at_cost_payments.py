@@ -7,8 +7,7 @@ from typing import Any
 import pytest
 from simulation.test_stream_payments import Plant, skip, stall, wrap
 
-from aggregator.extensions.fees.corrections import CorrectionWork
-from aggregator.extensions.fees.payouts import PayoutWork
+from aggregator.extensions.fees.payouts import CorrectionWork, PayoutWork
 from aggregator.extensions.fees.record_store import MemoryStore
 from aggregator.extensions.fees.recounts import LockRefundWork, RecountWork
 from hourglass.devtools.simulator import payouts
