@@ -12,9 +12,8 @@ import typer
 from hourglass.bus.certificate_expiry import earliest_certificate_expiry
 from hourglass.bus.config import BusConfig, BusTlsConfig
 from hourglass.bus.secured_bus import NODES
-from hourglass.bus.server_files import ServerFiles
+from hourglass.bus.server_files import ServerFiles, expiry_of
 from hourglass.bus.server_settings import AUTHORITY
-from hourglass.bus.tls_certificates import expiry_of
 from hourglass.bus.topology import Server
 from hourglass.cli.bus.saved_options import load_options
 from hourglass.cli.common.output import Format, Output, print_rows
