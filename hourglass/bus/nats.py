@@ -42,10 +42,10 @@ from hourglass.bus.nats_connection import (
     HEARTBEAT_TIMEOUT_S,
     INITIAL_ATTEMPT_TIMEOUT_S,
     RETRY_S,
+    TTL_HEADER,
     NatsConnection,
 )
 from hourglass.bus.nats_consumer import DurableConsumer, PullSubscription
-from hourglass.bus.nats_publishing import TTL_HEADER
 from hourglass.bus.nats_streams import NatsStreams
 from hourglass.bus.node_health import FullServerDetector, NodeHealth
 from hourglass.bus.permissions import (

@@ -17,9 +17,8 @@ from typing import Any
 import nats.errors
 
 from hourglass.bus.nats_client import TRANSIENT_REASONS, Error, inbox_prefix, reason_for_error, to_bus_error
-from hourglass.bus.nats_connection import NatsConnection
+from hourglass.bus.nats_connection import REJECT_ME_HEADERS, NatsConnection
 from hourglass.bus.nats_consumer import DurableConsumer
-from hourglass.bus.nats_publishing import REJECT_ME_HEADERS
 from hourglass.bus.permissions import (
     ACK_V2_SERVER_VERSION,
     Access,
