@@ -9,8 +9,7 @@ from agent.sandbox.config import SandboxConfig
 from agent.signer.config import RemoteSignerConfig, SignerListenConfig
 from hourglass.bus.config import BusConfig
 from hourglass.cerberus.config import CerberusConfig
-from hourglass.chain.config import ChainConfig
-from hourglass.chain.destination_config import AgentChainConfig, check_watched_chains
+from hourglass.chain.config import AgentChainConfig, ChainConfig, check_watched_chains
 from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.monitoring.config import AlertsConfig, ApiConfig, TracingConfig
 from hourglass.project.contract_addresses import CHAIN

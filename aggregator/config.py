@@ -4,8 +4,7 @@ from pydantic import Field, model_validator
 
 from aggregator.leader_rotation import TimingConfig
 from hourglass.bus.config import BusConfig
-from hourglass.chain.config import ChainConfig
-from hourglass.chain.destination_config import OtherChainConfig, check_destination_chains
+from hourglass.chain.config import ChainConfig, OtherChainConfig, check_destination_chains
 from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.monitoring.config import AlertsConfig, ApiConfig, TracingConfig
 from hourglass.settings.quantities import Ether

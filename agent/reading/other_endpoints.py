@@ -7,8 +7,7 @@ from typing import Any
 
 from agent.reading.other_chains import OtherChain, OtherChains
 from hourglass.chain.client import EvmChain
-from hourglass.chain.config import ConnectionConfig
-from hourglass.chain.destination_config import AgentChainConfig
+from hourglass.chain.config import AgentChainConfig, ConnectionConfig
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.opening import open_endpoints
 from hourglass.chain.endpoints.rpc import RpcConnection

@@ -14,8 +14,8 @@ from agent.releases.installer import Installation
 from agent.sandbox.confinement import Confinement
 from agent.sandbox.quota import Quota
 from hourglass.chain.client import EvmChain
+from hourglass.chain.config import AgentChainConfig
 from hourglass.chain.contracts.releases import Announcement, Announcements
-from hourglass.chain.destination_config import AgentChainConfig
 from hourglass.runtime.work_budget import Work
 from hourglass.secrets.known import KnownSecrets
 

@@ -6,10 +6,9 @@ from functools import partial
 from pathlib import Path
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.config import ChainConfig
+from hourglass.chain.config import ChainConfig, WatchedChainConfig, destinations_of
 from hourglass.chain.contracts.builds import GUARDED_FEEDS, builds_of, identify_deployment
 from hourglass.chain.contracts.upgrades import VERSIONS
-from hourglass.chain.destination_config import WatchedChainConfig, destinations_of
 from hourglass.chain.encoding import decoding
 from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size

@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from typing import Any
 
-from hourglass.chain.destination_config import OtherChainConfig, WatchedChainConfig
+from hourglass.chain.config import OtherChainConfig, WatchedChainConfig
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.quorum_limits import DEFAULT_TABLE_AGE_S, default_min_stake
 from hourglass.chain.reading.view_calls import ContractCalls

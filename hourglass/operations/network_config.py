@@ -7,8 +7,7 @@ from urllib.parse import urlsplit
 from pydantic import Field, field_validator, model_validator
 
 from hourglass.bus.config import BusConfig
-from hourglass.chain.config import ChainConfig
-from hourglass.chain.destination_config import OtherChainConfig, check_destination_chains
+from hourglass.chain.config import ChainConfig, OtherChainConfig, check_destination_chains
 from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.secrets.files import read_plaintext_secret
 from hourglass.settings.types import ChecksummedAddress, FilePath, StrictModel

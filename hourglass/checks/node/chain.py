@@ -9,9 +9,10 @@ from aggregator.config import AggregatorConfig
 from hourglass.avs.membership.endpoint_needs import EndpointNeeds
 from hourglass.avs.membership.roles import Role
 from hourglass.chain.client import EvmChain
-from hourglass.chain.config import ChainConfig, ConnectionConfig
-from hourglass.chain.destination_config import (
+from hourglass.chain.config import (
     AgentChainConfig,
+    ChainConfig,
+    ConnectionConfig,
     OtherChainConfig,
     WatchedChainConfig,
     destinations_of,

@@ -8,8 +8,7 @@ from typing import Annotated, Any
 import typer
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.config import ChainConfig
-from hourglass.chain.destination_config import OtherChainConfig
+from hourglass.chain.config import ChainConfig, OtherChainConfig
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, print_error, print_rows

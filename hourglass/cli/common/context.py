@@ -25,7 +25,7 @@ from hourglass.settings.usage_errors import invalid_config_error
 if TYPE_CHECKING:
     from hourglass.chain.calls import SigningAccount
     from hourglass.chain.client import EvmChain
-    from hourglass.chain.destination_config import OtherChainConfig
+    from hourglass.chain.config import OtherChainConfig
     from hourglass.chain.port import Chain
     from hourglass.cli.common.sending import CommandProgress
     from hourglass.extensions.delivery.contracts.remote_deliveries import EvmRemoteDeliveries

@@ -10,8 +10,8 @@ from contextlib import AbstractContextManager, asynccontextmanager, contextmanag
 
 from hourglass.chain.calls import Call, Receipt, SigningAccount
 from hourglass.chain.client import EvmChain
+from hourglass.chain.config import OtherChainConfig
 from hourglass.chain.contracts.call_descriptions import summarize_call
-from hourglass.chain.destination_config import OtherChainConfig
 from hourglass.cli.common.findings import print_warnings
 from hourglass.cli.common.log_setup import set_up_lazy_logs
 from hourglass.cli.common.network import load_paying_account

@@ -4,8 +4,7 @@ from typing import Annotated
 
 import typer
 
-from hourglass.chain.config import EndpointConfig
-from hourglass.chain.destination_config import OtherChainConfig
+from hourglass.chain.config import EndpointConfig, OtherChainConfig
 from hourglass.chain.endpoints.advice import with_error_advice
 from hourglass.chain.endpoints.opening import chain_id_of, open_endpoint
 from hourglass.chain.endpoints.urls import is_endpoint

@@ -16,8 +16,7 @@ from agent.handlers import Handlers
 from agent.reading.other_endpoints import connect_other_chains
 from hourglass.bls.signatures import default_backend
 from hourglass.chain.client import EvmChain
-from hourglass.chain.config import ConnectionConfig
-from hourglass.chain.destination_config import AgentChainConfig
+from hourglass.chain.config import AgentChainConfig, ConnectionConfig
 from hourglass.chain.endpoints.urls import is_endpoint
 from hourglass.cli.common.arguments import EXECUTION_PREFIX_PATTERN, resolve_execution_id
 from hourglass.cli.common.completion import complete_execution_or_file, complete_workflows

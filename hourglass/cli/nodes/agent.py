@@ -28,8 +28,8 @@ from hourglass.bls.signatures import default_backend
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.nats_store import NatsStore
 from hourglass.chain.client import EvmChain
+from hourglass.chain.config import destinations_of
 from hourglass.chain.contracts.initiators import EvmInitiators
-from hourglass.chain.destination_config import destinations_of
 from hourglass.chain.tasks.mailbox import open_mailbox
 from hourglass.cli.common.arguments import ConfigFile
 from hourglass.cli.common.signals import ShutdownRequest, print_ready, run_node

@@ -5,8 +5,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.config import ChainConfig
-from hourglass.chain.destination_config import OtherChainConfig
+from hourglass.chain.config import ChainConfig, OtherChainConfig
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.operations.payer import ReportingSender
 from hourglass.operations.progress import Progress

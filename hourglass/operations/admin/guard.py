@@ -4,9 +4,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.config import ChainConfig
+from hourglass.chain.config import ChainConfig, OtherChainConfig
 from hourglass.chain.deployed_contract import DeployedContract
-from hourglass.chain.destination_config import OtherChainConfig
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ChainError, RevertedError

@@ -55,8 +55,8 @@ from agent.telemetry.metrics import UNAPPLIED_SETTINGS, release_families, sandbo
 from hourglass.bus import fetch
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.client import EvmChain
+from hourglass.chain.config import AgentChainConfig
 from hourglass.chain.contracts.releases import Announcement
-from hourglass.chain.destination_config import AgentChainConfig
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.http import open_rpc
 from hourglass.chain.loop_time import loop_time

@@ -16,7 +16,7 @@ from support.servers.faulty_endpoint import FaultyEndpoint, faulty_endpoint
 from hourglass.chain.block_time import MIN_BLOCK_S
 from hourglass.chain.calls import CallContract, RegisterWorkflow
 from hourglass.chain.client import EvmChain
-from hourglass.chain.destination_config import OtherChainConfig
+from hourglass.chain.config import OtherChainConfig
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.reading.history_probes import pinned_read_age_s
 from hourglass.chain.transactions.sender import TransactionSender

@@ -10,7 +10,7 @@ import yaml
 from support.chain.shared_chain import SharedChain
 from typer.testing import CliRunner
 
-from hourglass.chain.destination_config import WatchedChainConfig
+from hourglass.chain.config import WatchedChainConfig
 from hourglass.cli.app import app
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries

@@ -30,8 +30,7 @@ from agent.releases.review import new_permissions
 from agent.sandbox.confinement import Confinement
 from agent.sandbox.quota import Quota
 from agent.sandbox.shared_slots import SharedSlots
-from hourglass.chain.config import ChainConfig
-from hourglass.chain.destination_config import AgentChainConfig, check_watched_chains, destinations_of
+from hourglass.chain.config import AgentChainConfig, ChainConfig, check_watched_chains, destinations_of
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Block
 from hourglass.errors import ChainError, ReleaseError

@@ -6,8 +6,14 @@ from typing import Any
 import pytest
 from pydantic import BaseModel, ValidationError
 
-from hourglass.chain.config import ChainConfig, ConnectionConfig, TransactionsConfig
-from hourglass.chain.destination_config import OtherChainConfig, WatchedChainConfig, destination_advice
+from hourglass.chain.config import (
+    ChainConfig,
+    ConnectionConfig,
+    OtherChainConfig,
+    TransactionsConfig,
+    WatchedChainConfig,
+    destination_advice,
+)
 from hourglass.reasons import Reason
 
 ADDRESS = "0x" + "11" * 20

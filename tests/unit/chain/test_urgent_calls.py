@@ -9,7 +9,7 @@ from support.chain.account_model import GAS, GWEI, AccountModel
 
 from aggregator.extensions.delivery.jobs.tracked_feed import MAX_VALUE_AGE_S
 from hourglass.chain.calls import Call, CallContract, FeeQuote, SigningAccount
-from hourglass.chain.destination_config import OtherChainConfig
+from hourglass.chain.config import OtherChainConfig
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.chain.transactions.pricing import TransactionCause, max_cost_wei
 from hourglass.chain.transactions.sender import TransactionSender

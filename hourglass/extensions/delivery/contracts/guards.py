@@ -3,8 +3,7 @@
 from dataclasses import dataclass
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.config import ChainConfig
-from hourglass.chain.destination_config import OtherChainConfig
+from hourglass.chain.config import ChainConfig, OtherChainConfig
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address

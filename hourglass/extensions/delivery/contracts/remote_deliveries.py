@@ -7,9 +7,8 @@ from functools import partial
 
 from hourglass.certificate.table_rule import TableFacts
 from hourglass.chain.client import EvmChain
-from hourglass.chain.config import ChainConfig
+from hourglass.chain.config import ChainConfig, destination_advice
 from hourglass.chain.deployed_contract import DeployedContract
-from hourglass.chain.destination_config import destination_advice
 from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.endpoints.advice import ErrorAdviceRpc, with_error_advice
 from hourglass.chain.endpoints.opening import open_endpoints

@@ -32,10 +32,10 @@ from hourglass.certificate.digests import certificate_digest
 from hourglass.certificate.stream_proofs import StreamProof, StreamSource
 from hourglass.chain.calls import CallContract, ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.client import EvmChain
+from hourglass.chain.config import OtherChainConfig
 from hourglass.chain.contracts.builds import Build
 from hourglass.chain.contracts.create2 import compute_create2_address, deploy_if_missing
 from hourglass.chain.contracts.initiators import EvmInitiators
-from hourglass.chain.destination_config import OtherChainConfig
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.tables.acceptance import TableChecker, TableId
 from hourglass.chain.transactions.sender import TransactionSender
