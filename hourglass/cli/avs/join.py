@@ -130,8 +130,8 @@ async def join(
     check_invitation(invitation)
     given = Given(rpc_url, stake_rpc_url, key, password_file)
     if role is not Role.operator:
+        from hourglass.cli.avs.join_run import join_as_party
         from hourglass.cli.avs.party_folder import PartyFolder
-        from hourglass.cli.avs.party_run import join_as_party
 
         place = PartyFolder(
             (folder if _is_given("folder") else Path(role.value)).absolute(), invitation, role

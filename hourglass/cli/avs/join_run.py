@@ -1,13 +1,16 @@
-"""Runs `hourglass avs join`: verifies the invitation on-chain, sends the missing calls and lists the waits."""
+"""Runs `hourglass avs join` for an operator or, with `--as`, for another party: verifies the invitation on-chain, sends
+the missing calls, writes the settings and lists the waits.
+"""
 
 import asyncio
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 from typing import Any
 
 from agent.config import AgentConfig
 from agent.signer.keys import open_keys, operator_address
+from aggregator.config import AggregatorConfig
 from hourglass.avs.config import OperatorSetConfig
 from hourglass.avs.membership.endpoint_needs import EndpointNeeds
 from hourglass.avs.membership.invitation import Invitation
@@ -25,23 +28,31 @@ from hourglass.certificate.key_registration import KeyRegistration, bn254_regist
 from hourglass.chain.calls import SigningAccount
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ConnectionConfig
+from hourglass.chain.contracts.roles import ROLES
 from hourglass.chain.endpoints.opening import open_endpoints
 from hourglass.chain.tables.operator_sets import operator_set_state, require_table
-from hourglass.chain.transactions.account import load_account
+from hourglass.chain.transactions.account import load_account, open_account
+from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.cli.avs.operator_calls import send_with_consent
 from hourglass.cli.avs.operator_folder import Given, OperatorFolder
+from hourglass.cli.avs.party_folder import PartyFolder
 from hourglass.cli.common.node_network import find_account_key
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import create_payer
 from hourglass.common.terminal_text import sanitize_for_terminal
 from hourglass.errors import ChainError, HourglassError
+from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.progress import Progress
 from hourglass.operations.safe.simulation import is_safe
 from hourglass.project.contract_addresses import LOCAL_CHAIN
+from hourglass.settings.loading import check_settings
+from hourglass.settings.raw_settings import RawSettings
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainId, OperatorSetId
+from messages.node_permissions import author_name
+from messages.subjects import aggregator_consumer_name
 
 REHEARSAL_HINT = (
     "A rehearsal has no Safe contracts: pass --key with the `account.key` of one of its operators instead."
@@ -276,3 +287,101 @@ async def try_bus(config: BusConfig) -> str | None:
             return None
     except HourglassError as error:
         return f"Connecting to {config.url} failed: {error.detail or error.reason.summary}"
+
+
+async def join_as_party(
+    home: PartyFolder, given: Given, destination_urls: Mapping[int, str], safe: Address | None
+) -> dict[str, Any]:
+    """Write the party's settings, and return the command's result. Sends nothing. Raises ChainError or ConfigError."""
+    role, account = home.role, await _find_account(home, given, safe)
+    values = home.draft(given, destination_urls, account)
+    raw = RawSettings(values, None)
+    config = (
+        check_settings(raw, AggregatorConfig)
+        if role is Role.aggregator
+        else check_settings(raw, NetworkConfig)
+    )
+    aggregators = config.aggregators if isinstance(config, NetworkConfig) else ()
+    async with EvmChain.connect(config.chain, monotonic=True, aggregator_urls=aggregators) as source:
+        await verify_state_machine(source, home.invitation)
+        judges = await _find_judges(source, home.invitation)
+        is_listed = account is None or await _is_listed(source, role, account)
+        for destination in config.chains:
+            async with open_remote_deliveries(destination.to_chain_config()) as remote:
+                await remote.read_config()
+        await warn_about_endpoints(EndpointNeeds(role, source, config.chain), config.chains)
+    # The first run creates the key for the bus, so only a later run can connect.
+    had_bus = home.uses_bus and "url" in (home.read().get("bus") or {})
+    home.save(({"judge": str(judges[0])} if judges else {}) | values)
+    if had_bus and config.bus and (problem := await try_bus(config.bus)):
+        print_note(sanitize_for_terminal(f"The bus's version was not checked. {problem}"))
+    for difference in home.describe_differences(values):
+        print_note(sanitize_for_terminal(f"! {difference}"))
+    if judges and config.judge and Address.parse(config.judge) not in judges:
+        print_note(
+            f"! The AVS's slasher does not trust the judge {config.judge}. Delete `judge` from the settings, and join "
+            "again."
+        )
+    seed_file = config.bus.nkey_seed_file if home.uses_bus and config.bus else None
+    bus_key, request = seed_file and public_key(seed_file), None
+    if account and bus_key:
+        name = aggregator_consumer_name(account) if role is Role.aggregator else author_name(account)
+        request = f"--public-key {name}={bus_key}"
+    setting = "aggregators" if role is Role.aggregator else "creators"
+    admission = {
+        "for": "admission",
+        # Before the owner's first operation, EigenLayer has no slasher that could name the judge.
+        "detail": f"Ask the owner to apply an AVS file with {account} in `{setting}`. Then run this command again, "
+        "which completes the settings.",
+    }
+    return {
+        "role": role.value,
+        "account": account and str(account),
+        "avs": home.invitation.avs,
+        "settings": str(home.settings_file),
+        "bus public key": bus_key,
+        "bus request": request,
+        "ready": is_listed,
+        "waiting": [] if is_listed else [admission],
+    }
+
+
+async def _find_account(home: PartyFolder, given: Given, safe: Address | None) -> Address | None:
+    """Return the party's address, which only a guardian and a payer may leave open."""
+    if safe and home.role is Role.aggregator:
+        raise invalid_config_error("An aggregator signs by itself, so it cannot be a Safe: pass --key.")
+    if safe:
+        return safe
+    key, saved = given.key_config, home.read().get("key")
+    if key is None and saved:
+        key = check_settings(RawSettings(saved, None), KeyConfig)
+    if key is not None:
+        return (await open_account(key)).address
+    if home.role in (Role.aggregator, Role.author):
+        options = "--key" if home.role is Role.aggregator else "--key or --safe"
+        raise invalid_config_error(f"The bus admits an {home.role.value} by its account: pass {options}.")
+    return None
+
+
+async def _is_listed(source: EvmChain, role: Role, account: Address) -> bool:
+    if role is Role.aggregator:
+        return account in await source.aggregators()
+    if role is Role.author:
+        asked = "hasRole", ROLES["workflow-creator"], account
+        return bool((await source.view(source.machine, source.state_machine, *asked))[0])
+    return True
+
+
+async def _find_judges(source: EvmChain, invitation: Invitation) -> list[Address]:
+    """Return the judges that EigenLayer's slashers trust. Only a state machine on the stake chain has any."""
+    stake = invitation.stake_chain
+    if stake.chain_id != source.chain_id:
+        return []
+    core = stake.eigenlayer.allocation_manager, stake.eigenlayer.key_registrar
+    manager, registrar = (Address.parse(str(address)) for address in core)
+    scope, avs = await SlashingScope.find(source, source, manager, registrar), Address.parse(invitation.avs)
+    exposures = {
+        entry.id: await read_exposures(scope, OperatorSetId(avs, entry.id))
+        for entry in invitation.operator_sets
+    }
+    return list_judges(exposures)
