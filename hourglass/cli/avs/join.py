@@ -114,7 +114,7 @@ async def join(
     """
     from hourglass.avs.membership.joining import Choices, check_invitation
     from hourglass.cli.avs.join_run import JoinRun
-    from hourglass.cli.avs.operator_folder import Given, OperatorFolder
+    from hourglass.cli.avs.party_folder import Given, OperatorFolder
 
     _reject_options(("destination_rpc_urls",) if role is Role.operator else OPERATOR_OPTIONS, role)
     choices = Choices(

@@ -34,8 +34,7 @@ from hourglass.chain.tables.operator_sets import operator_set_state, require_tab
 from hourglass.chain.transactions.account import load_account, open_account
 from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.cli.avs.operator_calls import send_with_consent
-from hourglass.cli.avs.operator_folder import Given, OperatorFolder
-from hourglass.cli.avs.party_folder import PartyFolder
+from hourglass.cli.avs.party_folder import Given, OperatorFolder, PartyFolder
 from hourglass.cli.common.node_network import find_account_key
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note

@@ -1,6 +1,11 @@
-"""Builds the settings of an aggregator, an author, a guardian or a payer from an invitation and its own endpoints."""
+"""Writes the keys and settings of an operator, an aggregator, an author, a guardian or a payer from an invitation.
 
-from collections.abc import Iterator, Mapping
+No path in an operator's folder comes from the invitation's text.
+"""
+
+import secrets
+from collections.abc import Iterator, Mapping, Sequence
+from copy import deepcopy
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -8,14 +13,216 @@ from urllib.parse import urlsplit
 
 import yaml
 
+from agent.config import AgentConfig
+from hourglass.avs.config import OperatorSetConfig
 from hourglass.avs.file_writing import write_text
 from hourglass.avs.membership.invitation import Invitation
 from hourglass.avs.membership.roles import Role
 from hourglass.avs.network_file import SOURCE_ROLES
-from hourglass.cli.avs.operator_folder import HEADER, Given, bus_settings, save_bus_files
-from hourglass.settings.loading import read_raw_settings
+from hourglass.avs.networks import BUILT_IN
+from hourglass.bus.node_keys import new_seed
+from hourglass.chain.calls import Account, SigningAccount
+from hourglass.chain.transactions.account import load_account
+from hourglass.chain.transactions.account_config import KeyConfig
+from hourglass.cli.common.key_files import (
+    DEFAULT_FORMAT,
+    KeyType,
+    encrypt_keystore,
+    new_key,
+    write_private_file,
+)
+from hourglass.cli.common.node_network import ACCOUNT_FILE
+from hourglass.secrets.files import read_plaintext_secret
+from hourglass.settings.loading import check_settings, load_settings, read_raw_settings
+from hourglass.settings.raw_settings import RawSettings
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
+from hourglass.workflow.review.timing_warnings import MIN_CONFIRMATIONS
+
+HEADER = "# Written by `hourglass avs join`, which keeps your changes to the settings.\n"
+ACCOUNT_HEADER = (
+    "# Where commands find the key of the operator's account. The agent does not need that key.\n"
+)
+AGENT_CONTRACTS = {"state_machine", "deliveries", "schedules", "reports", "releases"}
+
+
+@dataclass(frozen=True, slots=True)
+class Given:
+    """The operator's own endpoints and key, as given on the command line."""
+
+    rpc_url: str | None
+    stake_rpc_url: str | None
+    key: Path | None
+    password_file: Path | None
+
+    @property
+    def key_config(self) -> KeyConfig | None:
+        """The key, with absolute paths."""
+        password_file = self.password_file and self.password_file.absolute()
+        return KeyConfig(file=self.key.absolute(), password_file=password_file) if self.key else None
+
+
+@dataclass(slots=True)
+class OperatorFolder:
+    """The folder of one operator's agent for one AVS. Its settings file also lets `join` resume."""
+
+    path: Path
+    invitation: Invitation
+    _generated: SigningAccount | None = None
+    """The account that `draft` created for a new operator."""
+
+    @property
+    def settings_file(self) -> Path:
+        """The path of the agent's settings."""
+        return self.path / "agent.yaml"
+
+    def joined_sets(self) -> list[int]:
+        """Return the numbers of the AVS's operator sets that the settings already have."""
+        if not self.settings_file.exists():
+            return []
+        entries = load_settings(self.settings_file, AgentConfig).operator_sets
+        return [entry.number for entry in entries if entry.avs == self.invitation.avs]
+
+    def draft(
+        self, given: Given, sets: Sequence[OperatorSetConfig], operator: Address | None
+    ) -> tuple[dict[str, Any], AgentConfig]:
+        """Return the settings with these operator sets, raw and validated. Writes nothing. Raises ConfigError.
+
+        New settings name `operator`, or else a new account.
+        """
+        exists, joined = self.settings_file.exists(), self.joined_sets()
+        values: Any = (
+            deepcopy(read_raw_settings(self.settings_file).values)
+            if exists
+            else self._new_settings(given, operator)
+        )
+        if given.rpc_url:
+            values["chain"]["rpc_url"] = given.rpc_url
+        if given.stake_rpc_url:
+            values["chain"].setdefault("eigenlayer", {})["rpc_url"] = given.stake_rpc_url
+        values["operator_sets"] += [self._set_entry(entry) for entry in sets if entry.id not in joined]
+        config = check_settings(RawSettings(values, None), AgentConfig)
+        invited = self.invitation.chain
+        is_same_machine = (config.chain.chain_id, config.chain.state_machine) == (
+            invited.chain_id,
+            invited.contracts.state_machine,
+        )
+        if not is_same_machine or (exists and not joined):
+            raise invalid_config_error(
+                f"{self.settings_file} belongs to another AVS. Each AVS has its own agent, signing keys and journal: "
+                "pass another --folder."
+            )
+        return values, config
+
+    def save(self, values: dict[str, Any], config: AgentConfig, given: Given) -> None:
+        """Create the missing keys, and then the settings that name them. Never replaces a key. Raises ConfigError."""
+        exists = self.settings_file.exists()
+        if exists and values == read_raw_settings(self.settings_file).values:
+            return
+        try:
+            self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
+            (self.path / "state").mkdir(mode=0o700, exist_ok=True)
+        except OSError as error:
+            raise invalid_config_error(f"{self.path}: {error.strerror}.") from error
+        joined = self.joined_sets()
+        for entry in config.operator_sets:
+            if entry.avs == self.invitation.avs and entry.number not in joined:
+                kind = KeyType.ecdsa if entry.ecdsa_key else KeyType.bn254
+                self._create_key(self._signing_key(entry.number, kind.value), kind)
+        if not exists:
+            self._save_account(given)
+            save_bus_files(self.path, self.invitation)
+        # RPC URLs often contain API keys.
+        write_text(self.settings_file, HEADER + yaml.safe_dump(values, sort_keys=False), is_secret=True)
+
+    @property
+    def _password_file(self) -> Path:
+        return self.path / "keystore.password"
+
+    @property
+    def _generated_key(self) -> KeyConfig:
+        return KeyConfig(file=self.path / "operator.json", password_file=self._password_file)
+
+    def _generate_account(self) -> Address:
+        if (self.path / "operator.json").exists():  # from an interrupted run
+            self._generated = load_account(self._generated_key)
+        else:
+            key = new_key(KeyType.ecdsa)
+            assert isinstance(key, Account)
+            self._generated = key
+        return self._generated.address
+
+    def _save_account(self, given: Given) -> None:
+        if isinstance(self._generated, Account):
+            self._create_key(self.path / "operator.json", KeyType.ecdsa, self._generated)
+        key = self._generated_key if self._generated else given.key_config
+        if key is not None:
+            text = yaml.safe_dump(key.model_dump(mode="json", exclude_none=True))
+            write_text(self.path / ACCOUNT_FILE, ACCOUNT_HEADER + text, is_secret=True)
+
+    def _signing_key(self, number: int, curve: str) -> Path:
+        return self.path / f"set-{number}.{curve}.json"
+
+    def _create_key(self, path: Path, kind: KeyType, key: Account | None = None) -> None:
+        if not self._password_file.exists():
+            write_private_file(self._password_file, secrets.token_urlsafe().encode())
+        if not path.exists():
+            password = read_plaintext_secret(self._password_file)
+            write_private_file(path, encrypt_keystore(key or new_key(kind), DEFAULT_FORMAT[kind], password))
+
+    def _set_entry(self, entry: OperatorSetConfig) -> dict[str, Any]:
+        setting, field = ("bls_key", "keystore") if entry.curve == "bn254" else ("ecdsa_key", "file")
+        key = {
+            field: str(self._signing_key(entry.id, entry.curve)),
+            "password_file": str(self._password_file),
+        }
+        return {"avs": self.invitation.avs, "number": entry.id, setting: key}
+
+    def _new_settings(self, given: Given, operator: Address | None) -> dict[str, Any]:
+        invitation, source, stake = self.invitation, self.invitation.chain, self.invitation.stake_chain
+        if given.rpc_url is None:
+            raise invalid_config_error(f"Pass --rpc-url with your endpoint of chain {source.chain_id}.")
+        if given.stake_rpc_url is None and stake.chain_id != source.chain_id:
+            raise invalid_config_error(
+                f"Pass --stake-rpc-url with your archive endpoint of chain {stake.chain_id}."
+            )
+        return {
+            "chain": {
+                "chain_id": source.chain_id,
+                **source.contracts.model_dump(include=AGENT_CONTRACTS, exclude_none=True),
+                # A reorg costs the operator, so on a public chain an invitation cannot lower the minimum.
+                "confirmations": max(
+                    invitation.confirmations, MIN_CONFIRMATIONS * (source.chain_id in BUILT_IN)
+                ),
+                "eigenlayer": stake.eigenlayer.model_dump(include={"key_registrar", "cross_chain_registry"}),
+            },
+            "bus": bus_settings(self.path, invitation),
+            "operator": str(operator or self._generate_account()),
+            "operator_sets": [],
+            "journal": str(self.path / "state" / "journal.sqlite"),
+            # Without `delay_s`, no code runs until the operator approves it.
+            "releases": {
+                "directory": str(self.path / "state" / "releases"),
+                "creators": [{"address": creator} for creator in invitation.creators],
+            },
+        }
+
+
+def bus_settings(folder: Path, invitation: Invitation) -> dict[str, Any]:
+    """Return the `bus` section of a party whose files are in this folder."""
+    bus, settings = invitation.bus, {"nkey_seed_file": str(folder / "bus.nk")}
+    if bus is None:
+        return settings
+    tls = {"ca_file": str(folder / "authority.pem")} if bus.ca_certificate else {}
+    return {"url": bus.url, **settings, **({"tls": tls} if tls or bus.url.startswith("tls:") else {})}
+
+
+def save_bus_files(folder: Path, invitation: Invitation) -> None:
+    """Write the files that `bus_settings` names. Never replaces a key. Raises ConfigError."""
+    if not (folder / "bus.nk").exists():
+        write_private_file(folder / "bus.nk", f"{new_seed()}\n".encode())
+    if invitation.bus and invitation.bus.ca_certificate:
+        write_text(folder / "authority.pem", invitation.bus.ca_certificate)
 
 
 @dataclass(frozen=True, slots=True)
