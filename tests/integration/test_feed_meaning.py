@@ -43,7 +43,7 @@ UNSTATED = (
 @pytest.fixture(autouse=True)
 def no_trial_load(monkeypatch):
     """test_release_build.py covers the trial load."""
-    monkeypatch.setattr("hourglass.operations.releases.rehearsal.load_bundle", AsyncMock(return_value=None))
+    monkeypatch.setattr("hourglass.operations.releases.checking.load_bundle", AsyncMock(return_value=None))
 
 
 def edit(service: Service, file: str, old: str, new: str) -> None:

@@ -160,7 +160,7 @@ async def test_price_crash_halts_the_feed_after_third_parties_exhaust_their_limi
     service: Service, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # The previous test covers the template's trial load.
-    monkeypatch.setattr("hourglass.operations.releases.rehearsal.load_bundle", AsyncMock(return_value=None))
+    monkeypatch.setattr("hourglass.operations.releases.checking.load_bundle", AsyncMock(return_value=None))
     relayer = await Relayer(await funded_template(service)).start_day()
     assert await relayer.certify(PRICE, gwei=1) == PRICE
     relayer.lost_to_third_parties_wei = ETHER

@@ -71,7 +71,7 @@ async def test_relaxed_thresholds_in_code_change_neither_contract_addresses_nor_
 async def test_a_published_feed_keeps_its_policys_terms_and_gets_no_laxer_successor(
     service: Service, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("hourglass.operations.releases.rehearsal.load_bundle", AsyncMock(return_value=None))
+    monkeypatch.setattr("hourglass.operations.releases.checking.load_bundle", AsyncMock(return_value=None))
     write_strict_project(service, "price-oracle")
     mirror = service.anvil.rpc_url.replace("http", "https")  # no agent runs, so nothing requests it
     command = f"release publish --yes --force --mirror {mirror}"
@@ -115,7 +115,7 @@ async def test_a_local_network_deploys_a_feed_for_real_chains_and_keeps_it_conne
 
 def imitate_real_network(service: Service, monkeypatch: pytest.MonkeyPatch, template: str) -> None:
     monkeypatch.setattr("hourglass.chain.local_networks.LOCAL_AVS", None)
-    monkeypatch.setattr("hourglass.operations.releases.rehearsal.load_bundle", AsyncMock(return_value=None))
+    monkeypatch.setattr("hourglass.operations.releases.checking.load_bundle", AsyncMock(return_value=None))
     write_project(service.folder, template)
     owners = f'owners: {{{service.anvil.chain_id}: "{service.third_party}"}}'
     edit(service, "hourglass.yaml", "policies:", f"{owners}\npolicies:")

@@ -55,7 +55,7 @@ contracts:
 async def deploy(service: Service, monkeypatch: pytest.MonkeyPatch, owner: Address, funding: str) -> None:
     """Deploy a guard with two triggers as on a real network, and let its policy admit the release."""
     monkeypatch.setattr("hourglass.chain.local_networks.LOCAL_AVS", None)
-    monkeypatch.setattr("hourglass.operations.releases.rehearsal.load_bundle", AsyncMock(return_value=None))
+    monkeypatch.setattr("hourglass.operations.releases.checking.load_bundle", AsyncMock(return_value=None))
     await install_vault(service)
     write_project(service.folder, "security-monitor")
     (service.folder / "workflow.py").write_text(WORKFLOW)

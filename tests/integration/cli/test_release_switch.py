@@ -165,7 +165,7 @@ async def author_on(fixed_hour_chain: SharedChain, folder: Path) -> AsyncIterato
 def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     # These tests publish dozens of times, and test_release_build.py covers the trial load.
-    monkeypatch.setattr("hourglass.operations.releases.rehearsal.load_bundle", AsyncMock(return_value=None))
+    monkeypatch.setattr("hourglass.operations.releases.checking.load_bundle", AsyncMock(return_value=None))
 
 
 async def test_publish_and_rollback_resume_after_every_transaction(

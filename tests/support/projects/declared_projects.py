@@ -120,7 +120,7 @@ def create_author(chains: TwoChains, tmp_path: Path, monkeypatch: pytest.MonkeyP
     (tmp_path / "project").mkdir()
     monkeypatch.chdir(tmp_path / "project")
     # test_release_build.py covers the trial load.
-    monkeypatch.setattr("hourglass.operations.releases.rehearsal.load_bundle", AsyncMock(return_value=None))
+    monkeypatch.setattr("hourglass.operations.releases.checking.load_bundle", AsyncMock(return_value=None))
     monkeypatch.setattr(StreamMover, "live_payloads", AsyncMock(return_value={b""}))
     safe, admin = chains.safes[0], chains.deployed.admin
     # A handover needs the setting `aggregators`, and the mock above connects to none.

@@ -148,7 +148,7 @@ async def open_editor(
     monkeypatch.chdir(folder)
     monkeypatch.setattr(StreamMover, "live_payloads", all_are_live)
     # test_release_build.py covers the trial load.
-    monkeypatch.setattr("hourglass.operations.releases.rehearsal.load_bundle", AsyncMock(return_value=None))
+    monkeypatch.setattr("hourglass.operations.releases.checking.load_bundle", AsyncMock(return_value=None))
     async with shared_chain.as_deployed() as (anvil, deployed):
         (key := folder / "owner.key").write_text(deployed.admin.secret.hex())
         key.chmod(0o600)
