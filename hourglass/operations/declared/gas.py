@@ -40,7 +40,7 @@ from hourglass.operations.gas_reserves import choose_action_reserves, choose_res
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.funding_settings import GasBudget
 from hourglass.operations.review.action_costs import ActionCosts
-from hourglass.operations.review.action_review import ActionReview
+from hourglass.operations.review.funding_review import ActionReview
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 from hourglass.workflow.schedules.terms import DAY_S
