@@ -7,6 +7,8 @@ handler process, where the project's modules take precedence. Both execute each 
 import ast
 import importlib
 import importlib.util
+import linecache
+import os
 import shlex
 import sys
 import traceback
@@ -17,7 +19,7 @@ from pathlib import Path
 from types import ModuleType
 
 from hourglass.errors import ConfigError, HourglassError
-from hourglass.project.contract_addresses import PROJECT, project_folder, requested_contracts
+from hourglass.project.contract_addresses import CHAIN, PROJECT, project_folder, requested_contracts
 from hourglass.project.contract_objects import requested_abi_files
 from hourglass.project.executed_files import ExecutedFiles, UncachedLoader
 from hourglass.project.handler_sources import exception_text
@@ -28,6 +30,7 @@ from hourglass.workflow.authoring.workflow import Workflow
 
 SOURCE_FOLDER = "src"
 executed_files = ExecutedFiles()
+KEPT_MODULES = frozenset({"__main__", "hourglass", *INTERNAL_PACKAGES, *sys.stdlib_module_names})
 
 
 def load_workflow(spec: str) -> Workflow:
@@ -278,4 +281,49 @@ def missing_module_advice(error: BaseException, folder: Path) -> str:
     return (
         f"{cause} `uv add` installs a package only into the project's: after it, run `{install}`, or put `uv run` "
         "before the command."
+    )
+
+
+@contextmanager
+def fresh_imports(folder: Path, chain_id: int) -> Iterator[None]:
+    """Execute the project's files again when the block imports them, and look up contracts on this chain.
+
+    A program may have imported a file before it was edited, or another project's file of the same name. A definition
+    from such a module would not match the bundle. The program's own modules are restored afterwards, so the block must
+    not await.
+    """
+    root, path, chain = folder.resolve(), sys.path.copy(), os.environ.get(CHAIN)
+    importlib.invalidate_caches()
+    linecache.checkcache()
+    hidden = _pop_project_modules(root)
+    sys.path.insert(0, str(root))
+    os.environ[CHAIN] = str(chain_id)
+    try:
+        with executed_files.emptied():
+            yield
+    finally:
+        _pop_project_modules(root)
+        sys.modules.update(hidden)
+        sys.path[:] = path
+        if chain is None:
+            del os.environ[CHAIN]
+        else:
+            os.environ[CHAIN] = chain
+
+
+def _pop_project_modules(root: Path) -> dict[str, ModuleType]:
+    """Remove the modules that come from the project, or that have the name of one of its top-level modules."""
+    packages = {name.partition(".")[0] for name in sys.modules} - KEPT_MODULES
+    own = {package for package in packages if _belongs_to_project(package, root)}
+    return {name: sys.modules.pop(name) for name in [*sys.modules] if name.partition(".")[0] in own}
+
+
+def _belongs_to_project(package: str, root: Path) -> bool:
+    members = getattr(sys.modules.get(package), "__dict__", {})
+    location = members.get("__file__") or next(iter(members.get("__path__") or ()), None)
+    if not isinstance(location, str) or {"site-packages", "dist-packages"} & {*Path(location).parts}:
+        return False
+    return (
+        Path(location).resolve().is_relative_to(root)
+        or PathFinder.find_spec(package, [str(root)]) is not None
     )

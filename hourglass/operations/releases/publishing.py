@@ -57,8 +57,7 @@ from hourglass.operations.schedules.account import open_schedule_account
 from hourglass.operations.schedules.creating import parse_limits, reread_schedules
 from hourglass.operations.schedules.renewals import require_renewals
 from hourglass.project.contract_addresses import requested_contracts
-from hourglass.project.fresh_imports import fresh_imports
-from hourglass.project.workflow_files import load_workflow
+from hourglass.project.workflow_files import fresh_imports, load_workflow
 from hourglass.reasons import Reason
 from hourglass.releases.bundle import Bundle
 from hourglass.releases.sandbox_waiver import find_waiver
