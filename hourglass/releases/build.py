@@ -1,19 +1,21 @@
-"""Builds a project's bundle."""
+"""Builds a project's bundle, or checks that source builds a digest by the rules of any version."""
 
 import os
 import sys
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import replace
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from hourglass.certificate.digests import definition_hash
 from hourglass.errors import ConfigError, ReleaseError
+from hourglass.project.contract_addresses import PROJECT
 from hourglass.project.contract_objects import requested_abi_files
 from hourglass.project.workflow_files import find_module_file, load_workflow, resolve_module_name
 from hourglass.reasons import Reason
-from hourglass.releases.build_rules import CURRENT_RULES, BuildRules
+from hourglass.releases.build_rules import ALL_RULES, CURRENT_RULES, BuildRules
 from hourglass.releases.bundle import Bundle, pack_bundle
 from hourglass.releases.config import ReleaseConfig
+from hourglass.releases.lock_files import LOCK_FILES
 from hourglass.releases.manifest import (
     FIRST_FORMAT,
     SECOND_FORMAT,
@@ -162,3 +164,119 @@ def _check_imports(root: Path, modules: Iterable[str], files: Mapping[str, bytes
             raise ReleaseError(
                 Reason.BUNDLE_INCOMPLETE, f"The workflows import {quoted(path)}, which the bundle omits."
             )
+
+
+@dataclass(frozen=True, slots=True)
+class Gap:
+    """A part of the project or of the release about which a matching digest proves nothing."""
+
+    code: str
+    detail: str
+
+
+@dataclass(frozen=True, slots=True)
+class Verdict:
+    """The outcome of a verification."""
+
+    matches: bool
+    bundle: Bundle
+    """The matching bundle, or else the bundle of the latest rules that can build the source."""
+    rules: BuildRules
+    gaps: tuple[Gap, ...]
+    """Empty unless the digest matches."""
+    current_error: ConfigError | ReleaseError | None
+    """The reason why the current rules cannot build the source, if only earlier rules can."""
+
+    def warnings(self) -> Iterator[str]:
+        """Yield what the earlier rules have ignored. It may be a change that was made after the release."""
+        if self.current_error is not None:
+            yield f"Only an earlier version can build this source. {self.current_error.detail}"
+        if self.rules != CURRENT_RULES:
+            yield from (
+                f"The source matches the release only by the rules of Hourglass {self.rules.version}, which "
+                f"ignore part of it: {gap.detail}"
+                for gap in self.gaps
+                if gap.code == "unused_lock"
+            )
+
+
+def verify_source(
+    folder: Path,
+    digest: bytes,
+    specs: Sequence[str],
+    config: ReleaseConfig,
+    published: Manifest | None = None,
+) -> Verdict:
+    """Rebuild a project by each version's rules, until the digest matches.
+
+    Args:
+        folder: The project folder.
+        digest: The expected digest.
+        specs: The project's workflows, which are imported once unless `published` is given.
+        config: Changes to the default selection of files.
+        published: The manifest from which to copy the declarations, so that none of the project's code runs. Files and
+            dependencies always come from the source.
+
+    Returns:
+        The verdict.
+
+    Raises:
+        ReleaseError: No version can bundle the source.
+        ConfigError: A file cannot be read, or a workflow does not load.
+        DefinitionError: A workflow is invalid.
+    """
+    errors: dict[BuildRules, ConfigError | ReleaseError] = {}
+    sources, bundles = {}, {}
+    # Read everything first, as a build does, because importing a workflow can write files.
+    for rules in ALL_RULES:
+        try:
+            sources[rules] = read_source(folder, config, rules)
+        except (ConfigError, ReleaseError) as error:
+            errors[rules] = error
+    declared = published
+    for rules, (files, dependencies) in sources.items():
+        declared = declared or load_declarations(folder, specs, files)
+        try:
+            manifest = replace(
+                declared, dependencies=dependencies, format=min(declared.format, rules.max_format)
+            )
+            bundles[rules] = pack_bundle(manifest, files)
+        except ReleaseError as error:
+            errors[rules] = error
+            continue
+        if bundles[rules].digest == digest:
+            gaps = tuple(_gaps(folder, manifest, rules, has_copied_declarations=published is not None))
+            return Verdict(True, bundles[rules], rules, gaps, errors.get(CURRENT_RULES))
+    if not bundles:
+        raise errors[CURRENT_RULES]
+    latest = next(iter(bundles))
+    return Verdict(False, bundles[latest], latest, (), errors.get(CURRENT_RULES))
+
+
+def _gaps(
+    folder: Path, manifest: Manifest, rules: BuildRules, has_copied_declarations: bool
+) -> Iterator[Gap]:
+    locks = [name for name in LOCK_FILES if os.path.lexists(folder / name)]
+    used = next((name for name in rules.lock_files if name in locks), None)
+    if unused := [name for name in locks if name != used]:
+        installed = f"only those in {used}" if used else "no packages for this release"
+        yield Gap("unused_lock", f"The packages in {' and '.join(unused)}. Operators install {installed}.")
+    if manifest.dependencies:
+        yield Gap("dependency_code", f"The code of the packages in {used}. Only their hashes were compared.")
+    if has_copied_declarations:
+        yield Gap(
+            "declarations",
+            "The workflows' names, entry files, definitions, hosts, secrets and chains, which were copied from the "
+            "published bundle.",
+        )
+    lines = (folder / PROJECT).read_bytes().splitlines()
+    if sections := [
+        f"`{section.decode().removesuffix(':')}`"
+        for section in rules.omitted_sections
+        if any(line.startswith(section) for line in lines)
+    ]:
+        yield Gap("deployment_settings", f"The settings under {' and '.join(sections)} in {PROJECT}.")
+    yield Gap(
+        "omitted_files",
+        "Files outside the bundle, which by default include contracts and tests. `-o json` lists the bundled files.",
+    )

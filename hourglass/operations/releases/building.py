@@ -4,9 +4,8 @@ from collections.abc import Callable
 from pathlib import Path
 
 from hourglass.operations.project.settings import load_project
-from hourglass.releases.build import build_bundle
+from hourglass.releases.build import build_bundle, verify_source
 from hourglass.releases.bundle import Bundle
-from hourglass.releases.verification import verify_source
 
 
 def build_project(folder: Path) -> Bundle:
