@@ -19,7 +19,7 @@ from hourglass.extensions.delivery.contracts import feed_events
 from hourglass.extensions.delivery.contracts.reimbursement import Offer
 from hourglass.extensions.delivery.contracts.stream_feed import build_update_call
 from hourglass.extensions.services.facts import Receiver
-from hourglass.extensions.services.probes import probe_idle_tick
+from hourglass.extensions.services.receivers import probe_idle_tick
 from hourglass.extensions.services.recent_logs import RecentLogs
 from hourglass.extensions.services.sources import Window
 from hourglass.operations.project.templates import write_project

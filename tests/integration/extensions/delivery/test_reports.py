@@ -31,7 +31,7 @@ from hourglass.extensions.delivery.contracts.remote_deliveries import EvmRemoteD
 from hourglass.extensions.delivery.contracts.reports import EvmReports
 from hourglass.extensions.delivery.contracts.reports_port import DeliverReport, is_delivery_complete
 from hourglass.extensions.services.facts import Receiver
-from hourglass.extensions.services.probes import probe_delivery
+from hourglass.extensions.services.receivers import probe_delivery
 from hourglass.extensions.services.recent_logs import RecentLogs
 from hourglass.extensions.services.sources import Window
 from hourglass.operations.delivering import Delivery, deliver_on_destination
