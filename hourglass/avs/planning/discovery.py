@@ -11,7 +11,7 @@ from typing import Any
 
 from hourglass.avs.config import AvsChain, AvsConfig, DestinationChain
 from hourglass.avs.deployment import MACHINE, MANAGER, REGISTRAR, TIMELOCK, AvsDeployment, AvsSite
-from hourglass.avs.log_cache import LogCache
+from hourglass.avs.history import LogCache
 from hourglass.avs.planning.fee_contracts import place_fee_vault
 from hourglass.avs.planning.slashing_contracts import place_slashing
 from hourglass.avs.record import Record

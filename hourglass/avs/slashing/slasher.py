@@ -8,8 +8,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, Self
 
-from hourglass.avs.history import History
-from hourglass.avs.log_cache import LogCache
+from hourglass.avs.history import History, LogCache
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.builds import builds_of

@@ -5,8 +5,7 @@ from typing import Annotated
 
 import typer
 
-from hourglass.avs.history import History
-from hourglass.avs.log_cache import LogCache
+from hourglass.avs.history import History, LogCache
 from hourglass.chain.block_time import first_block_since
 from hourglass.chain.contracts.timelock import DONE, Operation, Timelock
 from hourglass.cli.admin.every_chain import AdminSite, payer_on

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from hourglass.avs.deployment import TIMELOCK, AvsDeployment
-from hourglass.avs.log_cache import LogCache
+from hourglass.avs.history import LogCache
 from hourglass.avs.planning.discovery import open_deployment
 from hourglass.checks.results import Grade
 from hourglass.cli.avs.files import DEFAULT_AVS_FILE, AvsFile, load_avs

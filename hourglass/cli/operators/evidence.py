@@ -9,7 +9,7 @@ import typer
 from agent.config import AgentConfig
 from agent.signer.keys import operator_address
 from agent.signer.opening import open_signer
-from hourglass.avs.log_cache import LogCache
+from hourglass.avs.history import LogCache
 from hourglass.avs.slashing.enforcing import execute_due_slashes, veto_slashes
 from hourglass.avs.slashing.judging import commit_operator, require_cross_round_support, submit_evidence
 from hourglass.avs.slashing.slashed_set import Payout, SlashedSet, SlashRecord

@@ -7,8 +7,7 @@ from typing import Any, cast
 
 import pytest
 
-from hourglass.avs.history import ROLE_GRANTED, Grants, History
-from hourglass.avs.log_cache import LogCache
+from hourglass.avs.history import ROLE_GRANTED, Grants, History, LogCache
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.timelock import ZERO_WORD, Operation, Timelock
