@@ -15,8 +15,8 @@ from hourglass.avs.deployment import KEYS, MANAGER, PERMISSIONS
 from hourglass.avs.membership.allocations import Allocation, read_allocations
 from hourglass.avs.membership.invitation import Invitation
 from hourglass.avs.networks import BUILT_IN, STAKE_CHAIN_OF
-from hourglass.avs.slashing.exposure import Exposure
 from hourglass.avs.slashing.offences import describe_liability
+from hourglass.avs.slashing.slasher import Exposure
 from hourglass.avs.values import CURVE_TYPES, format_shares
 from hourglass.certificate.key_registration import KeyRegistration
 from hourglass.chain.calls import CallContract

@@ -1,8 +1,7 @@
 """Decides whether a certificate supports an arbiter's ruling that its value was false."""
 
-from hourglass.avs.slashing.exposure import Exposure
 from hourglass.avs.slashing.signed_values import SignedValue
-from hourglass.avs.slashing.slasher import Slash
+from hourglass.avs.slashing.slasher import Exposure, Slash
 
 
 def is_founded(slash: Slash, signed: SignedValue, current: Exposure) -> bool:

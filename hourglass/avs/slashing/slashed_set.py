@@ -10,8 +10,7 @@ from math import ceil
 
 from hourglass.avs.history import LogCache
 from hourglass.avs.networks import stake_settings
-from hourglass.avs.slashing.exposure import Exposure, list_exposures
-from hourglass.avs.slashing.slasher import Slash, SlashingScope
+from hourglass.avs.slashing.slasher import Exposure, Slash, SlashingScope, list_exposures
 from hourglass.chain.block_time import estimate_span_start_block, measure_block_time_s
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from hourglass.avs.control import Control, Strength, find_control
 from hourglass.avs.deployment import PERMISSIONS, TABLE_REGISTRY, TIMELOCK, AvsDeployment, AvsSite
-from hourglass.avs.slashing.exposure import read_exposures
+from hourglass.avs.slashing.slasher import read_exposures
 from hourglass.chain.contracts.roles import role_name
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.checks.results import CheckResult, fails, passes, unclear, warns

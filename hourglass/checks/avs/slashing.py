@@ -5,8 +5,8 @@ from itertools import combinations, product
 
 from hourglass.avs.config import EXECUTION_S, SLASHABLE_S
 from hourglass.avs.deployment import MANAGER, AvsDeployment, AvsSite
-from hourglass.avs.slashing.exposure import Exposure, read_exposures
 from hourglass.avs.slashing.offences import find_excuse, kinds_acted_on
+from hourglass.avs.slashing.slasher import Exposure, read_exposures
 from hourglass.chain.contracts.safe import SAFE
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.checks.results import CheckResult, fails, passes, warns

@@ -9,8 +9,7 @@ from hourglass.avs.deployment import MANAGER, TABLE_REGISTRY, AvsDeployment, Avs
 from hourglass.avs.history import History
 from hourglass.avs.networks import OBSOLETE_CALCULATORS
 from hourglass.avs.planning.probes import probe_calculator
-from hourglass.avs.slashing.exposure import read_exposures
-from hourglass.avs.slashing.slasher import WAD
+from hourglass.avs.slashing.slasher import WAD, read_exposures
 from hourglass.avs.values import format_shares
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.table_rule import TableFacts, TableLimits, judge_table

@@ -17,8 +17,7 @@ from hourglass.avs.membership.invitation import Invitation
 from hourglass.avs.membership.joining import Choices, Core, Joining, Wait, list_judges
 from hourglass.avs.membership.roles import Role
 from hourglass.avs.networks import BUILT_IN, stake_settings
-from hourglass.avs.slashing.exposure import Exposure, read_exposures
-from hourglass.avs.slashing.slasher import SlashingScope
+from hourglass.avs.slashing.slasher import Exposure, SlashingScope, read_exposures
 from hourglass.bls.signatures import default_backend
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus

@@ -29,10 +29,9 @@ from hourglass import Context, Workflow, found
 from hourglass.avs.deployment import MANAGER, TIMELOCK
 from hourglass.avs.planning.discovery import open_deployment
 from hourglass.avs.record import Record
-from hourglass.avs.slashing.exposure import read_exposures
 from hourglass.avs.slashing.offences import describe_liability
 from hourglass.avs.slashing.slashed_set import read_payouts
-from hourglass.avs.slashing.slasher import ACCUSER_ROLE, ADMIN_ROLE, JUDGE, SLASHER, WAD
+from hourglass.avs.slashing.slasher import ACCUSER_ROLE, ADMIN_ROLE, JUDGE, SLASHER, WAD, read_exposures
 from hourglass.bls.signatures import SecretKey, default_backend, sign
 from hourglass.certificate import digests
 from hourglass.certificate.certificates import certify

@@ -6,11 +6,10 @@ from typing import Any, cast
 
 import pytest
 
-from hourglass.avs.slashing.exposure import Exposure
 from hourglass.avs.slashing.offences import Kind
 from hourglass.avs.slashing.rulings import is_founded
 from hourglass.avs.slashing.signed_values import SignedValue
-from hourglass.avs.slashing.slasher import WAD, Slash, Slasher, Terms
+from hourglass.avs.slashing.slasher import WAD, Exposure, Slash, Slasher, Terms
 from hourglass.chain.contracts.slashing import Stage
 from hourglass.workflow.identifiers import Address
 
