@@ -8,7 +8,7 @@ import yaml
 from hourglass.avs.config import Contracts
 from hourglass.avs.deployment import AvsDeployment, AvsSite
 from hourglass.avs.history import REORG_MARGIN_BLOCKS
-from hourglass.avs.planning.fee_contracts import list_modules
+from hourglass.avs.planning.discovery import list_modules
 from hourglass.avs.record import ChainRecord, Record
 from hourglass.avs.steps.ownership import proposers
 from hourglass.bus.server_files import write_atomically

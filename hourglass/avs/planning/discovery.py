@@ -7,12 +7,12 @@ therefore creates exactly the contract that `apply` would have created.
 
 from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import replace
 from typing import Any
 
-from hourglass.avs.config import AvsChain, AvsConfig, DestinationChain
+from hourglass.avs.config import AvsChain, AvsConfig, DestinationChain, FeesConfig
 from hourglass.avs.deployment import MACHINE, MANAGER, REGISTRAR, TIMELOCK, AvsDeployment, AvsSite
 from hourglass.avs.history import LogCache
-from hourglass.avs.planning.fee_contracts import place_fee_vault
 from hourglass.avs.planning.slashing_contracts import place_slashing
 from hourglass.avs.record import Record
 from hourglass.chain.client import EvmChain
@@ -21,6 +21,7 @@ from hourglass.chain.contracts.create2 import SALT, compute_create2_address
 from hourglass.chain.contracts.upgrades import PARTS
 from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.endpoints.opening import open_endpoints
+from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.reading.view_calls import ContractCalls
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
@@ -30,6 +31,8 @@ from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainId
 PROXY = "ERC1967Proxy"
 FIRST_AVS_RELEASE = "dbc3f360"
 """The release with the state machine 0.6.0, which `avs apply` deployed up to release 0.8.0."""
+MODULES = "vault_starts", "vault_recounts", "vault_payouts"
+"""The roles of an `AtCostVault`'s modules, in the order of its `modules()`."""
 
 
 @asynccontextmanager
@@ -171,3 +174,69 @@ def _place_on_destination(deployment: AvsDeployment, entry: DestinationChain) ->
         guard,
     )
     site.place("gas_deposits", "GasDeposits", salt=SALT)
+
+
+async def place_fee_vault(site: AvsSite, fees: FeesConfig) -> None:
+    """Add the vault and its parts to the site. Raises ChainError, or ConfigError if the file contradicts itself."""
+    machine, keys = str(site.addresses["state_machine"]), str(site.eigenlayer("key_registrar"))
+    vault = await _find_vault(site, fees)
+    site.addresses.pop("fee_vault", None)
+    if vault is not None:
+        site.addresses["fee_vault"] = vault
+        if modules := await site.chain.view_or_none(load_contract("AtCostVault"), vault, "modules"):
+            site.addresses.update(zip(MODULES, modules, strict=True))
+        elif meter := await site.chain.view_or_none(load_contract("StreamFeeVault"), vault, "meter"):
+            site.addresses["stream_meter"] = meter
+    elif fees.at_cost:
+        _place_at_cost_vault(site)
+    else:
+        meter = site.place("stream_meter", "StreamMeter", machine, keys)
+        site.place("fee_vault", "StreamFeeVault", machine, keys, meter)
+
+
+def current_vault_address(site: AvsSite) -> Address:
+    """Return the address of this release's `AtCostVault`. Naming it in `contracts.fee_vault` deploys it."""
+    known = {"state_machine": site.addresses["state_machine"]}
+    return Address.parse(_place_at_cost_vault(replace(site, addresses=known, creations={})))
+
+
+def _place_at_cost_vault(site: AvsSite) -> str:
+    machine, keys = str(site.addresses["state_machine"]), str(site.eigenlayer("key_registrar"))
+    starts = site.place("vault_starts", "VaultStarts", machine)
+    recounts = site.place("vault_recounts", "VaultRecounts", machine)
+    payouts = site.place("vault_payouts", "VaultPayouts", machine, keys)
+    return site.place("fee_vault", "AtCostVault", machine, starts, recounts, payouts)
+
+
+def list_modules(site: AvsSite) -> dict[str, str]:
+    """Return the addresses of the vault's modules by role. An earlier vault has none."""
+    return {role: str(site.addresses[role]) for role in MODULES if role in site.addresses}
+
+
+async def _find_vault(site: AvsSite, fees: FeesConfig) -> Address | None:
+    """Return the named, the recorded or the connected vault, whichever is the first of the right kind."""
+    connected = await site.read(MACHINE, site.addresses["state_machine"], "feeVault", default=ZERO_ADDRESS)
+    if "at_cost" not in fees.model_fields_set and await AtCostVault.at(site.chain, connected):
+        raise ConfigError(
+            Reason.INVALID_CONFIG,
+            f"The AVS uses the at-cost vault {connected}, but `fees` lacks `at_cost`. Set `at_cost: true` to keep the "
+            "vault, or `at_cost: false` to replace it with the earlier kind.",
+        )
+    for vault in (site.addresses.get("fee_vault", ZERO_ADDRESS), connected):
+        if vault == ZERO_ADDRESS:
+            continue
+        # The preflight check explains an address without code.
+        if not await site.chain.has_code(vault):
+            is_wanted = (
+                fees.at_cost and site.config.contracts.fee_vault and vault == current_vault_address(site)
+            )
+            return None if is_wanted else vault
+        if (await AtCostVault.at(site.chain, vault) is not None) == fees.at_cost:
+            return vault
+        if site.config.contracts.fee_vault:
+            raise ConfigError(
+                Reason.INVALID_CONFIG,
+                f"`contracts.fee_vault`, {vault}, is {'not ' if fees.at_cost else ''}an at-cost vault, which "
+                "contradicts `fees.at_cost`. Remove the address to replace the vault, or change `at_cost`.",
+            )
+    return None

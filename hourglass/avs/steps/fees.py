@@ -6,7 +6,7 @@ from hourglass.avs.config import FeesConfig
 from hourglass.avs.default_fees import DEFAULT_FEES
 from hourglass.avs.deployment import AvsDeployment, AvsSite
 from hourglass.avs.planning.changes import Change, Findings, Note, Target
-from hourglass.avs.planning.fee_contracts import current_vault_address
+from hourglass.avs.planning.discovery import current_vault_address
 from hourglass.avs.steps.contracts import state_machine
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.at_cost import AtCostVault
