@@ -8,7 +8,7 @@ from hourglass.chain.events.past_events import AllEvents
 from hourglass.chain.port import Block
 from hourglass.cli.common.arguments import require_latest_workflow
 from hourglass.cli.workflow.executing import start_execution
-from hourglass.devtools.bench.deliveries import create_bare_consumer
+from hourglass.devtools.bench.gas_meter import create_bare_consumer
 from hourglass.devtools.bench.network import start_bench_network
 from hourglass.devtools.bench.phase import WORKFLOW
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries

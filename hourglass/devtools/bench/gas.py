@@ -21,7 +21,6 @@ from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.storage_costs import read_storage_prices
 from hourglass.common.keccak import keccak
-from hourglass.devtools.bench.deliveries import DeliveryMeter
 from hourglass.devtools.bench.gas_meter import (
     ETHER,
     FIRST_PHASE,
@@ -29,6 +28,7 @@ from hourglass.devtools.bench.gas_meter import (
     MAJOR_OPERATOR_COUNT,
     PHASE_FEE_WEI,
     ROUND_0,
+    DeliveryMeter,
     GasMeter,
 )
 from hourglass.extensions.delivery.contracts.stream_feed import build_update_call
