@@ -1,7 +1,6 @@
 """Economic attackers who try to profit at others' expense: third parties, a schedule owner and an insurance buyer."""
 
 import asyncio
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from random import Random
 
@@ -76,20 +75,20 @@ class EconomicAttackers:
         event = StartingEvent(EMITTER, tx_hash, 0, (MOVED_TOPIC,), word)
         for address, schedule_state in self.ledger.latest_block.state.schedules.items():
             if isinstance(schedule_state.kind, EventScheduleState) and schedule_state.kind.emitter == EMITTER:
-                self._send(
-                    self.services.third_party,
+                self.ledger.try_send(
                     CallContract(address, encode_start(Occurrence(address, 0, event))),
+                    self.services.third_party,
                 )
         await asyncio.sleep(MAX_EARLY_START_S * force)
-        self._send(self.event_sender, CallContract(self.event_sender.address, b""))
+        self.ledger.try_send(CallContract(self.event_sender.address, b""), self.event_sender)
 
     def deliver_out_of_order(self, workflow: WorkflowId) -> None:
         """Start a third-party execution, and try to deliver certified results in reverse order."""
-        self._send(
-            self.services.third_party,
+        self.ledger.try_send(
             ExecuteWorkflow(
                 workflow, b"a stranger's %d" % self.random.getrandbits(32), self._quote(workflow)
             ),
+            self.services.third_party,
         )
         state = self.ledger.latest_block.state
         for number, (execution_id, execution) in reversed(list(enumerate(state.executions.items(), 1))):
@@ -99,7 +98,7 @@ class EconomicAttackers:
                     continue
                 arguments = execution_id, index, number, phase.completed.result
                 data = load_contract("Deliveries").encode_call("deliver", *arguments)
-                self._send(self.services.third_party, CallContract(DELIVERIES, data))
+                self.ledger.try_send(CallContract(DELIVERIES, data), self.services.third_party)
 
     # ── Schedule owner ──
 
@@ -122,12 +121,12 @@ class EconomicAttackers:
                 build_schedule("10s", payload=b"cheated", overlap="start"),
             )
             wanted = replace(wanted, ends_at=self.services.ends_at)
-            self._send(
-                self.owner, build_create_call(SCHEDULES, creator, workflow, wanted, limits, now, ETHER)
+            self.ledger.try_send(
+                build_create_call(SCHEDULES, creator, workflow, wanted, limits, now, ETHER), self.owner
             )
             event = ChainEvent(EMITTER, (MOVED_TOPIC,))
-            self._send(
-                self.owner, build_create_for_events_call(SCHEDULES, creator, workflow, event, limits, ETHER)
+            self.ledger.try_send(
+                build_create_for_events_call(SCHEDULES, creator, workflow, event, limits, ETHER), self.owner
             )
             return
         target, zero_limits = self.random.choice(own_schedules), SpendingLimits(0, 0, 0)
@@ -138,10 +137,10 @@ class EconomicAttackers:
                 ("setLimits", self.random.choice((limits, zero_limits)).as_tuple()),
             )
         )
-        self._send(
-            self.owner, CallContract(target, load_contract("TimedSchedule").encode_call(function, *arguments))
+        self.ledger.try_send(
+            CallContract(target, load_contract("TimedSchedule").encode_call(function, *arguments)), self.owner
         )
-        self._send(self.owner, CallContract(target, b"", self.random.choice((0, ETHER // 100))))
+        self.ledger.try_send(CallContract(target, b"", self.random.choice((0, ETHER // 100))), self.owner)
 
     # ── Insurance buyer ──
 
@@ -163,7 +162,9 @@ class EconomicAttackers:
                 and self.random.random() < 0.2
             ):
                 data = load_contract("CoverAccount").encode_call("cancel", execution_id)
-                self._send(self.insured, CallContract(buyer_account_address(self.insured.address), data))
+                self.ledger.try_send(
+                    CallContract(buyer_account_address(self.insured.address), data), self.insured
+                )
         self._call_insurance(self.insured, "withdraw")
         self._call_insurance(self.underwriter, "reduce", 0, MAX_INSURED_WEI)
         self._call_insurance(self.underwriter, "renew", 0)
@@ -176,8 +177,4 @@ class EconomicAttackers:
 
     def _call_insurance(self, sender: Account, function: str, *arguments: object, value_wei: int = 0) -> None:
         data = load_contract("ExecutionCover").encode_call(function, *arguments)
-        self._send(sender, CallContract(COVER, data, value_wei))
-
-    def _send(self, sender: Account, call: CallContract | ExecuteWorkflow) -> None:
-        with suppress(ChainError):
-            self.ledger.send(call, sender)
+        self.ledger.try_send(CallContract(COVER, data, value_wei), sender)

@@ -1,16 +1,14 @@
 """A keeper in the simulated network: its schedule, its alarms at random times, and the handover to a new release."""
 
 import asyncio
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from random import Random
 
 from hourglass.certificate.digests import workflow_id
-from hourglass.chain.calls import Account, Call, RegisterWorkflow, StoreHashesOnly
+from hourglass.chain.calls import Account, RegisterWorkflow, StoreHashesOnly
 from hourglass.devtools.simulator.consumers import set_consumer_call
 from hourglass.devtools.simulator.schedules import ETHER, GWEI, SCHEDULE_DURATION_S
 from hourglass.devtools.simulator.workflows import KEEPER_INTERVAL_S, keeper_workflow
-from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.calls import build_create_call
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
@@ -49,7 +47,9 @@ class Keeper:
         terms, limits = replace(terms, ends_at=self.ends_at), SpendingLimits(ETHER, 100 * GWEI)
         self._publish(1)
         name = keeper_workflow(1).definition.name
-        self._send(build_create_call(SCHEDULES, self.creator.address, name, terms, limits, now, ETHER))
+        self.ledger.try_send(
+            build_create_call(SCHEDULES, self.creator.address, name, terms, limits, now, ETHER), self.creator
+        )
 
     async def run(self) -> None:
         """In some seeds, publish a second release and cancel the watching execution. The schedule then restarts it."""
@@ -63,8 +63,9 @@ class Keeper:
                 state.workflows[execution.workflow_id].definition_hash == keeper_workflow(1).definition_hash
             )
             if is_old and PhaseIndex(0) in execution.open_phases:
-                self._send(
-                    EvmSchedules.build_owner_call(execution.initiator, "cancel", execution.execution_id)
+                self.ledger.try_send(
+                    EvmSchedules.build_owner_call(execution.initiator, "cancel", execution.execution_id),
+                    self.creator,
                 )
 
     def _publish(self, version: int) -> None:
@@ -72,11 +73,7 @@ class Keeper:
         registered = workflow_id(
             home.chain_id, home.state_machine, self.creator.address, definition.name, version
         )
-        self._send(RegisterWorkflow(definition))
-        self._send(StoreHashesOnly(registered, definition.hash_only_phases))
+        self.ledger.try_send(RegisterWorkflow(definition), self.creator)
+        self.ledger.try_send(StoreHashesOnly(registered, definition.hash_only_phases), self.creator)
         for phase, consumer in definition.consumers.items():
-            self._send(set_consumer_call(registered, phase, consumer))
-
-    def _send(self, call: Call) -> None:
-        with suppress(ChainError):
-            self.ledger.send(call, self.creator)
+            self.ledger.try_send(set_consumer_call(registered, phase, consumer), self.creator)

@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import Callable
-from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cache, partial
 from hashlib import sha256, sha384
@@ -83,7 +82,6 @@ from hourglass.devtools.simulator.workflows import (
     scheduled_workflow,
 )
 from hourglass.devtools.simulator.workloads import Workloads
-from hourglass.errors import ChainError
 from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.fakes.chain.fee_rules import quote_start
@@ -334,8 +332,7 @@ class SimulatedNetwork:
     def consume_nonce_externally(self, index: int) -> None:
         """Use a nonce of an aggregator's account, as another program would."""
         aggregator_account = derive_account(f"aggregator {index % self.plan.aggregators}")
-        with suppress(ChainError):
-            self.ledger.send(CallContract(aggregator_account.address, b""), aggregator_account)
+        self.ledger.try_send(CallContract(aggregator_account.address, b""), aggregator_account)
 
     async def back_up_forever(self) -> None:
         """Back up each operator's disk regularly."""

@@ -6,7 +6,6 @@ The aggregators recount, refund and renew the streams. `oracle/vault.py` checks 
 
 import asyncio
 from collections.abc import Callable, Mapping
-from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from random import Random
@@ -29,7 +28,6 @@ from hourglass.devtools.simulator.oracle.money import MoneyOracle
 from hourglass.devtools.simulator.schedules import ETHER, GWEI
 from hourglass.devtools.simulator.workflows import BN254_SET, ECDSA_SET, paid_workflow
 from hourglass.devtools.simulator.workloads import LATEST_START_S
-from hourglass.errors import ChainError
 from hourglass.extensions.fees.earlier.meter import StreamRate
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.testing.fakes.chain.at_cost.state import AT_COST_VAULT
@@ -190,7 +188,7 @@ class PaidStreams:
         if self.script.has_swap:
             await self.execute(self.creator, b"before the swap, paid by ")
             while not self.ledger.latest_block.state.at_cost.is_installed:
-                self._send(self.creator, self._build_vault_choice(AT_COST_VAULT))
+                self.ledger.try_send(self._build_vault_choice(AT_COST_VAULT), self.creator)
                 await asyncio.sleep(MINING_WAIT_S)
         if self.script.has_third_party:
             await self.execute(self.third_party)
@@ -200,7 +198,7 @@ class PaidStreams:
             group.create_task(self._claim_early(execution))
             if self.script.cancel_delay_s is not None:
                 await asyncio.sleep(self.script.cancel_delay_s)
-                self._send(self.creator, CancelExecution(execution))
+                self.ledger.try_send(CancelExecution(execution), self.creator)
 
     def claim_shares(self) -> None:
         """Claim every operator's share of every settled stream. Anyone may send a claim."""
@@ -210,7 +208,7 @@ class PaidStreams:
             table = state.table(workflow.operator_set(stream.phase), stored.progress.reference_timestamp)
             assert table is not None
             for index in range(len(table.operators)):
-                self._send(self.third_party, meter.build_claim_call(stream, table, index))
+                self.ledger.try_send(meter.build_claim_call(stream, table, index), self.third_party)
 
     async def execute(self, payer: Account, label: bytes = b"paid by ") -> ExecutionId:
         """Start the stream. The simulation can drop the transaction, so it is sent again until it is mined."""
@@ -220,7 +218,7 @@ class PaidStreams:
         while True:
             fee = 0 if tries > 0 else quote_start(self.ledger.latest_block.state, self._definition)
             tries -= 1
-            self._send(payer, ExecuteWorkflow(workflow, payload, fee))
+            self.ledger.try_send(ExecuteWorkflow(workflow, payload, fee), payer)
             await asyncio.sleep(MINING_WAIT_S)
             for execution in self.ledger.latest_block.state.executions.values():
                 if execution.payload == payload:
@@ -239,7 +237,7 @@ class PaidStreams:
         """Claim while the stream runs, and try to close its bill before the last period is settled."""
         await asyncio.sleep(self.script.claim_delay_s)
         self.claim_shares()
-        self._send(self.third_party, self._meter.build_close_call(execution))
+        self.ledger.try_send(self._meter.build_close_call(execution), self.third_party)
 
     def _build_vault_choice(self, vault: Address) -> CallContract:
         return _build_call("WorkflowStateMachine", self.ledger.home.state_machine, "setFeeVault", vault)
@@ -255,10 +253,6 @@ class PaidStreams:
     @property
     def _meter(self) -> MemoryMeter:
         return MemoryMeter(MemoryChain(self.ledger))
-
-    def _send(self, account: Account, call: Call) -> None:
-        with suppress(ChainError):
-            self.ledger.send(call, account)
 
 
 def _build_call(

@@ -1,14 +1,12 @@
 """Schedules of every kind in a simulated network, and a contract that emits bursts of events."""
 
 import asyncio
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from random import Random
 
 from hourglass.chain.calls import Account, CallContract
 from hourglass.chain.port import ChainLog
 from hourglass.common.keccak import keccak
-from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.calls import (
     build_create_call,
     build_create_for_events_call,
@@ -76,14 +74,14 @@ class SimulatedSchedules:
             )
             limits = self._random_limits()
             terms = replace(terms, ends_at=self.ends_at)
-            self._send(
-                self.owner,
+            self.ledger.try_send(
                 build_create_call(SCHEDULES, self.owner.address, workflow, terms, limits, now, ETHER),
+                self.owner,
             )
         trigger, limits = ChainEvent(EMITTER, (MOVED_TOPIC,)), SpendingLimits(ETHER, 100 * GWEI)
-        self._send(
-            self.owner,
+        self.ledger.try_send(
             build_create_for_events_call(SCHEDULES, self.owner.address, workflow, trigger, limits, ETHER),
+            self.owner,
         )
 
     def _random_limits(self) -> SpendingLimits:
@@ -108,7 +106,9 @@ class SimulatedSchedules:
         """Send this many event-emitting transactions at once."""
         for _ in range(transactions):
             words = self.random.randint(1, MAX_EVENTS_PER_TRANSACTION)
-            self._send(self.user, CallContract(EMITTER, b"".join(self.unique_word() for _ in range(words))))
+            self.ledger.try_send(
+                CallContract(EMITTER, b"".join(self.unique_word() for _ in range(words))), self.user
+            )
 
     def start_for_fake_event(self, force: float) -> None:
         """Start an execution for an event that never happened. The schedule contract cannot verify events, so it
@@ -124,7 +124,9 @@ class SimulatedSchedules:
             log = self._latest_event()
             if log is not None and force > FAKE_TRANSACTION_FORCE:
                 event = StartingEvent(EMITTER, log.tx_hash, MAX_EVENTS_PER_TRANSACTION, log.topics, log.data)
-            self._send(self.third_party, CallContract(address, encode_start(Occurrence(address, 0, event))))
+            self.ledger.try_send(
+                CallContract(address, encode_start(Occurrence(address, 0, event))), self.third_party
+            )
 
     def _latest_event(self) -> ChainLog | None:
         for number in range(self.ledger.head.number, 0, -1):
@@ -138,7 +140,3 @@ class SimulatedSchedules:
         """Return a unique 32-byte word."""
         self._number += 1
         return self._number.to_bytes(WORD_BYTES, "big")
-
-    def _send(self, sender: Account, call: CallContract) -> None:
-        with suppress(ChainError):
-            self.ledger.send(call, sender)

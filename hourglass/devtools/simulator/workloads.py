@@ -5,12 +5,11 @@ They include streams, TaskMailbox tasks, and workflows triggered by an event or 
 
 import asyncio
 from collections.abc import Callable
-from contextlib import suppress
 from dataclasses import dataclass, field
 from enum import Enum
 from random import Random
 
-from hourglass.chain.calls import Account, Call, CallContract, ExecuteWorkflow, RegisterWorkflow
+from hourglass.chain.calls import Account, CallContract, ExecuteWorkflow, RegisterWorkflow
 from hourglass.devtools.simulator.oracle.causes import trigger_events_in_block
 from hourglass.devtools.simulator.schedules import ETHER, GWEI, MOVED_TOPIC, SPARE_GAS_WEI
 from hourglass.devtools.simulator.workflows import (
@@ -22,7 +21,6 @@ from hourglass.devtools.simulator.workflows import (
     stream_workflow,
     upstream_workflow,
 )
-from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.calls import build_create_for_events_call, encode_start
 from hourglass.extensions.schedules.contracts.port import Occurrence, SpendingLimits
 from hourglass.testing.fakes.chain.fee_rules import quote_start
@@ -80,14 +78,14 @@ class Workloads:
         """Register the chosen workflows and create their schedules, in the next block."""
         chosen = set(self.chosen)
         if chosen & {Workload.STREAM, Workload.THIRD_PARTY_STREAM}:
-            self._send(self.creator, RegisterWorkflow(stream_workflow().definition))
+            self.ledger.try_send(RegisterWorkflow(stream_workflow().definition), self.creator)
         if Workload.KEYED_STREAM in chosen:
-            self._send(self.creator, RegisterWorkflow(keyed_workflow().definition))
+            self.ledger.try_send(RegisterWorkflow(keyed_workflow().definition), self.creator)
         if chosen & {Workload.EVENT, Workload.FALSE_EVENT}:
             self.ledger.emitters[EVENT_EMITTER] = MOVED_TOPIC
             self._create_schedule(event_triggered_workflow(), ChainEvent(EVENT_EMITTER, (MOVED_TOPIC,)))
         if chosen & {Workload.AFTER, Workload.THIRD_PARTY_AFTER}:
-            self._send(self.creator, RegisterWorkflow(upstream_workflow().definition))
+            self.ledger.try_send(RegisterWorkflow(upstream_workflow().definition), self.creator)
             self._create_schedule(downstream_workflow(), self._upstream_result_filter())
 
     async def run(self, mined: Callable[[], None]) -> None:
@@ -112,7 +110,7 @@ class Workloads:
             case Workload.KEYED_STREAM:
                 self._execute(self.creator, keyed_workflow(), word)
             case Workload.EVENT:
-                self._send(self.third_party, CallContract(EVENT_EMITTER, word))
+                self.ledger.try_send(CallContract(EVENT_EMITTER, word), self.third_party)
             case Workload.FALSE_EVENT:
                 self._start_schedules_for_event(StartingEvent(EVENT_EMITTER, word, 0, (MOVED_TOPIC,), word))
             case Workload.AFTER:
@@ -150,30 +148,26 @@ class Workloads:
         return awaited.event(self.creator.address, self.ledger.home.state_machine)
 
     def _create_schedule(self, work: CompiledWorkflow, event: ChainEvent | ResultEvent) -> None:
-        self._send(self.creator, RegisterWorkflow(work.definition))
+        self.ledger.try_send(RegisterWorkflow(work.definition), self.creator)
         terms = self.creator.address, work.definition.name, event, SpendingLimits(ETHER, 100 * GWEI)
-        self._send(self.creator, build_create_for_events_call(SCHEDULES, *terms, ETHER))
+        self.ledger.try_send(build_create_for_events_call(SCHEDULES, *terms, ETHER), self.creator)
 
     def _execute(self, account: Account, work: CompiledWorkflow, payload: bytes) -> None:
         state = self.ledger.latest_block.state
         for workflow_id, workflow in state.workflows.items():
             if workflow.definition_hash == work.definition_hash:
-                self._send(
-                    account,
+                self.ledger.try_send(
                     ExecuteWorkflow(
                         workflow_id,
                         payload,
                         quote_start(state, work.definition) + SPARE_GAS_WEI * state.at_cost.is_installed,
                     ),
+                    account,
                 )
 
     def _start_schedules_for_event(self, event: StartingEvent) -> None:
         for address, schedule in self.ledger.latest_block.state.schedules.items():
             if isinstance(schedule.kind, EventScheduleState) and schedule.kind.emitter == event.emitter:
-                self._send(
-                    self.third_party, CallContract(address, encode_start(Occurrence(address, 0, event)))
+                self.ledger.try_send(
+                    CallContract(address, encode_start(Occurrence(address, 0, event))), self.third_party
                 )
-
-    def _send(self, account: Account, call: Call) -> None:
-        with suppress(ChainError):
-            self.ledger.send(call, account)

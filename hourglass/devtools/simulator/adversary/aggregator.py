@@ -7,7 +7,6 @@ The attacker sees every block and every honest message first. Its own messages a
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Iterator
-from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from random import Random
 
@@ -28,7 +27,6 @@ from hourglass.devtools.simulator.adversary.coalition import (
     encode_outgoing,
 )
 from hourglass.devtools.simulator.adversary.keyed import falsify_keyed_observation
-from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.port import DeliverResult
 from hourglass.extensions.delivery.contracts.reimbursement import ReimbursedFeedUpdate
 from hourglass.extensions.schedules.contracts.port import StartOccurrence
@@ -76,8 +74,7 @@ class FeeAttacker:
         for tactic, call in self._find_attacks():
             if self.random.random() < FEE_ATTACK_PROBABILITY:
                 self.trace(tactic)
-                with suppress(ChainError):
-                    self.ledger.send(call, self.account)
+                self.ledger.try_send(call, self.account)
 
     def _find_attacks(self) -> Iterator[tuple[str, CallContract]]:
         state, vault = self.ledger.latest_block.state, VaultReader(MemoryChain(self.ledger), AT_COST_VAULT)
@@ -318,5 +315,4 @@ class ByzantineAggregator:
                 slot.execution_id, slot.phase_index, claim.slot.round, claim.result, certificate
             )
         self.trace("SUBMIT")
-        with suppress(ChainError):
-            self.coalition.ledger.send(call, self.relayer)
+        self.coalition.ledger.try_send(call, self.relayer)

@@ -174,6 +174,11 @@ class Ledger:
         nonce = self.next_nonce(account.address) + ahead
         return self.submit(call, TransactionPlan(nonce, ENOUGH_GAS, ENOUGH_FEE_WEI, BASE_FEE_WEI), account)
 
+    def try_send(self, call: Call, account: SigningAccount) -> None:
+        """Submit a transaction like `send`, and ignore a rejection."""
+        with suppress(ChainError):
+            self.send(call, account)
+
     def submit(self, call: Call, plan: TransactionPlan, account: SigningAccount) -> TxHash:
         """Accept a transaction. Raises ChainError(NONCE_USED | FEE_TOO_LOW | REPLACEMENT_UNDERPRICED) as nodes do."""
         if plan.nonce < self.latest_block.nonces.get(account.address, 0):
