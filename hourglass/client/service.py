@@ -124,7 +124,7 @@ class ServiceMethods(ABC):
         created = await schedules.create(starts, renewal_deposit_wei=renewal_wei)
         return [
             DeployedSchedule(each.address, each.overview.starts, each.is_new, each.overview.balance_wei)
-            for each in created.schedules
+            for each in created
         ]
 
     async def close_service(self, *workflows: Workflow | str, dry_run: bool = False) -> Closing:

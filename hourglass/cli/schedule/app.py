@@ -192,8 +192,8 @@ async def create(
         terms = parse_limits(network, deposit, per_day, max_gas_price)
         schedule_creator = ScheduleCreator(account, context.address(creator), name, *terms)
     created = await schedule_creator.create(starts, again=again, renewal_deposit_wei=renewal_wei)
-    note_daily_limits(account, created.schedules)
-    print_rows(output, "", [schedule_row(schedule.overview) for schedule in created.schedules])
+    note_daily_limits(account, created)
+    print_rows(output, "", [schedule_row(schedule.overview) for schedule in created])
 
 
 @app.command()

@@ -434,7 +434,7 @@ async def create_schedule(payer: Payer, workflow: Workflow) -> Address:
     """Create the workflow's only schedule, let the creator's balance pay for it, and return its address."""
     account, limits = await open_schedule_account(payer), SpendingLimits(DEPOSIT_WEI // 10, MAX_GAS_PRICE_WEI)
     creator = ScheduleCreator(account, payer.address, workflow.name, limits, 0)
-    (created,) = (await creator.create(WorkflowStartRules.from_workflow(workflow))).schedules
+    (created,) = await creator.create(WorkflowStartRules.from_workflow(workflow))
     vault = await AtCostVault.current(payer.chain)
     assert vault is not None
     await payer.send(vault.build_set_budget_call(DEPOSIT_WEI // 10, DEPOSIT_WEI))

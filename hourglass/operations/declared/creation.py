@@ -95,7 +95,7 @@ class Creation:
             limits = replace(limits, runs=(await account.schedules.limits(inheritance.predecessor)).runs)
         creator = replace(self.creator, limits=limits, has_default_limit=False)
         if limits == self.defaults and not self.is_paused and self.unfinished is None:
-            return (await creator.create(self.starts, renewal_deposit_wei=renewal_wei)).schedules[0]
+            return (await creator.create(self.starts, renewal_deposit_wei=renewal_wei))[0]
         held = replace(self.defaults, max_gas_price_wei=HELD_GAS_PRICE_WEI)
         # Without a daily limit either, the schedule would count as closed.
         stopped = replace(held, per_day_wei=held.per_day_wei or 1, runs=0)
@@ -104,7 +104,7 @@ class Creation:
             initial_limits=stopped if self.is_paused else held,
             is_declared=creator.is_declared or self.unfinished is not None,
         )
-        (created,) = (await creator.create(self.starts, renewal_deposit_wei=renewal_wei)).schedules
+        (created,) = await creator.create(self.starts, renewal_deposit_wei=renewal_wei)
         address, overview = created.address, created.overview
         lacks_runs = overview.limits is not None and not overview.limits.runs
         # An owner who resumed it early has set a block from which the predecessor started events too.

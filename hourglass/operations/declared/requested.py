@@ -48,7 +48,7 @@ async def plan_requested_schedules(
                 created = await creations[rule.key].apply(wei)
             else:
                 reusing = replace(creator, is_declared=True)
-                (created,) = (await reusing.create(rule.starts, renewal_deposit_wei=wei)).schedules
+                (created,) = await reusing.create(rule.starts, renewal_deposit_wei=wei)
             plan.schedules.append(created)
             note_daily_limits(account, [created])
 

@@ -51,7 +51,7 @@ async def plan_successor(
         if rule.existing is None or creation.unfinished is not None:
             created = await creation.apply()
         else:
-            (created,) = (await creator.create(rule.starts)).schedules
+            (created,) = await creator.create(rule.starts)
         plan.schedules.append(created)
         if vault is not None:
             await sponsor(account, vault, [created.address])

@@ -143,16 +143,6 @@ async def reread_schedules(
 
 
 @dataclass(frozen=True, slots=True)
-class ScheduleCreation:
-    """The outcome of `ScheduleCreator.create`."""
-
-    schedules: tuple[CreatedSchedule, ...]
-    """The timed schedules, followed by those for events and for results."""
-    renewal_deposit_wei: int
-    """The deposit that the renewal account got: the requested amount, or 0."""
-
-
-@dataclass(frozen=True, slots=True)
 class ScheduleCreator:
     """Creates schedules that execute one workflow and are paid for by one account."""
 
@@ -203,11 +193,12 @@ class ScheduleCreator:
 
     async def create(
         self, starts: WorkflowStartRules, *, again: bool = False, renewal_deposit_wei: int = 0
-    ) -> ScheduleCreation:
+    ) -> tuple[CreatedSchedule, ...]:
         """Create the schedules. Identical existing schedules are reused unless `again`.
 
         The renewal account gets `renewal_deposit_wei` if a stream gets a new timed schedule, or if that account does
-        not exist yet. Raises ConfigError or ChainError.
+        not exist yet. Returns the timed schedules, followed by those for events and for results. Raises ConfigError or
+        ChainError.
         """
         workflow = await self._latest_workflow()
         await self._require_filter_support(starts.events)
@@ -229,7 +220,7 @@ class ScheduleCreator:
             ]
         if (starts.times and not self.is_sponsored_later) or renewal_wei:
             await cover_scheduled_streams(self.account, workflow, renewal_wei, self.limits.max_gas_price_wei)
-        return ScheduleCreation(tuple(created), renewal_wei)
+        return tuple(created)
 
     async def check(self, starts: WorkflowStartRules) -> None:
         """Raise ConfigError if `create` would refuse these schedules, whatever their funding."""

@@ -68,7 +68,7 @@ async def open_funded(folder: Path, template: str, gwei: float = 0.5) -> AsyncIt
         await fund_workflow(payer, vault, workflow, load_project(folder), (), 0)
         limits = parse_sponsored_limits(payer.network)
         creator = await ScheduleCreator.for_balance(account, payer.address, workflow.name, limits)
-        return (await creator.create(WorkflowStartRules.from_workflow(workflow))).schedules[0].address
+        return (await creator.create(WorkflowStartRules.from_workflow(workflow)))[0].address
 
     # Only the benchmark needs the costly traces that count storage slots.
     mocks = {"create_schedule": create_schedule, "read_new_slots": AsyncMock(return_value=0)}
