@@ -143,6 +143,11 @@ async def _read_creator(chain: EvmChain, address: Address) -> str:
     return str(creator)
 
 
+async def _read_views(chain: EvmChain, contract: str, address: Address, *names: str) -> list[Any]:
+    """Call each of these views of a bundled contract. A view that the contract at `address` lacks gives None."""
+    return [await chain.view_or_none(load_contract(contract), address, name) for name in names]
+
+
 def _not_a_consumer_error(address: Address) -> ConfigError:
     return unknown_name_error(f"{address} is not a consumer contract: it does not extend ResultConsumer.")
 
@@ -153,10 +158,7 @@ async def _read_protections(address: Address, chain: EvmChain) -> dict[str, Any]
     if policy is None:
         deliveries = await chain.view_or_none(load_contract("PriceFeed"), address, "deliveries")
         return {} if deliveries is None else describe_guard(await read_guard(chain, deliveries))
-    phase, payload_hash = [
-        await chain.view_or_none(load_contract("GuardedPriceFeed"), address, name)
-        for name in ("phaseIndex", "payloadHash")
-    ]
+    phase, payload_hash = await _read_views(chain, "GuardedPriceFeed", address, "phaseIndex", "payloadHash")
     pinned = {
         "phase": phase if (phase or 0) < SHARED else decode_phases(phase),
         "input hash": "0x" + payload_hash.hex() if any(payload_hash or b"") else "any input",
@@ -181,10 +183,7 @@ async def _read_trusted_quorum(address: Address, remote: EvmRemoteDeliveries) ->
 
 
 async def _read_price_feed(chain: EvmChain, feed: Address) -> dict[str, Any]:
-    decimals, description = [
-        await chain.view_or_none(load_contract("PriceFeed"), feed, name)
-        for name in ("decimals", "description")
-    ]
+    decimals, description = await _read_views(chain, "PriceFeed", feed, "decimals", "description")
     fields = {"description": description, "answer": "", "updated": ""}
     latest = await chain.view_or_none(load_contract("PriceFeed"), feed, "latestRoundData")
     if latest is not None:
@@ -229,9 +228,7 @@ async def _read_stream_feed(chain: EvmChain, feed: Address) -> dict[str, Any]:
 
 
 async def _read_keyed_feed(chain: EvmChain, feed: Address) -> dict[str, Any]:
-    decimals, interval_s = [
-        await chain.view_or_none(load_contract("KeyedFeed"), feed, name) for name in ("decimals", "interval")
-    ]
+    decimals, interval_s = await _read_views(chain, "KeyedFeed", feed, "decimals", "interval")
     return {"decimals": decimals, "interval": format_duration(interval_s)} | await _read_quorum(chain, feed)
 
 
@@ -271,15 +268,9 @@ def _format_key(key: str, value: dict[str, str] | None) -> str:
 
 
 async def _read_quorum(chain: EvmChain, feed: Address) -> dict[str, Any]:
-    names = "threshold", "avs", "operatorSetId"
-    threshold, avs, number = [
-        await chain.view_or_none(load_contract("StreamFeed"), feed, name) for name in names
-    ]
+    threshold, avs, number = await _read_views(chain, "StreamFeed", feed, "threshold", "avs", "operatorSetId")
     quorum = f"{threshold / 100:g} % of operator set {OperatorSetId(avs, number)}"
-    min_stake, age_s = [
-        await chain.view_or_none(load_contract("StreamFeed"), feed, name)
-        for name in ("minStake", "maxTableAge")
-    ]
+    min_stake, age_s = await _read_views(chain, "StreamFeed", feed, "minStake", "maxTableAge")
     limits = {
         "min stake": str(min_stake or 0),
         "max table age": f"{age_s / DAY_S:g} days" if age_s else "none",
@@ -288,19 +279,16 @@ async def _read_quorum(chain: EvmChain, feed: Address) -> dict[str, Any]:
 
 
 async def _read_fixed_call(chain: EvmChain, guard: Address) -> dict[str, Any]:
-    target, data = [
-        await chain.view_or_none(load_contract("FixedCall"), guard, name) for name in ("target", "data")
-    ]
+    target, data = await _read_views(chain, "FixedCall", guard, "target", "data")
     calldata_hex = "0x" + data.hex()
     missing = await check_call_permission(chain, guard, target, data, calldata_hex)
     return {"target": str(target), "call": calldata_hex, "to do": missing}
 
 
 async def _read_starter(chain: EvmChain, starter: Address) -> dict[str, Any]:
-    machine, workflow, fee = [
-        await chain.view_or_none(load_contract("WorkflowStarter"), starter, name)
-        for name in ("next", "nextWorkflow", "fee")
-    ]
+    machine, workflow, fee = await _read_views(
+        chain, "WorkflowStarter", starter, "next", "nextWorkflow", "fee"
+    )
     return {
         "state machine": str(machine),
         "starts": "0x" + workflow.hex(),
