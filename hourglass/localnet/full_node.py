@@ -9,6 +9,7 @@ from aiohttp import web
 
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.errors import ChainError
+from hourglass.runtime.local_server import serve_locally
 
 KEPT_STATES = 128
 """go-ethereum's default."""
@@ -50,13 +51,8 @@ async def serve_full_node(archive: RpcConnection, table_registry: str) -> AsyncI
 
     application = web.Application(client_max_size=5 * 2**20)
     application.router.add_post("/", respond)
-    runner = web.AppRunner(application, access_log=None)
-    await runner.setup()
-    try:
-        await web.TCPSite(runner, "127.0.0.1", 0).start()
-        yield f"http://127.0.0.1:{runner.addresses[0][1]}"
-    finally:
-        await runner.cleanup()
+    async with serve_locally(application) as url:
+        yield url
 
 
 async def _is_pruned(archive: RpcConnection, table_registry: str, method: str, parameters: list[Any]) -> bool:

@@ -7,6 +7,7 @@ from contextlib import asynccontextmanager
 import httpx
 from aiohttp import web
 
+from hourglass.runtime.local_server import serve_locally
 from hourglass.testing.mock_http import MockHttp
 
 logger = logging.getLogger(__name__)
@@ -39,10 +40,5 @@ async def serve_mock(current_mock: Callable[[], MockHttp | None]) -> AsyncIterat
 
     application = web.Application()
     application.router.add_route("*", "/{path:.*}", respond)
-    runner = web.AppRunner(application, access_log=None, shutdown_timeout=0.1)
-    await runner.setup()
-    try:
-        await web.TCPSite(runner, "127.0.0.1", 0).start()
-        yield f"http://127.0.0.1:{runner.addresses[0][1]}"
-    finally:
-        await runner.cleanup()
+    async with serve_locally(application, shutdown_timeout_s=0.1) as url:
+        yield url

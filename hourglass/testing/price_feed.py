@@ -12,6 +12,8 @@ from random import Random
 
 from aiohttp import web
 
+from hourglass.runtime.local_server import serve_locally
+
 SERIES_CENTS = (499_812, 500_140, 500_455, 500_120, 499_930, 501_015)
 HIGH_SERIES_CENTS = tuple(cents + 1_500 for cents in SERIES_CENTS)
 """A price series that stays above 5,000 dollars, so that the example workflow's condition holds."""
@@ -56,14 +58,8 @@ async def serve_prices(
 
     application = web.Application()
     application.add_routes([web.get("/{operator}", price), web.get("/{operator}/{pair:.*}", price)])
-    runner = web.AppRunner(application, access_log=None)
-    await runner.setup()
-    try:
-        site = web.TCPSite(runner, host, port)
-        await site.start()
-        yield f"http://{host}:{runner.addresses[0][1]}"
-    finally:
-        await runner.cleanup()
+    async with serve_locally(application, host, port) as url:
+        yield url
 
 
 async def _serve(port: int) -> None:

@@ -115,6 +115,8 @@ async def serve_reads(real: RpcConnection, block: int) -> AsyncIterator[str]:
     """Serve the reads of `real` to forks of a block on the loopback interface, and yield the URL."""
     from aiohttp import web
 
+    from hourglass.runtime.local_server import serve_locally
+
     hashes = OverwrittenHashes(block)
 
     async def answer(request: web.Request) -> web.Response:
@@ -133,10 +135,5 @@ async def serve_reads(real: RpcConnection, block: int) -> AsyncIterator[str]:
 
     application, path = web.Application(), f"/{secrets.token_hex(16)}"
     application.router.add_post(path, answer)
-    runner = web.AppRunner(application, access_log=None, shutdown_timeout=0.1)
-    await runner.setup()
-    try:
-        await web.TCPSite(runner, "127.0.0.1", 0).start()
-        yield f"http://127.0.0.1:{runner.addresses[0][1]}{path}"
-    finally:
-        await runner.cleanup()
+    async with serve_locally(application, shutdown_timeout_s=0.1) as url:
+        yield url + path

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 import aiohttp
 from aiohttp import web
 
-LOOPBACK = "127.0.0.1"
+from hourglass.runtime.local_server import serve_locally
 
 
 @dataclass(slots=True)
@@ -78,11 +78,5 @@ async def endpoint_proxy(node: str, wanted: Mapping[str, str] | None = None) -> 
         proxy = EndpointProxy(node, session, wanted or {})
         app = web.Application()
         app.router.add_route("*", "/{path:.*}", proxy.handle_request)
-        runner = web.AppRunner(app, shutdown_timeout=0.1, access_log=None)
-        await runner.setup()
-        try:
-            await web.TCPSite(runner, LOOPBACK, 0).start()
-            proxy.url = f"http://{LOOPBACK}:{runner.addresses[0][1]}"
+        async with serve_locally(app, shutdown_timeout_s=0.1) as proxy.url:
             yield proxy
-        finally:
-            await runner.cleanup()

@@ -21,6 +21,7 @@ from hourglass.devtools.bench.network import start_bench_network
 from hourglass.devtools.bench.phase import WARM_UP, WORKFLOW, fetch_step_times
 from hourglass.localnet.local_network import LocalNetwork
 from hourglass.operations.payer import Payer
+from hourglass.runtime.local_server import serve_locally
 
 SCRAPE_INTERVAL_S = 15.0
 """A typical scrape interval. Prometheus defaults to one minute."""
@@ -120,13 +121,8 @@ async def _run_mock_collector() -> AsyncIterator[str]:
 
     application = web.Application()
     application.router.add_post("/v1/traces", accept)
-    runner = web.AppRunner(application, access_log=None)
-    await runner.setup()
-    try:
-        await web.TCPSite(runner, "127.0.0.1", 0).start()
-        yield f"http://127.0.0.1:{runner.addresses[0][1]}"
-    finally:
-        await runner.cleanup()
+    async with serve_locally(application) as url:
+        yield url
 
 
 def cpu_ms(pid: int | None) -> float:
