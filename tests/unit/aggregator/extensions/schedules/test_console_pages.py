@@ -3,8 +3,7 @@
 from dataclasses import replace
 
 from aggregator.console.rendering import render_page
-from aggregator.extensions.schedules.console_pages import TEMPLATES
-from aggregator.extensions.schedules.console_view import add_trigger_names, build_schedule_page
+from aggregator.extensions.schedules.console_pages import TEMPLATES, add_trigger_names, build_schedule_page
 from aggregator.extensions.schedules.jobs.starts import ScheduleSnapshot
 from hourglass import Context, Workflow
 from hourglass.extensions.schedules.contracts.port import EventSchedule, ScheduleOverview, SpendingLimits
