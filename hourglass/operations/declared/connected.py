@@ -2,6 +2,8 @@
 
 A feed's address depends on the release that its policy trusts first, and a release covers `addresses.json`. So no file
 can name the feed. Its record is the phase's consumer on the chain, which only the creator can set.
+
+The checks of whether a feed can follow a version do not read the feed, because its chain may be unreachable.
 """
 
 from collections.abc import Collection, Iterator, Sequence
@@ -22,12 +24,8 @@ from hourglass.operations.consumer_lookup import (
 )
 from hourglass.operations.declared.feed import ConnectedPhase, DeclaredFeed, with_feeds
 from hourglass.operations.declared.feed_kinds import choose_phase, integer_phases, require_prices
-from hourglass.operations.declared.following import (
-    can_follow,
-    describe_late_updates,
-    describe_lower_threshold,
-)
 from hourglass.operations.declared.terms import naming_settings
+from hourglass.operations.feeds.bounds import parse_period
 from hourglass.operations.feeds.decimals import choose_decimals
 from hourglass.operations.feeds.known_feeds import KnownFeed, check_known_feeds
 from hourglass.operations.payer import Payer
@@ -42,9 +40,11 @@ from hourglass.operations.project.stated_decimals import LiteralDecimals
 from hourglass.operations.running_executions import versions_newest_first
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.authoring.workflow import Workflow
-from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
+from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow, WorkflowDefinition
+from hourglass.workflow.durations import exact_duration
 from hourglass.workflow.identifiers import Address, PhaseIndex
 from hourglass.workflow.streams.decimals import decimals_of
+from hourglass.workflow.streams.series import decode_continuous_metadata
 
 
 async def find_feeds(
@@ -309,3 +309,53 @@ async def _phases_with_consumers(payer: Payer, restored: WorkflowDefinition) -> 
         if version.definition_hash != digest:
             break
     return names
+
+
+def can_follow(feed: DeclaredFeed, version: RegisteredWorkflow) -> bool:
+    """Return True if an existing feed accepts the values of a version."""
+    names = [each.name for each in version.definition.phases]
+    return (
+        feed.connected_phase is not None
+        and names[feed.phase : feed.phase + 1] == [feed.connected_phase.phase.name]
+        and feed.connected_phase.terms == ConnectedPhase(version, feed.phase).terms
+        and decimals_of(feed.connected_phase.phase)
+        in (None, decimals_of(version.definition.phases[feed.phase]))
+    )
+
+
+def describe_lower_threshold(feed: DeclaredFeed, phase: PhaseDefinition, subject: str) -> str:
+    """Return a warning if a stream's feed was last connected to a phase with a higher threshold, or ""."""
+    assert feed.connected_phase is not None
+    threshold = feed.connected_phase.phase.consensus_threshold
+    if not phase.is_stream or threshold <= phase.consensus_threshold:
+        return ""
+    return (
+        f"! The feed {feed.name} on chain {feed.chain_id}, {feed.address}, may need a threshold of "
+        f"{threshold / 100:g}%, and {subject} has {phase.consensus_threshold / 100:g}%. If the feed rejects its "
+        "values, publish the same code with the higher threshold."
+    )
+
+
+def describe_late_updates(feed: DeclaredFeed, phase: PhaseDefinition) -> str:
+    """Return a warning if a steady price would become stale between the aggregators' updates, or "".
+
+    This is only a warning, because readers can submit values themselves. Raises ConfigError if `stale_after` is
+    invalid.
+    """
+    if feed.config.stale_after is None or not phase.is_stream:
+        return ""
+    plan, stale_s = (
+        decode_continuous_metadata(phase.metadata),
+        parse_period(feed.config.stale_after, "--stale-after"),
+    )
+    if plan.deliver_when is None:
+        return ""
+    # An update waits for the first tick at or after the heartbeat.
+    period_s = -(-max(plan.deliver_when.heartbeats_s) // plan.interval_s) * plan.interval_s
+    if period_s < stale_s:
+        return ""
+    return (
+        f"! Reads of the feed {feed.name} revert once its price is {exact_duration(stale_s)} old, but {phase.name!r} "
+        f"updates a steady price only every {exact_duration(period_s)}. Keep `or_older_than` and the interval well "
+        "below `stale_after`."
+    )

@@ -14,9 +14,9 @@ from hourglass.extensions.delivery.contracts.trust_policy import (
     policy_at,
     policy_of,
 )
+from hourglass.operations.declared.connected import describe_late_updates
 from hourglass.operations.declared.feed import DeclaredFeed
 from hourglass.operations.declared.feed_kinds import FeedDesign, design_feed
-from hourglass.operations.declared.following import describe_late_updates
 from hourglass.operations.declared.plan import FeedAddress, Plan, Step
 from hourglass.operations.declared.terms import (
     describe_halts,

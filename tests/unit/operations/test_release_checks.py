@@ -8,8 +8,8 @@ import pytest
 
 from hourglass import Context, Workflow
 from hourglass.errors import ConfigError
+from hourglass.operations.declared.connected import can_follow
 from hourglass.operations.declared.feed import ConnectedPhase, DeclaredFeed
-from hourglass.operations.declared.following import can_follow
 from hourglass.operations.declared.plan import Plan
 from hourglass.operations.progress import Progress
 from hourglass.operations.project.feed_settings import FeedConfig

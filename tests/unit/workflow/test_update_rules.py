@@ -13,7 +13,7 @@ from support.released_code import run_released, unpack_release
 
 from hourglass import Context, Workflow, key_id, moved_by
 from hourglass.errors import DefinitionError
-from hourglass.operations.declared.following import describe_late_updates
+from hourglass.operations.declared.connected import describe_late_updates
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.encoding import abi
 from hourglass.workflow.release import with_release
