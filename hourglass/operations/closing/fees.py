@@ -13,7 +13,7 @@ from hourglass.operations.closing.insurance import is_insured
 from hourglass.operations.closing.outcome import ClosePlan, Money, format_total
 from hourglass.operations.closing.scope import Scope, WorkflowKey
 from hourglass.operations.closing.stopping import close_account
-from hourglass.operations.declared.parts import Part
+from hourglass.operations.declared.balance import Part
 from hourglass.operations.declared.plan import Step
 from hourglass.operations.feeds.site import DeploymentSite
 from hourglass.operations.pay.contract_events import search_events

@@ -23,7 +23,7 @@ from hourglass.operations.closing.insurance import plan_insurance
 from hourglass.operations.closing.outcome import ClosePlan, Closing, Money
 from hourglass.operations.closing.scope import IN_USE_DAYS, Scope, WorkflowKey, read_scope
 from hourglass.operations.consumer_lookup import read_consumers
-from hourglass.operations.declared.parts import Part
+from hourglass.operations.declared.balance import Part
 from hourglass.operations.declared.plan import Step
 from hourglass.operations.feeds.site import DeploymentSite, open_site
 from hourglass.operations.network_config import NetworkConfig

@@ -22,8 +22,8 @@ from hourglass.extensions.delivery.contracts.measured_gas import FEED_UPDATE
 from hourglass.extensions.schedules.contracts.budget import DEFAULT_DEPOSIT_DAYS
 from hourglass.operations.aggregator_features import check_new_deposit
 from hourglass.operations.consumer_lookup import consumer_slots, read_consumers
+from hourglass.operations.declared.balance import Part
 from hourglass.operations.declared.feed import DeclaredFeed
-from hourglass.operations.declared.parts import Part
 from hourglass.operations.declared.plan import Plan, Step, describe_limits
 from hourglass.operations.feeds.site import DeploymentSite
 from hourglass.operations.gas_deposits import (

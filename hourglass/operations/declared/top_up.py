@@ -12,9 +12,9 @@ from hourglass.chain.fees.vault import FeeVault
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
 from hourglass.extensions.schedules.contracts.renewals import open_renewals
+from hourglass.operations.declared.balance import Part
 from hourglass.operations.declared.connected import find_workflow_feeds
 from hourglass.operations.declared.needs import find_deliveries, read_needs
-from hourglass.operations.declared.parts import Part
 from hourglass.operations.declared.split import destination_budget, find_shares, share_top_up
 from hourglass.operations.feeds.site import DeploymentSite
 from hourglass.operations.payer import Payer
