@@ -54,10 +54,10 @@ from hourglass.operations.feeds.consumers import (
 )
 from hourglass.operations.feeds.subscribing import PolicyOptions
 from hourglass.operations.payer import Payer
+from hourglass.operations.project.changes import deploy_project
 from hourglass.operations.project.contracts import (
     DeployOptions,
 )
-from hourglass.operations.project.deploying import deploy_project
 from hourglass.operations.project.published_policies import find_published_policies
 from hourglass.operations.project.settings import require_project
 from hourglass.settings.abi_values import build_calldata

@@ -1,4 +1,4 @@
-"""Finds deployed contracts that no longer match the project's code and settings."""
+"""Deploys a project's contracts on one chain, and finds those that no longer match its code and settings."""
 
 from contextlib import suppress
 from pathlib import Path
@@ -6,13 +6,21 @@ from pathlib import Path
 from hourglass.chain.client import EvmChain
 from hourglass.chain.local_networks import is_local_network
 from hourglass.errors import ConfigError
-from hourglass.operations.project.contracts import creation_code, unchanged_addresses
+from hourglass.operations.payer import Payer
+from hourglass.operations.project.contracts import (
+    DeployedProjectContract,
+    DeployOptions,
+    creation_code,
+    deploy_contracts,
+    deploy_destination_contracts,
+    unchanged_addresses,
+)
 from hourglass.operations.project.forwarder_checks import replacement_advice
 from hourglass.operations.project.outlines import Outlines
 from hourglass.operations.project.policies import policy_code, with_project_references
 from hourglass.operations.project.references import References, read_references
 from hourglass.operations.project.resolved import ResolvedProject
-from hourglass.operations.project.settings import ProjectConfig, is_forwarder
+from hourglass.operations.project.settings import ProjectConfig, is_forwarder, load_project
 from hourglass.project.contract_addresses import (
     ADDRESSES,
     LOCAL_SOURCE_CHAINS,
@@ -105,3 +113,29 @@ async def review_contracts(
                 continue
             findings.append(Finding(Severity.WARNING, rule, text, phases.get(address)))
     return tuple(findings)
+
+
+async def deploy_project(
+    payer: Payer, source: EvmChain, folder: Path, deliveries: Address | None, options: DeployOptions
+) -> list[DeployedProjectContract]:
+    """Deploy `contracts`, or `destination_contracts` if the payer's chain is not `source`.
+
+    `deliveries` is the contract that calls consumers on the payer's chain. Raises ConfigError or ChainError.
+    """
+    outlines, is_source = Outlines(folder), payer.chain.chain_id == source.chain_id
+    if is_source:
+        deploying = deploy_contracts(folder, payer.chain, payer.sender, deliveries, outlines, options)
+    else:
+        assert deliveries is not None, "a destination chain's settings name its contract"
+        deploying = deploy_destination_contracts(folder, source, payer.sender, deliveries, outlines, options)
+    label = f"{'Planning' if options.is_dry_run else 'Deploying'} the project's contracts"
+    deployed = await payer.progress.during(label, deploying)
+    if is_source and load_project(folder).destination_contracts:
+        payer.progress.note(
+            "→ Run this command with --chain ID for each chain that needs the `destination_contracts`."
+        )
+    references = await read_references(source, payer.address, deliveries, payer.chain)
+    resolved = await ResolvedProject.read(folder, source, payer.chain, outlines)
+    for name, address in changed_contracts(folder, payer.chain.chain_id, references, resolved).items():
+        payer.progress.note(f"! {changed_contract_message(name, address, resolved.config)}")
+    return deployed
