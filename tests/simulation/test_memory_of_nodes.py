@@ -9,8 +9,7 @@ import pytest
 
 from hourglass.bls.signatures import default_backend
 from hourglass.common.bounded_cache import BoundedCache
-from hourglass.devtools.bench import stream_memory
-from hourglass.devtools.bench.memory import Nodes, measure
+from hourglass.devtools.bench.memory import Nodes, measure, measure_stream
 
 MEMORY_FILE_SYSTEM = Path("/dev/shm")
 TICKS_TO_FILL_CACHES = 4_200
@@ -64,7 +63,7 @@ def test_nodes_take_no_more_memory_after_more_ticks(
         request.getfixturevalue("small_caches")
     # Every signature is valid here.
     monkeypatch.setattr(type(default_backend()), "pairing_is_one", lambda _backend, _pairs: True)
-    before, after = stream_memory.measure([ticks, ticks + added])
+    before, after = measure_stream([ticks, ticks + added])
     assert after.values > ticks + added - 100
     limit_mib = min(0.5, added / 8_400)
     assert after.agent_mib < before.agent_mib + limit_mib

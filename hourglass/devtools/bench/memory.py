@@ -1,4 +1,4 @@
-"""Measures the memory of an aggregator and an agent after many executions.
+"""Measures the memory of an aggregator and an agent after many executions, or during one long stream.
 
 Both nodes run production code on virtual time. They process only some of the executions. For the other executions, the
 aggregator just reads synthetic events, as if another aggregator had done the work.
@@ -33,6 +33,7 @@ from hourglass.bls.signatures import default_backend
 from hourglass.certificate.digests import definition_hash
 from hourglass.chain.calls import Account, Call, ExecuteWorkflow, RegisterWorkflow, RevertedCall
 from hourglass.cli.common.log_setup import set_up_logs
+from hourglass.cli.common.progress import update_progress
 from hourglass.devtools.bench.console import steps
 from hourglass.devtools.bench.long_chain import LongLedger
 from hourglass.devtools.simulator.cached_pairings import CachingBackend
@@ -53,7 +54,12 @@ from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.execution.events import LoggedEvent, WorkflowCompleted
 from hourglass.workflow.execution.state import ExecutionStatus
+from hourglass.workflow.handler.context import Context
 from hourglass.workflow.identifiers import Address, ChainId, ExecutionId, OperatorSetId, WorkflowId
+from hourglass.workflow.streams.latest import StreamValue
+from messages.subjects import PHASES
+from messages.types import TickCertificate
+from messages.wire import decode
 
 BLOCK_S = 2
 EXECUTIONS_PER_BLOCK = 10
@@ -65,6 +71,9 @@ RETENTION_S = 60
 DRAIN_S = 120
 """Time to wait for all in-flight executions to end."""
 MIB = 2**20
+STREAM_BLOCK_S = 12
+
+ticker = Workflow("bench-week")
 
 
 class AcceptAllBackend(CachingBackend):
@@ -339,3 +348,51 @@ def _start_agent(
     )
     connections = Connections(chain, MemoryBus(nodes.hub), signer, handlers)
     return asyncio.create_task(agent_node.run(config, connections))
+
+
+@ticker.continuous(operator_set=1, threshold="66.67%", timeout="7d", interval="1s", keep="latest")
+async def price(ctx: Context) -> int:
+    """Return a different price on every tick."""
+    return 500_000 + ctx.tick
+
+
+@dataclass(frozen=True, slots=True)
+class StreamMemory:
+    """The nodes' memory usage after a number of ticks."""
+
+    ticks: int
+    values: int
+    """Number of ticks that were certified."""
+    agent_mib: float
+    aggregator_mib: float
+
+
+def measure_stream(counts: Sequence[int]) -> list[StreamMemory]:
+    """Return one measurement per tick count, in ascending order."""
+    set_up_logs(logging.ERROR)
+    return run_simulated(lambda: _sample_stream(counts), 0)
+
+
+async def _sample_stream(counts: Sequence[int]) -> list[StreamMemory]:
+    found, elapsed_s = [], 0
+    async with start_nodes(ticker) as nodes:
+        nodes.ledger.send(ExecuteWorkflow(nodes.workflow, b""), nodes.admin)
+        for count in counts:
+            # The execution starts with the first block.
+            while elapsed_s < count + STREAM_BLOCK_S:
+                await asyncio.sleep(STREAM_BLOCK_S)
+                nodes.ledger.mine(STREAM_BLOCK_S)
+                nodes.prune()
+                elapsed_s += STREAM_BLOCK_S
+                update_progress(elapsed_s, counts[-1])
+            sizes = nodes.memory_usage_mib()
+            found.append(StreamMemory(*_latest_certified_tick(nodes), sizes["agent"], sizes["aggregator"]))
+    return found
+
+
+def _latest_certified_tick(nodes: Nodes) -> tuple[int, int]:
+    """Return the latest certified tick and the number of values so far, or zeros if no tick is certified yet."""
+    for stored in reversed(nodes.hub.streams[PHASES.name].messages):
+        if isinstance(message := decode(stored.data), TickCertificate):
+            return message.certified.tick, StreamValue.decode(message.certified.value).count
+    return 0, 0

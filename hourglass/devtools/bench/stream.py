@@ -17,7 +17,7 @@ from hourglass.cli.common.screen import print_note
 from hourglass.cli.workflow.executing import start_execution
 from hourglass.client.execution import wait_until_ended
 from hourglass.common.keccak import keccak
-from hourglass.devtools.bench import stream_memory, stream_readers
+from hourglass.devtools.bench import memory, stream_readers
 from hourglass.devtools.bench.network import start_bench_network
 from hourglass.devtools.bench.overhead import cpu_ms
 from hourglass.devtools.bench.stream_samples import Sample, count_ticks_between, fetch_samples, stream_payload
@@ -137,7 +137,7 @@ def memory_rows(ticks: int) -> list[dict[str, Any]]:
             agent_mib=round(sample.agent_mib, 1),
             aggregator_mib=round(sample.aggregator_mib, 1),
         )
-        for sample in stream_memory.measure([*counts, ticks])
+        for sample in memory.measure_stream([*counts, ticks])
     ]
 
 
