@@ -12,7 +12,7 @@ from pydantic import BaseModel, ValidationError
 
 from hourglass.common.logger import Logger
 from hourglass.errors import ConfigError
-from hourglass.secrets.files import decode_text
+from hourglass.secrets.files import decode_text, is_world_accessible
 from hourglass.settings.doubts import find_doubts
 from hourglass.settings.model_fields import SettingPath, iter_setting_values, setting_name
 from hourglass.settings.raw_settings import FileLocation, RawSettings
@@ -25,6 +25,20 @@ DISABLE_PLUGINS_ENV_VAR = "PYDANTIC_DISABLE_PLUGINS"
 MAX_REMEMBERED_WARNINGS = 256
 
 log = Logger()
+SECRET_FILE_SETTINGS = frozenset(
+    {
+        "file",
+        "password_file",
+        "api_key_file",
+        "client_key_file",
+        "key_file",
+        "credentials_file",
+        "nkey_seed_file",
+        "headers_file",
+        "token_file",
+    }
+)
+"""Settings that name a file with an unencrypted secret."""
 
 
 def load_settings(path: Path, model: type[Model]) -> Model:
@@ -149,3 +163,24 @@ def referenced_files(settings: BaseModel, names: Collection[str]) -> list[Path]:
     """
     files = ((path, value) for path, value in iter_setting_values(settings) if isinstance(value, Path))
     return sorted({file for path, file in files if setting_name(path) in names})
+
+
+def exposed_secrets(settings: BaseModel) -> Iterator[Path]:
+    """Yield the unencrypted secret files that all users can read or write."""
+    for path in referenced_files(settings, SECRET_FILE_SETTINGS):
+        try:
+            if is_world_accessible(path) and not _is_keystore(path):
+                yield path
+        except OSError:
+            continue  # the code that needs the file reports the error
+
+
+def chmod_command(path: Path) -> str:
+    """Return the shell command that removes other users' access to the file."""
+    return f"chmod o-rwx {path}"
+
+
+def _is_keystore(path: Path) -> bool:
+    """Return True if the file looks like an encrypted JSON keystore."""
+    with path.open("rb") as file:
+        return file.read(1) == b"{"

@@ -17,8 +17,7 @@ from hourglass.checks.results import CheckResult, CheckStatus, passes, stops, wa
 from hourglass.errors import ConfigError
 from hourglass.monitoring.alerts.webhook import Webhook
 from hourglass.reasons import Reason
-from hourglass.settings.exposed_secrets import chmod_command, exposed_secrets
-from hourglass.settings.loading import referenced_files
+from hourglass.settings.loading import chmod_command, exposed_secrets, referenced_files
 
 CERTIFICATE_SETTINGS = ("certificate_file", "client_certificate_file")
 """The settings that hold the paths of this node's TLS certificates."""

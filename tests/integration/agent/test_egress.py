@@ -49,7 +49,7 @@ from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.secrets.known import KNOWN, WINDOW, KnownSecrets, Secret
 from hourglass.secrets.redaction import redact, require_no_secret
-from hourglass.settings.exposed_secrets import exposed_secrets
+from hourglass.settings.loading import exposed_secrets
 from hourglass.workflow.handler.http_client import AgentClient
 from hourglass.workflow.handler.permissions import placeholder_for
 from hourglass.workflow.phases import PhaseType
