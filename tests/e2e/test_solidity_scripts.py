@@ -365,9 +365,11 @@ async def test_every_builder_gives_what_python_compiles(project: ScriptProject) 
 
 
 def test_the_library_admits_the_stock_compiler_wherever_it_can() -> None:
-    """The stock template pins solc 0.8.27, which has no transient state variables."""
+    """The stock template pins solc 0.8.27, which has no transient state variables and no constant error selectors."""
     texts = {name: (SOURCES / name).read_text("utf-8") for name in library_files()}
-    transient = {name for name, text in texts.items() if re.search(r" transient \w+;", text)}
+    newer = {
+        name for name, text in texts.items() if re.search(r" transient \w+;| constant .*\.selector;", text)
+    }
     older = {name for name, text in texts.items() if "pragma solidity ^0.8.27;" in text}
-    assert older == {name for name in texts if not transient & _with_imports(name, set())}
+    assert older == {name for name in texts if not newer & _with_imports(name, set())}
     assert older > {path.relative_to(SOURCES).as_posix() for path in SOURCES.glob("scripts/**/*.sol")}

@@ -12,8 +12,8 @@ import {DevkitContext} from "./internal/DevkitContext.sol";
 /// @notice Call `deploy` and `register` between `vm.startBroadcast` and `vm.stopBroadcast`. Forge runs the whole script
 /// before it sends a transaction, so nothing is sent if one of them reverts.
 library Workflows {
-    /// @notice Deploys a state machine with its extensions, unless the context lists one on this chain or an earlier run
-    /// has deployed it. Adds their addresses to the JSON object `addresses`.
+    /// @notice Deploys a state machine with its extensions, unless the context lists one on this chain or an earlier
+    /// run has deployed it. Adds their addresses to the JSON object `addresses`.
     /// @param context The JSON text that DevKit passes to the script.
     /// @param aggregatorSet The operator set whose members in `operator_registrations` are the aggregators.
     function deploy(string memory context, uint32 aggregatorSet) internal returns (IWorkflowStateMachine) {
