@@ -56,7 +56,7 @@ class PerformerConfig(StrictModel):
     container: ContainerConfig | None = None
     phase_format: Literal["binary", "json"] = "binary"
     """The form in which the performer receives phases. The Go package needs `json`. With `json`, the agent refuses
-    TaskMailbox tasks that contain a key of that form, such as `phase_name`.
+    a TaskMailbox task that is a JSON object with a key of that form, such as `phase_name`.
     """
     idempotent: bool = False
     """If true, a request is retried after its connection breaks, so the task may run twice. If false, the agent reports

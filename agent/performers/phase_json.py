@@ -4,6 +4,7 @@ import json
 import re
 from base64 import b64decode, b64encode
 from collections.abc import Sequence
+from contextlib import suppress
 
 from hourglass.chain.reading.view_calls import parse_hex_bytes
 from hourglass.workflow.definition import PhaseDefinition
@@ -20,32 +21,31 @@ MARKER, VERSION = "hourglass_phase", 1
 PREFIX = f'{{"{MARKER}":'.encode()
 PHASE_KEYS = (MARKER, "definition_hash", "execution_id", "phase_index", "phase_name", "phase_type")
 """The keys that identify a phase. Ordinary tasks may use the others, such as `payload`."""
-ENCODINGS = ("utf-8", "utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be")
-"""The encodings that the parsers of Python and Java detect."""
-ESCAPE = re.compile(r"\\u(?!0000)([0-9a-fA-F]{4})|\\x([0-9a-fA-F]{2})")
-IGNORED = re.compile(r'[_\-\ufeff]|\\(?!")\s*')
-"""What some parsers skip: word separators, byte order marks, and JSON5's needless backslashes."""
-PHASE_KEY = re.compile(
-    rf"(?<![a-z0-9?&])(?:{'|'.join(key.replace('_', '') for key in PHASE_KEYS)})"
-    r"""(?:u0000|["']?[\s\0-\x1f]*+(?:[:=#]|/[/*]))""",
-    re.IGNORECASE,
+OBJECT_START = re.compile(r"(?:\s|null)*+\{")
+"""A streaming decoder reads `null` into a struct without an error, and may then read the next value."""
+TOKEN = re.compile(
+    r'(?P<key>"(?:[^"\\]|\\.)*+")(?=\s*+:)|"(?:[^"\\]|\\.)*+"?|(?P<open>[{\[])|(?P<close>[}\]])', re.DOTALL
 )
-"""A phase's key before a separator, a comment, or an escaped NUL, which ends a string in C. Lenient parsers need no
-quotes. IGNORECASE also folds U+017F and U+212A, as Go does.
-"""
+"""A key, another string, or a bracket. Each character is read at most twice."""
 
 
 def has_phase_key(payload: bytes) -> bool:
-    """Return True if some JSON parser might read one of `PHASE_KEYS` from a task's payload.
+    """Return True if a task's payload starts as a JSON object that has one of `PHASE_KEYS`, in any case.
 
-    The payload is searched at every depth instead of parsed, because parsers disagree on what is valid, and some fill
-    fields before they fail. The search takes linear time.
+    The payload is scanned instead of parsed, because parsers disagree on the limits of numbers and nesting, and some
+    fill fields before they fail.
     """
-    for encoding in ENCODINGS:
-        text = payload.decode(encoding, errors="ignore").partition("{")[2]
-        unescaped = ESCAPE.sub(lambda escape: chr(int(escape[1] or escape[2], 16)), text)
-        if PHASE_KEY.search(IGNORED.sub("", unescaped)):
-            return True
+    text = payload.decode(json.detect_encoding(payload), errors="replace")
+    if not OBJECT_START.match(text):
+        return False
+    depth = 0
+    for token in TOKEN.finditer(text):
+        depth += (token.lastgroup == "open") - (token.lastgroup == "close")
+        if depth == 1 and token.lastgroup == "key":
+            with suppress(ValueError):
+                # `casefold` also maps U+017F and U+212A to letters, as Go does.
+                if json.loads(token["key"]).casefold() in PHASE_KEYS:
+                    return True
     return False
 
 

@@ -103,16 +103,10 @@ def test_task_that_a_parser_could_read_as_a_phase_is_rejected_only_with_the_sett
         ),
         '{"PHA\u017fE_NAME":1}'.encode(),
         rb'{"\u0070ha\u017Fe\u005fname"' + b" \r\n\t:1}",
-        b'{"phaseName":1}',
-        b'{"phase-name":1}',
         b'{"a":"\xff","phase_name":1,"phase_name":null} trailing',
         b'{"a":' + b"[" * 20_000 + b"]" * 20_000 + b',"b":1e99999,"phase_name":1',
-        b'[{"a":{"phase_name":1}}]',
-        b"{phase_name:1}",
-        b"{'phase_name'/**/:1}",
-        b'{"phase_name"=1}',
-        rb'{"\x70h\ase_name":1}',
-        rb'{"phase_name\u0000x":1}',
+        rb'{"a":"\\","b":"[\"{","phase_name":1}',
+        b' \n{}{"phase_name":1}',
     ]
     for payload in payloads:
         assert build_task_request(task(payload)).payload == payload
@@ -138,13 +132,16 @@ def test_ordinary_task_reaches_the_performer_unchanged() -> None:
         b'{"payload":"aGk=","name":"a","task_id":1,"metadata":{},"deadline":2,"phase":3}',
         b'{"sort_by":"phase_name","moon_phase_name":1,"phase_names":[]}',
         b'{"url":"https://api.example/execution_id/1?execution_id=1&phase_name=a"}',
+        b'{"executionId":"job-7","job":{"execution_id":7},"jobs":[{"phase_name":1}]}',
+        b'{"prompt":"Explain this log: execution_id=42, phase_name: a"}',
+        word(123) + b'{"phase_name":1}',
         json.dumps({"document": json.dumps({"phase_name": 1})}).encode(),
     ):
         assert build_task_request(task(payload), as_json=True).payload == payload
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("filler", [b" ", b"\\", b"\\ ", b"_", b"{", b"\\u0020", b'phase_name" ', b"\0"])
+@pytest.mark.parametrize("filler", [b" ", b"\\", b'"', b'\\"', b"{", b'"":', b'phase_name" ', b"\0"])
 def test_search_of_a_large_repetitive_task_finishes(filler: bytes) -> None:
     # A quadratic search of these megabytes would exceed the test's timeout.
-    assert not has_phase_key(b'{"phase_name"' + filler * 1_000_000 + b"x")
+    assert not has_phase_key(b'{"phase_name","' + filler * 1_000_000 + b"x")
