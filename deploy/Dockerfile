@@ -54,6 +54,8 @@ COPY pyproject.toml README.md LICENSE ./
 COPY examples examples
 COPY contracts/src contracts/src
 COPY clients/typescript/src clients/typescript/src
+COPY clients/go/workflow clients/go/workflow
+COPY deploy/devkit deploy/devkit
 COPY hourglass hourglass
 COPY agent agent
 COPY aggregator aggregator

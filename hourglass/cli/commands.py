@@ -186,7 +186,7 @@ SECTIONS = {
         ),
         "devkit": CommandEntry(
             "hourglass.cli.devkit.app:app",
-            "Run a DevKit project's scripts. Called by `devkit avs`, not directly.",
+            "Set up a DevKit project, and run its scripts for `devkit avs`.",
         ),
     },
 }

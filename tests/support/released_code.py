@@ -10,7 +10,16 @@ from support.system_tools import unavailable
 
 RELEASES = tuple(json.loads((ROOT / "hourglass/chain/released/index.json").read_bytes()))
 """The commits of all releases, oldest first. Freezing a release's builds adds it."""
-PACKAGED = ("hourglass", "agent", "aggregator", "messages", "contracts/src", "clients/typescript/src")
+PACKAGED = (
+    "hourglass",
+    "agent",
+    "aggregator",
+    "messages",
+    "contracts/src",
+    "clients/typescript/src",
+    "clients/go/workflow",
+    "deploy/devkit",
+)
 
 
 def releases_since(commit: str) -> tuple[str, ...]:

@@ -33,11 +33,17 @@ class TableMember(Generic[Key]):
     key: Key
 
 
-async def deploy_bn254_set(
-    payer: Payer, key: OperatorSetId, members: Sequence[TableMember[SecretKey]]
-) -> LocalTables:
-    """Deploy both tables, and publish a set that signs with BLS keys. Raises ConfigError or ChainError."""
-    tables, set_key, backend = await _deploy_tables(payer), (str(key.avs), key.number), default_backend()
+async def deploy_tables(payer: Payer) -> LocalTables:
+    """Deploy both tables, with the payer as their owner. Raises ConfigError or ChainError."""
+    owner = str(payer.address)
+    return LocalTables(await deploy_anew(payer, TABLE, owner), await deploy_anew(payer, ECDSA_TABLE, owner))
+
+
+async def publish_bn254_set(
+    payer: Payer, tables: LocalTables, key: OperatorSetId, members: Sequence[TableMember[SecretKey]]
+) -> None:
+    """Publish a set that signs with BLS keys. Raises ConfigError or ChainError."""
+    set_key, backend = (str(key.avs), key.number), default_backend()
     call = partial(call_contract, payer, TABLE, tables.bn254)
     await call("configureOperatorSet", set_key, NO_STALENESS_LIMIT)
     for member in members:
@@ -46,22 +52,15 @@ async def deploy_bn254_set(
         proof = sign(member.key, digest, backend).to_bytes()
         await call("registerOperator", set_key, str(member.operator), key_data, proof, [member.weight])
     await call("publishTable", set_key)
-    return tables
 
 
-async def deploy_ecdsa_set(
-    payer: Payer, key: OperatorSetId, members: Sequence[TableMember[Address]]
-) -> LocalTables:
-    """Deploy both tables, and publish a set that signs with ECDSA keys. Raises ConfigError or ChainError."""
-    tables, set_key = await _deploy_tables(payer), (str(key.avs), key.number)
+async def publish_ecdsa_set(
+    payer: Payer, tables: LocalTables, key: OperatorSetId, members: Sequence[TableMember[Address]]
+) -> None:
+    """Publish a set that signs with ECDSA keys. Raises ConfigError or ChainError."""
+    set_key = str(key.avs), key.number
     call = partial(call_contract, payer, ECDSA_TABLE, tables.ecdsa)
     await call("configureOperatorSet", set_key, NO_STALENESS_LIMIT)
     await call(
         "publishTable", set_key, [(str(each.operator), str(each.key), [each.weight]) for each in members]
     )
-    return tables
-
-
-async def _deploy_tables(payer: Payer) -> LocalTables:
-    owner = str(payer.address)
-    return LocalTables(await deploy_anew(payer, TABLE, owner), await deploy_anew(payer, ECDSA_TABLE, owner))

@@ -1,9 +1,10 @@
-"""`hourglass devkit`: one command per script of a DevKit project."""
+"""`hourglass devkit`: sets up a DevKit project, and has one command for each of its scripts."""
 
 import asyncio
 import importlib.util
 import json
 import os
+import shlex
 import subprocess
 import sys
 from pathlib import Path
@@ -16,7 +17,7 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.encoding.decoding import decode_log
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.devkit import deployment, releasing, supervisor
+from hourglass.cli.devkit import adoption, deployment, releasing, supervisor
 from hourglass.cli.devkit.accounts import open_context_payer
 from hourglass.cli.devkit.call import CommandCall, parse_call
 from hourglass.cli.devkit.context import (
@@ -28,10 +29,11 @@ from hourglass.cli.devkit.context import (
     read_context,
     read_l2_chain_id,
 )
-from hourglass.cli.devkit.context import operator_registrations as registrations_of
-from hourglass.cli.devkit.context import operator_sets as sets_of
 from hourglass.cli.devkit.mailbox import executor_set
 from hourglass.cli.devkit.network import write_network
+from hourglass.cli.devkit.operator_sets import operator_registrations as registrations_of
+from hourglass.cli.devkit.operator_sets import operator_sets as sets_of
+from hourglass.cli.devkit.template import write_template
 from hourglass.operations.payer import Payer
 from hourglass.runtime.cli_command import CLI_COMMAND
 from hourglass.settings.usage_errors import invalid_config_error
@@ -49,18 +51,55 @@ PYTEST_NO_TESTS_EXIT_CODE = 5
 POLL_S = 0.5
 GRACE_S = 15.0
 """Extra time to wait after the task's deadline, so that the result's transaction can be mined."""
+RECIPE = """\
+devkit avs create --template-url {url} --template-version {tag} my-avs
+cd my-avs
+devkit avs build
+devkit avs devnet start  # forks the chains at L1_FORK_URL and L2_FORK_URL, and runs until Ctrl-C
+# In another terminal, in my-avs:
+devkit avs call -- workflow=register module=workflow.py name=oracle
+devkit avs call -- workflow=execute name=oracle input=hello
+devkit avs call -- signature="(uint256,string)" args='(5,"hello")'
+"""
+
+
+@app.command()
+def adopt() -> None:
+    """Add workflows to the project in this folder, which came from the stock Hourglass template.
+
+    Installs the Solidity library and the Go package, and makes `devkit avs run` and `call` use agents and aggregators.
+    Your contracts, deployment scripts and performer are not changed. Run it again after upgrading this package or the
+    template.
+    """
+    for path in adoption.adopt():
+        print_note(f"Wrote {path}")
+    print_note(
+        "Next, add a workflow to your L2 script and your performer: see the manual's page from-hourglass."
+    )
+
+
+@app.command()
+def template(
+    folder: Annotated[Path, typer.Argument(help="A new folder, or one that this command wrote.")] = Path(
+        "hourglass-template"
+    ),
+) -> None:
+    """Write the DevKit template as a local Git repository, and print the commands that run a new project from it."""
+    tag = write_template(folder)
+    print_note(f"Wrote the template to {folder}. Create a project from it and run it:")
+    typer.echo(RECIPE.format(url=shlex.quote(str(folder.resolve())), tag=tag), nl=False)
 
 
 @app.command(name="deploy-l1")
 def deploy_l1(context: ContextJson) -> None:
-    """Deploy the AVS's registrar on L1."""
+    """Deploy the AVS's registrar on L1, and run the project's L1 script."""
     devkit_context = read_context(context)
     _print_json(asyncio.run(deployment.deploy_l1(devkit_context, load_devkit_settings(devkit_context))))
 
 
 @app.command(name="deploy-l2")
 def deploy_l2(context: ContextJson) -> None:
-    """Deploy the contracts on L2, with the context's certificate verifiers."""
+    """Deploy the contracts on L2 with the context's certificate verifiers, and run the project's L2 script."""
     devkit_context = read_context(context)
     _print_json(asyncio.run(deployment.deploy_l2(devkit_context, load_devkit_settings(devkit_context))))
 
@@ -181,7 +220,7 @@ async def run_task(
 
     Returns the JSON output and the exit code. Raises ConfigError or ChainError.
     """
-    mailbox = context.deployed_address(TASK_MAILBOX)
+    mailbox = context.task_mailbox
     if mailbox is None:
         raise invalid_config_error(
             f"The context's deployed_l2_contracts have no {TASK_MAILBOX}: run `devkit avs deploy contracts l2` on a "

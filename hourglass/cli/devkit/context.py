@@ -11,7 +11,6 @@ from hourglass.project.trusted_files import require_trusted_owner
 from hourglass.settings.loading import load_settings
 from hourglass.settings.types import ChecksummedAddress, StrictModel
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.encoding.abi import encode
 from hourglass.workflow.identifiers import Address
 
 STATE_MACHINE = "workflowStateMachine"
@@ -26,9 +25,12 @@ RELEASES = "releases"
 """The name of the Releases contract in the context. Deployments by older releases lack this entry."""
 SCHEDULES = "schedules"
 """The name of the Schedules contract in the context. Deployments by older releases lack this entry."""
+TASK_HOOK = "avsTaskHook"
+"""The name of the hook with which the stock Hourglass template configures EigenLayer's TaskMailbox."""
 CONTEXTS_FOLDER = Path("config/contexts")
 SETTINGS_FOLDER = Path(".hourglass/context")
 """The folder of the project's own settings, one file per context."""
+Layer = Literal["l1", "l2"]
 
 
 class _DevkitModel(BaseModel):
@@ -95,8 +97,14 @@ class DeployedContract(_DevkitModel):
     address: str
 
 
+class DevkitArtifact(_DevkitModel):
+    """The image that `devkit avs build` produced."""
+
+    component: str = ""
+
+
 class DevkitContext(_DevkitModel):
-    """A DevKit context, in format version 0.1.2."""
+    """A DevKit context, in format versions 0.1.0 to 0.1.2."""
 
     name: str
     chains: DevkitChains
@@ -105,7 +113,24 @@ class DevkitContext(_DevkitModel):
     operators: tuple[DevkitOperator, ...] = ()
     avs: DevkitAvs
     eigenlayer: DevkitEigenLayer = DevkitEigenLayer()
+    deployed_l1_contracts: tuple[DeployedContract, ...] = ()
     deployed_l2_contracts: tuple[DeployedContract, ...] = ()
+    artifact: DevkitArtifact = DevkitArtifact()
+    document: dict[str, Any] = Field(default={}, repr=False)
+    """The whole context as DevKit passed it, with its keys, for the project's own scripts."""
+
+    def chain(self, layer: Layer) -> DevkitChain:
+        """Return the chain of a layer."""
+        return self.chains.l1 if layer == "l1" else self.chains.l2
+
+    @property
+    def workflow_layer(self) -> Layer:
+        """The layer of the state machine. It is L1 only if a project's script deployed the contract there alone."""
+        on_l1, on_l2 = (
+            any(contract.name == STATE_MACHINE for contract in contracts)
+            for contracts in (self.deployed_l1_contracts, self.deployed_l2_contracts)
+        )
+        return "l1" if on_l1 and not on_l2 else "l2"
 
     def operator(self, address: str) -> DevkitOperator:
         """Look up an operator by address. Raises ConfigError(INVALID_CONFIG) if the operator is not listed."""
@@ -117,7 +142,7 @@ class DevkitContext(_DevkitModel):
             f"{SETTINGS_FOLDER / self.name}.yaml lists the operator {address}, but the context's `operators` do not."
         )
 
-    def eigenlayer_address(self, layer: Literal["l1", "l2"], name: str) -> Address:
+    def eigenlayer_address(self, layer: Layer, name: str) -> Address:
         """Return an EigenLayer contract's address. Raises ConfigError(INVALID_CONFIG) if the context has no valid
         entry.
         """
@@ -137,18 +162,21 @@ class DevkitContext(_DevkitModel):
             return address
         raise invalid_config_error(
             f"The context's deployed_l2_contracts have no {STATE_MACHINE}: run `devkit avs deploy contracts l2`, or "
-            "`devkit avs devnet start`, first."
+            "`devkit avs devnet start`, first. In a stock project, DeployMyL2Contracts.s.sol must deploy it."
         )
 
+    @property
+    def task_mailbox(self) -> Address | None:
+        """The TaskMailbox that is configured for the AVS, or None if there is none on the state machine's chain."""
+        if self.deployed_address(TASK_MAILBOX) is None and self.deployed_address(TASK_HOOK) is not None:
+            return self.eigenlayer_address("l2", "task_mailbox")
+        return self.deployed_address(TASK_MAILBOX)
+
     def deployed_address(self, name: str) -> Address | None:
-        """Return the address of the L2 contract with this name, or None if the context does not list the contract."""
+        """Return the address of a contract on the state machine's chain, or None if the context does not list it."""
+        contracts = self.deployed_l1_contracts if self.workflow_layer == "l1" else self.deployed_l2_contracts
         return next(
-            (
-                Address.parse(contract.address)
-                for contract in self.deployed_l2_contracts
-                if contract.name == name
-            ),
-            None,
+            (Address.parse(contract.address) for contract in contracts if contract.name == name), None
         )
 
 
@@ -197,13 +225,20 @@ class WorkflowSettings(StrictModel):
     """
     modules: tuple[str, ...] = ("workflow.py:oracle",)
     """The workflows that agents serve: FILE.py:NAME."""
+    operator_sets: tuple[int, ...] = ()
+    """Further operator sets for phases. An executor joins each one for which the context lists a keystore of its."""
+    foundry_root: Path | None = None
+    """The folder with `foundry.toml`. If set, deployment also runs the project's scripts in `contracts/script/`."""
     bus_url: str | None = None
     """The NATS server's URL. If unset, `devkit avs run` starts a local server."""
     api_port: int = Field(default=9000, ge=0, le=65_535)
     environment: dict[str, str] = Field(default={})
     """Environment variables for the handlers."""
     performer: dict[str, Any] | None = None
-    """An external performer (a gRPC address or a container), in the format of an agent's `performer` setting."""
+    """An external performer (a gRPC address or a container), in the format of an agent's `performer` setting.
+
+    Without an address or an image, the performer is the image from `devkit avs build`.
+    """
 
 
 class ProjectSettings(StrictModel):
@@ -221,8 +256,12 @@ class ProjectSettings(StrictModel):
             if entry.id == operator_set:
                 return entry.curve_type
         raise invalid_config_error(
-            f"`operatorSets` lacks set {operator_set}, which `aggregator` or `executor` refers to."
+            f"`operatorSets` lacks set {operator_set}, which `aggregator`, `executor` or `workflow` refers to."
         )
+
+    def key_kind(self, operator_set: int) -> Literal["bls", "ecdsa"]:
+        """Return the kind of keystore that an operator set signs with. Raises as `curve_of` does."""
+        return "ecdsa" if self.curve_of(operator_set) == "ECDSA" else "bls"
 
 
 def read_context(text: str) -> DevkitContext:
@@ -239,14 +278,15 @@ def read_context(text: str) -> DevkitContext:
     if not isinstance(raw, dict) or not isinstance(raw.get("context"), dict):
         raise invalid_config_error("DevKit's context has no `context`.")
     try:
-        return DevkitContext.model_validate(raw["context"])
+        return DevkitContext.model_validate(raw["context"] | {"document": raw["context"]})
     except ValidationError as error:
         problems = "; ".join(
             f"context.{'.'.join(str(part) for part in problem['loc'])}: {problem['msg']}"
             for problem in error.errors()
         )
         raise invalid_config_error(
-            f"{problems}. This template reads contexts of version 0.1.2: newer releases of DevKit migrate older ones."
+            f"{problems}. These scripts read contexts of versions 0.1.0 to 0.1.2: newer releases of DevKit migrate "
+            "older ones."
         ) from error
 
 
@@ -273,36 +313,3 @@ def read_l2_chain_id(context: str) -> int | None:
         return int(document["context"]["chains"]["l2"]["chain_id"])
     except (OSError, yaml.YAMLError, LookupError, TypeError, ValueError):
         return None
-
-
-def operator_sets(project: ProjectSettings) -> dict[str, Any]:
-    """Build the output of the `getOperatorSets` script: the operator sets that DevKit must create."""
-    return {
-        "operator_sets": [
-            {
-                "operator_set_id": entry.id,
-                "curve_type": entry.curve_type,
-                "strategies": [{"strategy": strategy} for strategy in entry.strategies],
-            }
-            for entry in project.operatorSets
-        ]
-    }
-
-
-def operator_registrations(context: DevkitContext, project: ProjectSettings) -> dict[str, Any]:
-    """Build the output of the `getOperatorRegistrationMetadata` script.
-
-    Each entry has an operator, its operator set, and its ABI-encoded socket address in hex without 0x. Raises
-    ConfigError(INVALID_CONFIG) for an operator that is not in the context.
-    """
-    return {
-        "operator_registrations": [
-            {
-                "address": context.operator(operator.address).address,
-                "operator_set_id": role.operatorSetId,
-                "payload": encode(["string"], [operator.socket]).hex(),
-            }
-            for role in (project.aggregator, project.executor)
-            for operator in role.operators
-        ]
-    }

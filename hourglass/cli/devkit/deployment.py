@@ -2,7 +2,7 @@
 
 from importlib import resources
 from pathlib import Path
-from typing import Any, Literal
+from typing import Any
 
 from hourglass.avs.direct.anvil_accounts import reject_anvil_accounts
 from hourglass.avs.direct.contracts import REGISTRAR, deploy_core, deploy_registrar
@@ -11,12 +11,14 @@ from hourglass.avs.direct.local_tables import (
     TABLE,
     LocalTables,
     TableMember,
-    deploy_bn254_set,
-    deploy_ecdsa_set,
+    deploy_tables,
+    publish_bn254_set,
+    publish_ecdsa_set,
 )
 from hourglass.avs.direct.mailbox import deploy_local_mailbox
 from hourglass.avs.networks import EigenLayerAddresses
 from hourglass.avs.planning.direct import DirectSetup
+from hourglass.bls.signatures import SecretKey
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.quorum_limits import MAX_TABLE_AGE_S
 from hourglass.cli.common.screen import print_note
@@ -27,15 +29,19 @@ from hourglass.cli.devkit.context import (
     RELEASES,
     SCHEDULES,
     STATE_MACHINE,
+    TASK_HOOK,
     TASK_MAILBOX,
     DevkitContext,
+    Layer,
     ProjectSettings,
 )
+from hourglass.cli.devkit.foundry_scripts import FoundryScripts
 from hourglass.cli.devkit.keystores import decrypt_bls_key, decrypt_ecdsa_key
-from hourglass.cli.devkit.mailbox import configure_eigenlayer_mailbox, executor_set, task_terms
+from hourglass.cli.devkit.mailbox import configure_eigenlayer_mailbox, executor_set, read_hook, task_terms
+from hourglass.cli.devkit.operator_sets import executors_by_set
 from hourglass.operations.payer import Payer
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.identifiers import Address
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, OperatorSetId
 
 ABI_FOLDER = Path("contracts/abi")
 """The folder from which DevKit reads contract ABIs."""
@@ -56,11 +62,12 @@ CONTEXT_ENTRIES = {
 
 
 async def deploy_l2(context: DevkitContext, project: ProjectSettings) -> dict[str, Any]:
-    """Deploy the L2 contracts, and return the output of the `deployL2Contracts` script.
+    """Deploy the L2 contracts, run the project's scripts, and return the output of the `deployL2Contracts` script.
 
     The deployer becomes the admin, and the application's account is authorized to register workflows. Raises
     ConfigError for invalid settings, or ChainError if a transaction fails.
     """
+    scripts = FoundryScripts.compile(project, "l2")
     app = address_of(parse_private_key(context.app_private_key, "app_private_key"))
     aggregators = [Address.parse(operator.address) for operator in project.aggregator.operators]
     async with open_context_payer(
@@ -84,7 +91,9 @@ async def deploy_l2(context: DevkitContext, project: ProjectSettings) -> dict[st
             verifier = await _eigenlayer_contract(payer, context, "l2", "bn254_certificate_verifier")
             ecdsa = await _eigenlayer_contract(payer, context, "l2", "ecdsa_certificate_verifier")
             mailbox = await configure_eigenlayer_mailbox(payer, context, project)
+        hook = ZERO_ADDRESS
         if mailbox is not None:
+            hook = await read_hook(payer, mailbox, executor_set(context, project))
             deployed[TASK_MAILBOX] = "TaskMailbox", mailbox
         setup = DirectSetup(
             payer.address,
@@ -97,16 +106,15 @@ async def deploy_l2(context: DevkitContext, project: ProjectSettings) -> dict[st
         )
         site = await deploy_core(payer, setup)
     deployed |= {name: (contract, site.addresses[role]) for role, (name, contract) in CONTEXT_ENTRIES.items()}
-    return {
-        "deployed_l2_contracts": [
-            write_deployed_contract_entry(name, *deployment) for name, deployment in deployed.items()
-        ]
+    entries = [write_deployed_contract_entry(name, *deployment) for name, deployment in deployed.items()]
+    inputs = {
+        "deploy_hourglass_core": {TASK_MAILBOX: mailbox or ZERO_ADDRESS},
+        "deploy_avs_l2": {TASK_HOOK: hook},
     }
+    return {"deployed_l2_contracts": scripts.broadcast(context, entries, inputs)}
 
 
-async def _eigenlayer_contract(
-    payer: Payer, context: DevkitContext, layer: Literal["l1", "l2"], name: str
-) -> Address:
+async def _eigenlayer_contract(payer: Payer, context: DevkitContext, layer: Layer, name: str) -> Address:
     """Return an EigenLayer contract's address. Raises ConfigError(INVALID_CONFIG) if no code is deployed there."""
     address = context.eigenlayer_address(layer, name)
     if not await payer.chain.has_code(address):
@@ -133,41 +141,45 @@ def write_abi(contract: str) -> Path:
 
 
 async def deploy_l1(context: DevkitContext, project: ProjectSettings) -> dict[str, Any]:
-    """Deploy the registrar on L1, and return the output of the `deployL1Contracts` script.
+    """Deploy the registrar on L1, run the project's script, and return the output of the `deployL1Contracts` script.
 
-    Deploys nothing if the verifier is local. Raises ConfigError before any transaction is sent, or ChainError if a
+    A local verifier needs no registrar. Raises ConfigError for invalid settings or a failed script, or ChainError if a
     transaction fails.
     """
+    scripts, registrar, entries = FoundryScripts.compile(project, "l1"), ZERO_ADDRESS, []
     if project.workflow.verifier == "local":
-        print_note("The verifier is local: L1 needs no contracts.")
-        return {"deployed_l1_contracts": []}
-    manager = context.eigenlayer_address("l1", "allocation_manager")
-    async with open_context_payer(
-        context.chains.l1, context.deployer_private_key, "deployer_private_key"
-    ) as payer:
-        await _eigenlayer_contract(payer, context, "l1", "allocation_manager")
-        registrar = await deploy_registrar(payer, manager, Address.parse(context.avs.address))
-    return {"deployed_l1_contracts": [write_deployed_contract_entry(REGISTRAR_NAME, REGISTRAR, registrar)]}
+        print_note("The verifier is local: L1 needs no registrar.")
+    else:
+        async with open_context_payer(
+            context.chains.l1, context.deployer_private_key, "deployer_private_key"
+        ) as payer:
+            manager = await _eigenlayer_contract(payer, context, "l1", "allocation_manager")
+            registrar = await deploy_registrar(payer, manager, Address.parse(context.avs.address))
+        entries.append(write_deployed_contract_entry(REGISTRAR_NAME, REGISTRAR, registrar))
+    inputs = {"deploy_avs_l1": {"taskAVSRegistrar": registrar}}
+    return {"deployed_l1_contracts": scripts.broadcast(context, entries, inputs)}
 
 
 async def _deploy_local_tables(payer: Payer, context: DevkitContext, project: ProjectSettings) -> LocalTables:
-    """Deploy a local operator table for each curve, and publish the executors' operator set.
+    """Deploy a local operator table for each curve, and publish the executors' operator sets.
 
     Raises ConfigError(KEY_UNUSABLE) before any transaction is sent, or ChainError if a transaction fails.
     """
-    key = executor_set(context, project)
-    executors = [
-        (Address.parse(executor.address), executor.weight, context.operator(executor.address))
-        for executor in project.executor.operators
-    ]
-    if project.curve_of(key.number) == "ECDSA":
-        signers = [
-            TableMember(address, weight, address_of(decrypt_ecdsa_key(operator, key.number)))
-            for address, weight, operator in executors
-        ]
-        return await deploy_ecdsa_set(payer, key, signers)
-    members = [
-        TableMember(address, weight, decrypt_bls_key(operator, key.number))
-        for address, weight, operator in executors
-    ]
-    return await deploy_bn254_set(payer, key, members)
+    bn254_sets: dict[OperatorSetId, list[TableMember[SecretKey]]] = {}
+    ecdsa_sets: dict[OperatorSetId, list[TableMember[Address]]] = {}
+    for number, executors in executors_by_set(context, project).items():
+        key = OperatorSetId(Address.parse(context.avs.address), number)
+        for executor in executors:
+            address, operator = Address.parse(executor.address), context.operator(executor.address)
+            if project.curve_of(number) == "ECDSA":
+                signer = address_of(decrypt_ecdsa_key(operator, number))
+                ecdsa_sets.setdefault(key, []).append(TableMember(address, executor.weight, signer))
+            else:
+                secret = decrypt_bls_key(operator, number)
+                bn254_sets.setdefault(key, []).append(TableMember(address, executor.weight, secret))
+    tables = await deploy_tables(payer)
+    for key, members in bn254_sets.items():
+        await publish_bn254_set(payer, tables, key, members)
+    for key, signers in ecdsa_sets.items():
+        await publish_ecdsa_set(payer, tables, key, signers)
+    return tables

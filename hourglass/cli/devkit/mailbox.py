@@ -31,8 +31,7 @@ async def configure_eigenlayer_mailbox(
             "available."
         )
         return None
-    set_key = context.avs.address, project.executor.operatorSetId
-    ((hook, *_),) = await payer.chain.view(load_contract(MAILBOX), mailbox, GET_TASK_CONFIG, set_key)
+    hook = await read_hook(payer, mailbox, executor_set(context, project))
     if hook != ZERO_ADDRESS:
         print_note(
             f"The AVS already has a task configuration at {mailbox}, with the hook {hook}. It is left unchanged."
@@ -49,6 +48,15 @@ async def configure_eigenlayer_mailbox(
     ) as avs:
         await configure_tasks(avs, mailbox, executor_set(context, project), task_terms(project))
     return mailbox
+
+
+async def read_hook(payer: Payer, mailbox: Address, key: OperatorSetId) -> Address:
+    """Return an operator set's task hook, which is zero if the set has no configuration. Raises ChainError."""
+    hook: Address
+    ((hook, *_),) = await payer.chain.view(
+        load_contract(MAILBOX), mailbox, GET_TASK_CONFIG, (str(key.avs), key.number)
+    )
+    return hook
 
 
 def executor_set(context: DevkitContext, project: ProjectSettings) -> OperatorSetId:

@@ -12,7 +12,6 @@ from hourglass.cli.devkit.context import (
     DELIVERIES,
     GUARD,
     SCHEDULES,
-    TASK_MAILBOX,
     DevkitContext,
     ProjectSettings,
 )
@@ -25,7 +24,6 @@ RUN_FOLDER = Path(".hourglass/run")
 """The folder for running nodes' settings, keys, journals and logs. Never included in a release."""
 DEVNET_POLL_S = 0.2
 EXTENSION_CONTRACTS = {
-    "task_mailbox": TASK_MAILBOX,
     "deliveries": DELIVERIES,
     "schedules": SCHEDULES,
     "guard": GUARD,
@@ -65,12 +63,15 @@ def write_network(context: DevkitContext, project: ProjectSettings) -> Path:
 
 def chain_settings(context: DevkitContext, project: ProjectSettings) -> dict[str, Any]:
     """Build a node's `chain` settings. Raises ConfigError(INVALID_CONFIG) if the contracts are not deployed."""
+    chain = context.chain(context.workflow_layer)
     settings: dict[str, Any] = {
-        "rpc_url": context.chains.l2.rpc_url,
-        "chain_id": context.chains.l2.chain_id,
+        "rpc_url": chain.rpc_url,
+        "chain_id": chain.chain_id,
         "state_machine": str(context.state_machine),
         "poll_interval_s": DEVNET_POLL_S,
     }
+    if context.task_mailbox is not None:
+        settings["task_mailbox"] = str(context.task_mailbox)
     for setting, contract in EXTENSION_CONTRACTS.items():
         if (address := context.deployed_address(contract)) is not None:
             settings[setting] = str(address)

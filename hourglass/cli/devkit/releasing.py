@@ -15,6 +15,7 @@ import yaml
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.devkit.context import ProjectSettings
 from hourglass.cli.devkit.deployment import MACHINE, write_abi
+from hourglass.cli.devkit.foundry_scripts import SCRIPTS, FoundryScripts
 from hourglass.project.contract_addresses import CHAIN
 from hourglass.project.workflow_files import load_workflow
 from hourglass.settings.usage_errors import invalid_config_error
@@ -35,7 +36,7 @@ That image cannot run this project's nodes, because it lacks this project's comm
 
 
 def build(project: ProjectSettings, image: str, tag: str, chain_id: int | None = None) -> dict[str, Any]:
-    """Validate the workflows, write the ABIs, and build the image if Docker is running.
+    """Validate the workflows, write the ABIs, compile the scripts, and build the image if Docker is running.
 
     Returns the output of the `build` script. `chain_id` selects the contract addresses that the workflows use; None
     means a local chain. Raises DefinitionError or ConfigError for an invalid workflow, and ConfigError if Docker fails.
@@ -46,12 +47,14 @@ def build(project: ProjectSettings, image: str, tag: str, chain_id: int | None =
         definition = load_workflow(module).compile()
         print_note(f"{module}: {definition.name}, {len(definition.phases)} phases")
     write_abi(MACHINE)
+    for layer in SCRIPTS:
+        FoundryScripts.compile(project, layer)
     if not _docker_succeeds("version", "--format", "{{.Server.Version}}", timeout_s=ENGINE_TIMEOUT_S):
         print_note("There is no Docker engine here, so no image is built; `devkit avs release` needs one.")
         return {"artifact": {}}
     name = f"{image}-performer:{tag}"
-    _run_docker("build", "--tag", name, ".")
-    identity = _run_docker("image", "inspect", "--format", "{{.Id}}", name)
+    run_docker("build", "--tag", name, ".")
+    identity = run_docker("image", "inspect", "--format", "{{.Id}}", name)
     return {"artifact": {"artifactId": identity, "component": name}}
 
 
@@ -70,11 +73,11 @@ def release(project: ProjectSettings, version: str, registry: str) -> dict[str, 
             )
     image = f"{registry}:performer-{version}"
     if not _docker_succeeds("buildx", "inspect", BUILDER):
-        _run_docker("buildx", "create", "--name", BUILDER, "--driver", "docker-container")
-    _run_docker(
+        run_docker("buildx", "create", "--name", BUILDER, "--driver", "docker-container")
+    run_docker(
         "buildx", "build", "--builder", BUILDER, "--platform", PLATFORMS, "--tag", image, "--push", "."
     )
-    digest = _run_docker("buildx", "imagetools", "inspect", "--format", "{{.Manifest.Digest}}", image)
+    digest = run_docker("buildx", "imagetools", "inspect", "--format", "{{.Manifest.Digest}}", image)
     return {
         str(role.operatorSetId): {
             "digest": role.digest or digest,
@@ -115,7 +118,7 @@ def _docker_succeeds(*arguments: str, timeout_s: float | None = None) -> bool:
     return finished.returncode == 0
 
 
-def _run_docker(*arguments: str) -> str:
+def run_docker(*arguments: str) -> str:
     """Run a docker command without a timeout and return its stdout. Progress goes to stderr."""
     try:
         finished = subprocess.run(

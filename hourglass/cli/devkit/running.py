@@ -11,9 +11,11 @@ from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.devkit.accounts import parse_private_key
-from hourglass.cli.devkit.context import TASK_MAILBOX, DevkitContext, DevkitOperator, ProjectSettings
+from hourglass.cli.devkit.context import DevkitContext, DevkitOperator, ProjectSettings
 from hourglass.cli.devkit.keystores import find_keystore
 from hourglass.cli.devkit.network import RUN_FOLDER, chain_settings, write_network
+from hourglass.cli.devkit.operator_sets import executors_by_set
+from hourglass.cli.devkit.performer import performer_settings
 from hourglass.localnet.nats_server import NatsServer
 from hourglass.localnet.node_processes import NodeProcess
 from hourglass.secrets.files import write_secret
@@ -27,6 +29,8 @@ async def run(context: DevkitContext, project: ProjectSettings) -> None:
     """Start all nodes and run until cancelled. Raises ConfigError or ChainError if startup fails."""
     network_file = write_network(context, project)
     folder = await _state_folder(network_file)
+    if context.workflow_layer == "l1":
+        print_note("The state machine is on L1, so these nodes serve no tasks from the mailbox on L2.")
     async with AsyncExitStack() as stack:
         bus_url = project.workflow.bus_url
         if bus_url is None:
@@ -86,7 +90,7 @@ def prepare_aggregators(
             ),
             "api": {"port": project.workflow.api_port if number == 1 else 0},
         }
-        if context.deployed_address(TASK_MAILBOX) is not None:
+        if context.task_mailbox is not None:
             settings["tasks"] = {"avss": [context.avs.address]}
         nodes.append(_prepare_node(node_folder, "aggregator", settings))
     return nodes
@@ -96,7 +100,8 @@ def prepare_agents(
     context: DevkitContext, project: ProjectSettings, folder: Path, bus_url: str
 ) -> list[NodeProcess]:
     """Write the agents' settings and keys, and return their processes, not yet started. Raises ConfigError."""
-    nodes = []
+    nodes, executors = [], executors_by_set(context, project)
+    performer = performer_settings(context, project)
     for number, executor in enumerate(project.executor.operators, start=1):
         node_folder, operator = (
             _ensure_folder(folder / f"executor-{number}"),
@@ -110,13 +115,15 @@ def prepare_agents(
             # Keep key locks per node, because all DevKit networks share the same few keys.
             "key_locks": str(node_folder.resolve()),
             "operator_sets": [
-                {"avs": context.avs.address, **_signing_key_settings(operator, project, node_folder)}
+                _operator_set_settings(context, project, operator, set_number, node_folder)
+                for set_number, members in executors.items()
+                if executor in members
             ],
             "workflows": [_absolute_spec(module) for module in project.workflow.modules],
             "environment": project.workflow.environment,
         }
-        if project.workflow.performer is not None:
-            settings["performer"] = project.workflow.performer
+        if performer is not None:
+            settings["performer"] = performer
         nodes.append(_prepare_node(node_folder, "agent", settings))
     return nodes
 
@@ -126,14 +133,13 @@ def _absolute_spec(spec: str) -> str:
     return str(Path(spec).resolve()) if ".py:" in spec else spec
 
 
-def _signing_key_settings(
-    operator: DevkitOperator, project: ProjectSettings, node_folder: Path
+def _operator_set_settings(
+    context: DevkitContext, project: ProjectSettings, operator: DevkitOperator, number: int, node_folder: Path
 ) -> dict[str, Any]:
-    """Build an agent's `operator_sets` entry: the executors' operator set and the operator's key for that set."""
-    number = project.executor.operatorSetId
-    if project.curve_of(number) == "ECDSA":
-        return {"number": number, "ecdsa_key": _keystore_settings(operator, number, "ecdsa", node_folder)}
-    return {"number": number, "bls_key": _keystore_settings(operator, number, "bls", node_folder)}
+    """Build an entry of an agent's `operator_sets`: the set and the operator's key for it."""
+    kind = project.key_kind(number)
+    key = _keystore_settings(operator, number, kind, node_folder)
+    return {"avs": context.avs.address, "number": number, f"{kind}_key": key}
 
 
 def _account_settings(
@@ -152,7 +158,7 @@ def _keystore_settings(
 ) -> dict[str, str]:
     """Write a keystore's password file, and return the settings that refer to both files."""
     path, password = find_keystore(operator, operator_set, kind)
-    password_file = write_secret(node_folder / f"{kind}.password", password).resolve()
+    password_file = write_secret(node_folder / f"{kind}-{operator_set}.password", password).resolve()
     return {"keystore" if kind == "bls" else "file": str(path.resolve()), "password_file": str(password_file)}
 
 

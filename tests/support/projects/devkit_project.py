@@ -9,13 +9,14 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
 import pytest
 import yaml
 from forked import hourglass_program
+from support.chain.foundry import COMPILER, forge
 from support.closed_port import CLOSED_URL
 from support.folders import ROOT
 from support.leftover_processes import is_running
@@ -49,6 +50,7 @@ OPERATORS = (
 )
 PASSWORD, SALT, IV = "testpass", bytes(32), bytes(16)
 LIGHT_SCRYPT_N = 2**4
+KINDS = ("bls", "ecdsa")
 
 
 def context(rpc_url: str = CLOSED_URL, **changes: Any) -> dict[str, Any]:
@@ -92,12 +94,25 @@ def context(rpc_url: str = CLOSED_URL, **changes: Any) -> dict[str, Any]:
     return made | changes
 
 
+def with_keys_for_sets(made: dict[str, Any], operator: int, keystores: dict[int, int]) -> dict[str, Any]:
+    """Give an operator, by its index, keys in further sets: each set's ID maps to the number of a keystore."""
+    listed = made["operators"][operator]["keystores"]
+    for operator_set, number in keystores.items():
+        paths = {
+            f"{kind}_keystore_path": f"keystores/operator{number}.{kind}.keystore.json" for kind in KINDS
+        }
+        listed.append(listed[0] | paths | {"operatorSet": operator_set})
+    return made
+
+
 @dataclass(slots=True)
 class Project:
     """A project's folder and its context, into which DevKit merges what scripts print."""
 
     folder: Path
     context: dict[str, Any]
+    variables: dict[str, str] = field(default_factory=dict)
+    """Further environment variables of every script."""
 
     @classmethod
     def create(
@@ -136,6 +151,21 @@ class Project:
         workflow = self.folder / "workflow.py"
         workflow.write_text(workflow.read_text("utf-8").replace("timeout=60", "timeout=600"), "utf-8")
 
+    def add_operator_sets(self, curves: dict[int, str]) -> None:
+        """Add operator sets that executors join, by ID."""
+        path = self.folder / ".hourglass" / "context" / "devnet.yaml"
+        settings = yaml.safe_load(path.read_text("utf-8"))
+        first = settings["operatorSets"][0]
+        settings["operatorSets"] += [
+            first | {"id": key, "curve_type": curve} for key, curve in curves.items()
+        ]
+        settings["workflow"]["operator_sets"] = list(curves)
+        path.write_text(yaml.safe_dump(settings), "utf-8")
+
+    def use_foundry(self) -> None:
+        """Let the scripts find this checkout's forge and compiler."""
+        self.variables |= COMPILER | {"PATH": f"{forge().parent}:{os.environ['PATH']}"}
+
     def sign_on(self, curve: str) -> None:
         """Change the curve of all operator sets."""
         path = self.folder / ".hourglass" / "context" / "devnet.yaml"
@@ -150,7 +180,7 @@ class Project:
 
     def environment(self, **more: str) -> dict[str, str]:
         """Return an environment in which scripts run this checkout's `hourglass`."""
-        return {**os.environ, "HOURGLASS": hourglass_program(), "COLUMNS": "240", **more}
+        return {**os.environ, "HOURGLASS": hourglass_program(), "COLUMNS": "240", **self.variables, **more}
 
     def run(self, script: str, *arguments: str, **environment: str) -> subprocess.CompletedProcess[str]:
         """Run a script to its end."""

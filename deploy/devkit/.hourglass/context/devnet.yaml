@@ -40,6 +40,10 @@ workflow:
   # `local`: verify against a standalone operator table of the executors above, for a devnet that is not a fork.
   verifier: eigenlayer
   modules: ["workflow.py:oracle"]
+  # Further sets from `operatorSets` that phases use. An executor joins those for which the context lists its keystores.
+  operator_sets: []
+  # Deployment runs contracts/script/DeployMyL1Contracts.s.sol and DeployMyL2Contracts.s.sol, if they exist, in this folder.
+  foundry_root: contracts
   # The NATS URL. If omitted, `run` starts a local server.
   # bus_url: nats://127.0.0.1:4222
   api_port: 9000

@@ -14,10 +14,9 @@ from hourglass.cli.devkit.context import (
     DevkitContext,
     ProjectSettings,
     load_devkit_settings,
-    operator_registrations,
-    operator_sets,
     read_context,
 )
+from hourglass.cli.devkit.operator_sets import operator_registrations, operator_sets
 from hourglass.errors import ConfigError
 from hourglass.workflow.identifiers import Address
 
