@@ -174,6 +174,7 @@ nav:
           - reference/recordings.md
           - reference/performers.md
           - reference/devkit.md
+          - reference/hourglass.md
           - reference/untrusted-files.md
       - Results:
           - reference/consumers.md

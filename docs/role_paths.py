@@ -97,6 +97,7 @@ PATHS = (
             "../hourglass/templates/README.md",
         ),
     ),
+    RolePath("Hourglass project, to a first workflow", 1_100, ("from-hourglass.md",)),
     RolePath("First keeper on Sepolia", 1_000, (INSTALLATION, "developers/sepolia.md")),
     RolePath("Threat model and guarantees", 4_000, ("security.md", "guarantees.md")),
 )

@@ -19,7 +19,7 @@ FAULTS = TRAIL["fixed"] | TRAIL["still there"]
 AUDITED = (137, 139, 141, 145, 147, 152, 153, *range(156, 163), *range(164, 168), 169, *range(171, 176))
 LATER = (181, 185, 187, 195, 196, 199, 205, 206, 214, 225)
 STILL_THERE = range(1, 31)
-"""As docs/from-hourglass.md numbers them."""
+"""As docs/reference/hourglass.md numbers them."""
 
 
 @pytest.mark.parametrize("fault", FAULTS)

@@ -19,7 +19,8 @@ from hourglass.reasons import Reason
 from hourglass.workflow.execution import events
 
 ROOT = Path(__file__).parents[3]
-PAGE = (ROOT / "docs" / "from-hourglass.md").read_text("utf-8")
+PAGE = (ROOT / "docs" / "reference" / "hourglass.md").read_text("utf-8")
+GUIDE = (ROOT / "docs" / "from-hourglass.md").read_text("utf-8")
 DEVKIT = "".join(
     (ROOT / "docs" / part / "devkit.md").read_text("utf-8") for part in ("developers", "reference")
 )
@@ -63,11 +64,11 @@ def commands(command: Any, path: str) -> Iterator[str]:
         yield from commands(child, f"{path} {name}")
 
 
-@pytest.mark.parametrize("page", [PAGE, DEVKIT], ids=["from-hourglass", "devkit"])
+@pytest.mark.parametrize("page", [PAGE + GUIDE, DEVKIT], ids=["from-hourglass", "devkit"])
 def test_every_command_that_is_named_is_there(page: str) -> None:
     known = set(commands(typer.main.get_command(app), "hourglass"))
     shown = {name for name in named(page) if name.startswith("hourglass ")}
-    words = {name.partition(" --")[0] for name in shown}
+    words = {re.split(r' --| "| contracts$', name)[0] for name in shown}
     assert len(words) > 2
     assert words - known == set()
 
@@ -109,3 +110,27 @@ def test_every_reason_that_is_named_is_one() -> None:
     shown = errors - {"task_id", "task_mailbox"}
     assert shown
     assert shown - codes == set()
+
+
+def test_the_guide_has_at_most_1500_words_with_its_code() -> None:
+    assert len(GUIDE.split()) <= 1_500
+
+
+@pytest.mark.parametrize(
+    ("language", "example"), [("solidity", "examples/existing_project"), ("go", "clients/go/example")]
+)
+def test_the_guides_code_is_the_example_that_runs_on_real_nodes(language: str, example: str) -> None:
+    def statements(code: str) -> set[str]:
+        # The stock project has other names for the context and the aggregators' set, and its worker takes a logger.
+        for stock, ours in (
+            ("_context", "context"),
+            (", 0)", ", AGGREGATOR_SET)"),
+            ("Worker(l)", "Worker()"),
+        ):
+            code = code.replace(stock, ours)
+        return {line.partition("//")[0].strip() for line in code.splitlines()}
+
+    shown = statements("".join(re.findall(rf"```{language}\n(.*?)```", GUIDE, re.DOTALL)))
+    sources = (path.read_text("utf-8") for path in (ROOT / example).rglob(f"*.{language[:3]}"))
+    assert len(shown) > 10
+    assert shown - statements("".join(sources)) == set()
