@@ -10,8 +10,8 @@ operatorSets:
     strategies: ["0x8b29d91e67b013e855EaFe0ad704aC4Ab086a574"]
 
 # Aggregators propose and submit results. The state machine allowlists these accounts but does not trust them, and they
-# need no stake. An aggregator cannot also be an executor: DevKit registers the same key for each of an operator's sets,
-# and EigenLayer accepts a key only once.
+# need no stake. An aggregator cannot also be an executor: DevKit's context has the same key for both of an operator's
+# sets, and EigenLayer accepts a key only once.
 aggregator:
   operatorSetId: 0
   operators:
