@@ -7,6 +7,8 @@ Recorded on a local network. To record one again, after its definition has chang
     hourglass workflow execute price-agreement --input ETH/USD
     rm tests/recordings/price_agreement.recording
     hourglass export EXECUTION tests/recordings/price_agreement.recording
+
+For `existing_project`, mock a price above 5,000, and advance the chain's clock by 300 s after each tick.
 """
 
 import json
@@ -20,7 +22,7 @@ from hourglass.cli.app import app
 from hourglass.errors import ConfigError
 
 ROOT = Path(__file__).parents[3]
-WORKFLOWS = {"price_agreement": "oracle", "price_oracle": "quick"}
+WORKFLOWS = {"existing_project": "oracle", "price_agreement": "oracle", "price_oracle": "quick"}
 EXAMPLES = sorted(path.name for path in (ROOT / "examples").iterdir() if (path / "workflow.py").exists())
 
 
