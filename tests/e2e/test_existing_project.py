@@ -5,18 +5,23 @@ import json
 import shutil
 import time
 from collections.abc import AsyncIterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
+import httpx
 import pytest
 from support.chain.foundry import forge
 from support.folders import ROOT
 from support.projects.devkit_project import Project, context, printed, running, with_keys_for_sets
 from support.servers.go_performer import build_go_performer
+from support.waiting import eventually
 
+from hourglass.cli.common.network import load_network
 from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.nats_server import free_port
 from hourglass.operations.project.solidity import install_library
+from hourglass.workflow.streams.series import decode_series
 
 pytestmark = [pytest.mark.processes, pytest.mark.network, pytest.mark.timeout(400)]
 EXAMPLE = ROOT / "examples" / "existing_project"
@@ -101,3 +106,31 @@ async def test_a_foundry_script_and_a_go_performer_run_three_phases_and_a_task(p
         assert [(row["name"], row["status"]) for row in rows] == [(name, "COMPLETED") for name in PHASES]
         task = await call(project, signature="bytes32", args="0x" + b'{"number":4}'.ljust(32).hex())
         assert (task["status"], task["result"]) == ("verified", "0x" + b"16".hex())
+
+
+@pytest.mark.soak
+async def test_a_low_price_is_monitored_for_12_ticks_and_not_updated(anvil: Anvil, project: Project) -> None:
+    await asyncio.to_thread(project.merge, "deployL2Contracts")
+    with running(project, is_forked=True):
+        started = await call(project, workflow="execute", name="price-oracle", input="4000", wait="false")
+        (aggregator,) = load_network(project.folder / ".hourglass" / "network.yaml").aggregators
+
+        async def is_certified(tick: int) -> bool:
+            async with httpx.AsyncClient(trust_env=False) as client:
+                phases = (await client.get(f"{aggregator}/status")).json()["open_phases"]
+            return any(phase["ticks"] and phase["ticks"]["certified"] == tick for phase in phases)
+
+        async def has_statuses(*expected: str) -> bool:
+            status = await asyncio.to_thread(project.call, workflow="status", execution=started["execution"])
+            return tuple(row["status"] for row in json.loads(status.stdout)) == expected
+
+        for tick in range(1, 12):
+            await eventually(partial(is_certified, tick), f"tick {tick}")
+            await anvil.request("evm_increaseTime", 300)
+        await eventually(partial(has_statuses, "COMPLETED", "COMPLETED", "ACTIVE"), "the agreement")
+        await anvil.request("evm_increaseTime", 301)
+        await eventually(partial(has_statuses, "COMPLETED", "COMPLETED", "TIMED_OUT"), "the unmet condition")
+        logged = await call(project, workflow="logs", execution=started["execution"], phase="0")
+    (completed,) = (row for row in logged if row["what"] == "PhaseCompleted")
+    series = decode_series(bytes.fromhex(completed["data"]["result"][2:]))
+    assert [int.from_bytes(value) for value in series.values.values()] == [4_000] * 12
