@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from support.chain.foundry import Author
 from support.commands import error_message
-from support.projects.devkit_project import Project, context
+from support.projects.devkit_project import KEYS, PASSWORD, Project, context
 
 from hourglass.localnet.anvil import Anvil
 
@@ -118,3 +118,33 @@ async def test_a_project_from_an_earlier_template_does_not_start_to_run_its_scri
     finished = await asyncio.to_thread(project.with_context, "deployL1Contracts")
     assert json.loads(finished.stdout) == {"deployed_l1_contracts": []}
     assert "is not run, because workflow.foundry_root is not set" in finished.stderr
+
+
+async def test_a_failed_script_prints_no_secret_and_its_retry_deploys_nothing_twice(
+    anvil: Anvil, project: Project
+) -> None:
+    first = await asyncio.to_thread(project.merge, "deployL2Contracts")
+    tables = [entry["address"] for entry in first["deployed_l2_contracts"][:2]]
+    project.change(workflow={"verifier": "eigenlayer"})
+    verifiers = dict(zip(("bn254_certificate_verifier", "ecdsa_certificate_verifier"), tables, strict=True))
+    project.context["eigenlayer"] = {"l2": verifiers}
+    script = write_script(project, "DeployMyL2Contracts.s.sol", "OnL2", "deploy_avs_l2.avsTaskHook", "unread")
+    working = script.read_text()
+    script.write_text(
+        working.replace("string memory made", 'require(given != address(0), "no hook"); string memory made')
+    )
+    failed = await asyncio.to_thread(project.with_context, "deployL2Contracts")
+    assert (failed.returncode, failed.stdout) == (2, "")
+    assert "no hook" in failed.stderr
+    secrets = [PASSWORD, anvil.rpc_url, *(key[2:] for key in KEYS), *(str(int(key, 16)) for key in KEYS)]
+    assert [secret for secret in secrets if secret in failed.stderr] == []
+
+    script.write_text(working)
+    blocks = [int(await anvil.request("eth_blockNumber"), 16)]
+    machines = []
+    for _ in range(2):
+        output = await asyncio.to_thread(project.merge, "deployL2Contracts")
+        machines.append(output["deployed_l2_contracts"][0]["address"])
+        blocks.append(int(await anvil.request("eth_blockNumber"), 16))
+    assert blocks[1] - blocks[0] == 1, "only the script's own contract"
+    assert machines[0] != machines[1], "a deployment that DevKit has recorded is followed by a new one"

@@ -176,8 +176,8 @@ def test_a_later_version_of_the_template_keeps_the_earlier_one(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     installed_from(monkeypatch, None)
-    assert template.write_template(tmp_path) == template.write_template(tmp_path) == f"v{__version__}"
+    assert template.write_template(tmp_path) == template.write_template(tmp_path) == f"workflow-{__version__}"
     monkeypatch.setattr(template, "__version__", "99")
     template.write_template(tmp_path)
-    assert set(git("-C", str(tmp_path), "tag").split()) == {f"v{__version__}", "v99"}
+    assert set(git("-C", str(tmp_path), "tag").split()) == {f"workflow-{__version__}", "workflow-99"}
     assert (tmp_path / "requirements.txt").read_bytes() == (TEMPLATE / "requirements.txt").read_bytes()

@@ -67,7 +67,7 @@ library Workflows {
         uint32 version = machine.latestVersion(creator, name);
         if (version == 0) return 0;
         Types.WorkflowView memory latest = machine.getWorkflow(machine.computeWorkflowId(creator, name, version));
-        if (latest.definitionHash == definitionHash && latest.authorizedTriggers.length == 0) return latest.workflowId;
+        if (latest.definitionHash == definitionHash) return latest.workflowId;
         // Schedules switch to a new version at once, and operators that have only the release could not run it. Every
         // phase of a release has one of these markers.
         bytes memory metadata = machine.getWorkflowPhases(latest.workflowId)[0].metadata;

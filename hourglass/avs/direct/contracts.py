@@ -11,10 +11,12 @@ from hourglass.workflow.identifiers import WORD_BYTES, Address
 REGISTRAR = "WorkflowAVSRegistrar"
 
 
-async def deploy_core(payer: Payer, setup: DirectSetup) -> AvsSite:
-    """Deploy and configure a state machine and its extensions. Raises ConfigError or ChainError."""
-    # Use a random salt, so that an earlier deployment, with its old state, is not reused.
-    site, changes = await plan_direct(payer.chain, setup, secrets.token_bytes(WORD_BYTES))
+async def deploy_core(payer: Payer, setup: DirectSetup, salt: bytes | None = None) -> AvsSite:
+    """Deploy and configure a state machine and its extensions. Raises ConfigError or ChainError.
+
+    The default salt is random, so that an earlier deployment, with its old state, is not reused.
+    """
+    site, changes = await plan_direct(payer.chain, setup, salt or secrets.token_bytes(WORD_BYTES))
     for change in changes:
         payer.progress.note(f"On chain {change.chain_id}: {change.description}")
         await payer.send(change.call)

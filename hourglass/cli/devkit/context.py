@@ -101,6 +101,13 @@ class DevkitArtifact(_DevkitModel):
     """The image that `devkit avs build` produced."""
 
     component: str = ""
+    version: str | int = ""
+
+    @property
+    def image(self) -> str:
+        """The image with its tag. The stock template reports only the name, and tags it with the version."""
+        has_tag = ":" in self.component.rpartition("/")[2]
+        return self.component if has_tag else f"{self.component}:{self.version or 0}"
 
 
 class DevkitContext(_DevkitModel):

@@ -39,6 +39,7 @@ from hourglass.cli.devkit.foundry_scripts import FoundryScripts
 from hourglass.cli.devkit.keystores import decrypt_bls_key, decrypt_ecdsa_key
 from hourglass.cli.devkit.mailbox import configure_eigenlayer_mailbox, executor_set, read_hook, task_terms
 from hourglass.cli.devkit.operator_sets import executors_by_set
+from hourglass.common.keccak import keccak
 from hourglass.operations.payer import Payer
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, OperatorSetId
@@ -104,7 +105,9 @@ async def deploy_l2(context: DevkitContext, project: ProjectSettings) -> dict[st
             # No transporter renews local operator tables.
             max_table_age_s=0 if project.workflow.verifier == "local" else MAX_TABLE_AGE_S,
         )
-        site = await deploy_core(payer, setup)
+        # DevKit records nothing if a script fails, so a retry has the same salt and finds the contracts.
+        salt = keccak(context.deployed_address(STATE_MACHINE) or b"") if scripts.names else None
+        site = await deploy_core(payer, setup, salt)
     deployed |= {name: (contract, site.addresses[role]) for role, (name, contract) in CONTEXT_ENTRIES.items()}
     entries = [write_deployed_contract_entry(name, *deployment) for name, deployment in deployed.items()]
     inputs = {

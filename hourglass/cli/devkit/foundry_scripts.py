@@ -4,13 +4,16 @@ import json
 import shutil
 import subprocess
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.devkit.context import DevkitContext, Layer, ProjectSettings
 from hourglass.project.foundry_output import foundry_output
+from hourglass.secrets.known import KNOWN, Secret
+from hourglass.secrets.redaction import redact
+from hourglass.settings.hex_text import try_decode_hex
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
 
@@ -23,6 +26,7 @@ SCRIPTS: Mapping[Layer, Mapping[str, str]] = {
     },
 }
 """Each chain's scripts in order, with the name of the file in which a script lists the contracts that it deployed."""
+SECRET_NAMES = ("_key", "password", "mnemonic", "url")
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +61,7 @@ class FoundryScripts:
 
         `inputs` holds the files of addresses that stock scripts read, by name.
         """
+        KNOWN.register("DevKit's context", map(Secret, _secrets_in(context.document)))
         folder = self.root / "script" / context.name / "output"
         for name in self.names:
             folder.mkdir(parents=True, exist_ok=True)
@@ -104,6 +109,20 @@ class FoundryScripts:
         ]
 
 
+def _secrets_in(value: object, name: str = "") -> Iterator[str]:
+    """Yield a context's keys, passwords and RPC URLs. The trace of a failed script also shows keys in decimal."""
+    if isinstance(value, dict):
+        for key, item in value.items():
+            yield from _secrets_in(item, key)
+    elif isinstance(value, list):
+        for item in value:
+            yield from _secrets_in(item, name)
+    elif isinstance(value, str) and value and name.endswith(SECRET_NAMES):
+        yield value
+        if key_bytes := try_decode_hex(value):
+            yield from (key_bytes.hex(), str(int.from_bytes(key_bytes)))
+
+
 def _run_forge(root: Path, command: str, name: str, *options: str) -> None:
     """Run a forge command on one script. Its output goes to stderr, because stdout carries the result for DevKit."""
     script = SCRIPTS_FOLDER / name
@@ -116,7 +135,12 @@ def _run_forge(root: Path, command: str, name: str, *options: str) -> None:
     print_note(f"forge {command} {script}")
     # A script may lie outside the root, as in the stock template. forge then resolves its imports only from `.`.
     arguments = [forge, command, str(script.resolve()), "--lib-paths", ".", *options]
-    if code := subprocess.run(arguments, cwd=root, stdout=sys.stderr, check=False).returncode:
+    with subprocess.Popen(
+        arguments, cwd=root, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace"
+    ) as process:
+        for line in process.stdout or ():
+            sys.stderr.write(redact(line))
+    if code := process.returncode:
         raise invalid_config_error(
             f"`forge {command} {script}` failed with code {code}. The reason is above."
         )

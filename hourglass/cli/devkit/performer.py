@@ -6,6 +6,7 @@ import sys
 from typing import Any
 
 from hourglass.cli.devkit.context import DevkitContext, ProjectSettings
+from hourglass.cli.devkit.deployment import CONTEXT_ENTRIES
 from hourglass.cli.devkit.releasing import run_docker
 from hourglass.settings.usage_errors import invalid_config_error
 
@@ -25,18 +26,17 @@ def performer_settings(context: DevkitContext, project: ProjectSettings) -> dict
         return settings
     if not context.artifact.component:
         raise invalid_config_error("The context names no performer image: run `devkit avs build` first.")
+    # Ours come first, so that a project's own `Guard` keeps the variable GUARD.
+    ours = {name for name, _ in CONTEXT_ENTRIES.values()}
+    deployed = (*context.deployed_l1_contracts, *context.deployed_l2_contracts)
+    contracts = sorted(deployed, key=lambda contract: contract.name not in ours)
     environment = {
         "L1_RPC_URL": _url_in_container(context.chains.l1.rpc_url),
         "L2_RPC_URL": _url_in_container(context.chains.l2.rpc_url),
-        **{
-            WORD_BOUNDARY.sub("_", contract.name).upper(): contract.address
-            for contract in (*context.deployed_l1_contracts, *context.deployed_l2_contracts)
-        },
+        **{WORD_BOUNDARY.sub("_", contract.name).upper(): contract.address for contract in contracts},
         **(container.get("environment") or {}),
     }
-    return settings | {
-        "container": container | {"image": context.artifact.component, "environment": environment}
-    }
+    return settings | {"container": container | {"image": context.artifact.image, "environment": environment}}
 
 
 def _url_in_container(url: str) -> str:

@@ -39,7 +39,8 @@ def write_template(folder: Path) -> str:
         script.chmod(EXECUTABLE)  # a wheel may drop the mode
     if (source := _installation_source()) is not None:
         _add_wheel(folder, source)
-    tag = f"v{__version__}"
+    # DevKit refuses to upgrade to a plain version number above that of its own template.
+    tag = f"workflow-{__version__}"
     run_git(folder, "add", "--all", "--force")
     run_git(
         folder, *COMMITTER, "commit", "--quiet", "--allow-empty", "--no-verify", f"--message=Template {tag}"

@@ -121,13 +121,7 @@ def test_the_guide_has_at_most_1500_words_with_its_code() -> None:
 )
 def test_the_guides_code_is_the_example_that_runs_on_real_nodes(language: str, example: str) -> None:
     def statements(code: str) -> set[str]:
-        # The stock project has other names for the context and the aggregators' set, and its worker takes a logger.
-        for stock, ours in (
-            ("_context", "context"),
-            (", 0)", ", AGGREGATOR_SET)"),
-            ("Worker(l)", "Worker()"),
-        ):
-            code = code.replace(stock, ours)
+        code = code.replace("Worker(l)", "Worker()")  # the stock worker takes a logger
         return {line.partition("//")[0].strip() for line in code.splitlines()}
 
     shown = statements("".join(re.findall(rf"```{language}\n(.*?)```", GUIDE, re.DOTALL)))

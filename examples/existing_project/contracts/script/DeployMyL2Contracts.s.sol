@@ -20,17 +20,9 @@ contract DeployMyL2Contracts {
     using Phases for IWorkflowStateMachine.PhaseDefinition;
 
     ScriptCheatcodes private constant vm = ScriptCheatcodes(address(uint160(uint256(keccak256("hevm cheat code")))));
-    uint32 private constant AGGREGATOR_SET = 0;
 
     function run(string memory environment, string memory context) public {
-        vm.startBroadcast(uint256(vm.parseJsonBytes32(context, ".context.deployer_private_key")));
-        IWorkflowStateMachine machine = Workflows.deploy(context, AGGREGATOR_SET);
-        vm.stopBroadcast();
-
-        // Commands look a workflow's name up under the application's account.
-        vm.startBroadcast(uint256(vm.parseJsonBytes32(context, ".context.app_private_key")));
-        Workflows.register(machine, "price-oracle", _priceOracle());
-        vm.stopBroadcast();
+        IWorkflowStateMachine machine = workflows(context);
 
         // `deploy` has put every contract into this object. Setting a key again returns the object's text.
         string memory addresses = vm.serializeAddress("addresses", "workflowStateMachine", address(machine));
@@ -38,6 +30,17 @@ contract DeployMyL2Contracts {
             string.concat('{"addresses":', addresses, "}"),
             string.concat("script/", environment, "/output/deploy_custom_contracts_l2_output.json")
         );
+    }
+
+    /// @dev Public, so that `forge script --sig "workflows(string)"` can run it without the rest of the deployment.
+    function workflows(string memory context) public returns (IWorkflowStateMachine machine) {
+        vm.startBroadcast(uint256(vm.parseJsonBytes32(context, ".context.deployer_private_key")));
+        machine = Workflows.deploy(context, 0); // set 0 holds the aggregators
+        vm.stopBroadcast();
+        // Commands look a workflow's name up under the application's account.
+        vm.startBroadcast(uint256(vm.parseJsonBytes32(context, ".context.app_private_key")));
+        Workflows.register(machine, "price-oracle", _priceOracle());
+        vm.stopBroadcast();
     }
 
     function _priceOracle() private pure returns (IWorkflowStateMachine.PhaseDefinition[] memory phases) {

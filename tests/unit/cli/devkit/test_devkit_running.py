@@ -209,8 +209,10 @@ def test_the_built_image_gets_the_variables_that_hourglass_passes(
         deployed_l1_contracts=[
             {"name": "taskAVSRegistrar", "address": REGISTRAR},
             {"name": "HelloWorldL1", "address": REGISTRY},
+            {"name": "Guard", "address": REGISTRAR},
         ],
-        artifact={"component": "my-avs-performer:0"},
+        deployed_l2_contracts=[*DEPLOYED, {"name": "guard", "address": MAILBOX}],
+        artifact={"component": "my-avs-performer", "version": ""},
     )
     performer = {
         "phase_format": "json",
@@ -227,7 +229,16 @@ def test_the_built_image_gets_the_variables_that_hourglass_passes(
         "HELLO_WORLD_L1": REGISTRY,
         "WORKFLOW_STATE_MACHINE": MACHINE,
         "TASK_MAILBOX": "own",
+        "GUARD": REGISTRAR,
     }
+    for artifact, image in (
+        (
+            {"component": "registry.example:5000/performer", "version": "3"},
+            "registry.example:5000/performer:3",
+        ),
+        ({"component": "performer:latest", "version": "3"}, "performer:latest"),
+    ):
+        assert read(artifact=artifact).artifact.image == image
     named = {"container": {"image": "other:1"}}
     assert performer_settings(built, changed(project, performer=named)) == named
     with pytest.raises(ConfigError, match="run `devkit avs build` first"):
