@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from support.chain.foundry import Author
 from support.commands import error_message
-from support.projects.devkit_project import KEYS, PASSWORD, Project, context
+from support.projects.devkit_project import KEYS, PASSWORD, Project, context, printed
 
 from hourglass.localnet.anvil import Anvil
 
@@ -141,10 +141,19 @@ async def test_a_failed_script_prints_no_secret_and_its_retry_deploys_nothing_tw
 
     script.write_text(working)
     blocks = [int(await anvil.request("eth_blockNumber"), 16)]
-    machines = []
+    addresses = []
     for _ in range(2):
-        output = await asyncio.to_thread(project.merge, "deployL2Contracts")
-        machines.append(output["deployed_l2_contracts"][0]["address"])
+        output = printed(await asyncio.to_thread(project.with_context, "deployL2Contracts"))
+        addresses.append({entry["address"] for entry in output["deployed_l2_contracts"]})
         blocks.append(int(await anvil.request("eth_blockNumber"), 16))
     assert blocks[1] - blocks[0] == 1, "only the script's own contract"
-    assert machines[0] != machines[1], "a deployment that DevKit has recorded is followed by a new one"
+    assert not addresses[0] & addresses[1], (
+        "a teammate's equal context must not reconfigure a finished deployment"
+    )
+
+
+async def test_the_registrar_is_an_input_also_without_a_script_for_l1(project: Project) -> None:
+    """The older DeployMyContracts.s.sol reads it."""
+    await asyncio.to_thread(project.merge, "deployL1Contracts")
+    written = project.folder / "contracts/script/devnet/output/deploy_avs_l1_output.json"
+    assert json.loads(written.read_bytes())["addresses"].keys() == {"taskAVSRegistrar"}

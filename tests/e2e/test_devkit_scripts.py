@@ -296,12 +296,13 @@ def test_upgrade_replaces_scripts_adds_what_is_new_and_leaves_what_is_yours(
     assert "differs from the template: ./workflow.py" in finished.stderr
 
 
-def test_upgrade_moves_the_image_to_the_new_wheel(project: Project, tmp_path: Path) -> None:
+@pytest.mark.parametrize("required", ["./hourglass_workflow-0.8.0-py3-none-any.whl", "hourglass-workflow"])
+def test_upgrade_moves_the_image_to_the_new_wheel(project: Project, tmp_path: Path, required: str) -> None:
     newer = Project.create(tmp_path / "newer", context()).folder
     old, new = (f"hourglass_workflow-{version}-py3-none-any.whl" for version in ("0.8.0", "0.9.0"))
-    for folder, wheel, more in ((project.folder, old, "numpy\n"), (newer, new, "")):
-        (folder / wheel).write_text(wheel)
-        (folder / "requirements.txt").write_text(f"./{wheel}[local,grpc]\n{more}")
+    (project.folder / old).touch()
+    (newer / new).touch()
+    (project.folder / "requirements.txt").write_text(f"{required}[local,grpc]\nnumpy\n")
     git(project.folder, "init", "-q")
     git(project.folder, "add", ".")
     git(project.folder, "commit", "-q", "-m", "Mine")

@@ -137,7 +137,7 @@ async def test_a_script_deploys_and_registers_what_python_does(project: ScriptPr
     )
     async with open_context_payer(parsed.chains.l2, parsed.deployer_private_key, "deployer") as payer:
         direct = await deploy_core(
-            payer, DirectSetup(payer.address, site.local.avs, verifiers, AGGREGATORS, [app])
+            payer, DirectSetup(payer.address, site.local.avs, verifiers, AGGREGATORS, [app]), bytes(32)
         )
     expected = await site.describe({role: direct.addresses[role] for role in CONTEXT_ENTRIES})
     assert await site.describe(scripted) == expected
@@ -373,3 +373,16 @@ def test_the_library_admits_the_stock_compiler_wherever_it_can() -> None:
     older = {name for name, text in texts.items() if "pragma solidity ^0.8.27;" in text}
     assert older == {name for name in texts if not newer & _with_imports(name, set())}
     assert older > {path.relative_to(SOURCES).as_posix() for path in SOURCES.glob("scripts/**/*.sol")}
+
+
+@pytest.mark.processes
+async def test_a_script_warns_where_python_does_that_any_stake_decides(
+    project: ScriptProject, site: Site
+) -> None:
+    printed = await succeed(project, site.context, script=CHOICES, function="withEveryReducer")
+    weak = {name for name, (reducer, _) in BUILTIN_REDUCERS.items() if not reducer.tolerance.share}
+    assert set(re.findall(r"decide '\d': its reducer is (\w+)", printed)) == weak
+    assert re.findall(r"decide 'ticks': its (\w+) is (\w+)", printed) == [
+        ("threshold", "0"),
+        ("reducer", "mean"),
+    ]

@@ -45,6 +45,7 @@ library Workflows {
     {
         for (uint256 i = 0; i < phases.length; ++i) {
             _requireInputs(phases[i]);
+            _warnIfAnyStakeDecides(phases[i]);
         }
         bytes32 definitionHash = keccak256(abi.encode(name, phases));
         workflowId = _findUnchanged(machine, name, definitionHash);
@@ -90,6 +91,21 @@ library Workflows {
             phase.dependencies.length != 0 || !(comparesPrice || phase.phaseType == Types.PhaseType.AGGREGATION),
             string.concat("Phase '", phase.name, "' needs another phase's result: add dependsOn.")
         );
+    }
+
+    /// @dev The warnings `any_stake` and `reducer_any_stake` of `hourglass workflow validate`.
+    function _warnIfAnyStakeDecides(Types.PhaseDefinition memory phase) private view {
+        string memory start = string.concat("Warning: an operator with little stake can decide '", phase.name, "': ");
+        if (phase.consensusThreshold == 0) {
+            printLine(string.concat(start, "its threshold is 0. Use one such as 6667."));
+        }
+        string[5] memory weak = ["median", "stake_weighted_mean", "mean", "sum", "weighted_vote"];
+        for (uint256 i = 0; i < weak.length; ++i) {
+            // In the metadata, a reducer's name follows its length.
+            if (_contains(phase.metadata, abi.encodePacked(bytes(weak[i]).length, weak[i]))) {
+                printLine(string.concat(start, "its reducer is ", weak[i], ". Use STAKE_WEIGHTED_MEDIAN or MAJORITY."));
+            }
+        }
     }
 
     function _contains(bytes memory data, bytes memory part) private pure returns (bool) {

@@ -1,22 +1,20 @@
 """Deploys a new state machine with its extensions, and a new registrar."""
 
-import secrets
-
 from hourglass.avs.deployment import AvsSite
 from hourglass.avs.direct.transactions import deploy_anew
 from hourglass.avs.planning.direct import DirectSetup, plan_direct
 from hourglass.operations.payer import Payer
-from hourglass.workflow.identifiers import WORD_BYTES, Address
+from hourglass.workflow.identifiers import Address
 
 REGISTRAR = "WorkflowAVSRegistrar"
 
 
-async def deploy_core(payer: Payer, setup: DirectSetup, salt: bytes | None = None) -> AvsSite:
+async def deploy_core(payer: Payer, setup: DirectSetup, salt: bytes) -> AvsSite:
     """Deploy and configure a state machine and its extensions. Raises ConfigError or ChainError.
 
-    The default salt is random, so that an earlier deployment, with its old state, is not reused.
+    An earlier deployment with the same salt is reused and reconfigured.
     """
-    site, changes = await plan_direct(payer.chain, setup, salt or secrets.token_bytes(WORD_BYTES))
+    site, changes = await plan_direct(payer.chain, setup, salt)
     for change in changes:
         payer.progress.note(f"On chain {change.chain_id}: {change.description}")
         await payer.send(change.call)

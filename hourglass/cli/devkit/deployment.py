@@ -1,5 +1,6 @@
 """Deploys a DevKit project's contracts: the registrar on L1, and the state machine and its extensions on L2."""
 
+import secrets
 from importlib import resources
 from pathlib import Path
 from typing import Any
@@ -38,9 +39,11 @@ from hourglass.cli.devkit.context import (
 from hourglass.cli.devkit.foundry_scripts import FoundryScripts
 from hourglass.cli.devkit.keystores import decrypt_bls_key, decrypt_ecdsa_key
 from hourglass.cli.devkit.mailbox import configure_eigenlayer_mailbox, executor_set, read_hook, task_terms
+from hourglass.cli.devkit.network import RUN_FOLDER
 from hourglass.cli.devkit.operator_sets import executors_by_set
 from hourglass.common.keccak import keccak
 from hourglass.operations.payer import Payer
+from hourglass.secrets.files import write_secret
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, OperatorSetId
 
@@ -68,7 +71,7 @@ async def deploy_l2(context: DevkitContext, project: ProjectSettings) -> dict[st
     The deployer becomes the admin, and the application's account is authorized to register workflows. Raises
     ConfigError for invalid settings, or ChainError if a transaction fails.
     """
-    scripts = FoundryScripts.compile(project, "l2")
+    scripts, salt_file = FoundryScripts.compile(project, "l2"), RUN_FOLDER / f"{context.name}.salt"
     app = address_of(parse_private_key(context.app_private_key, "app_private_key"))
     aggregators = [Address.parse(operator.address) for operator in project.aggregator.operators]
     async with open_context_payer(
@@ -105,16 +108,27 @@ async def deploy_l2(context: DevkitContext, project: ProjectSettings) -> dict[st
             # No transporter renews local operator tables.
             max_table_age_s=0 if project.workflow.verifier == "local" else MAX_TABLE_AGE_S,
         )
-        # DevKit records nothing if a script fails, so a retry has the same salt and finds the contracts.
-        salt = keccak(context.deployed_address(STATE_MACHINE) or b"") if scripts.names else None
-        site = await deploy_core(payer, setup, salt)
+        site = await deploy_core(payer, setup, _salt(salt_file, context))
     deployed |= {name: (contract, site.addresses[role]) for role, (name, contract) in CONTEXT_ENTRIES.items()}
     entries = [write_deployed_contract_entry(name, *deployment) for name, deployment in deployed.items()]
     inputs = {
         "deploy_hourglass_core": {TASK_MAILBOX: mailbox or ZERO_ADDRESS},
         "deploy_avs_l2": {TASK_HOOK: hook},
     }
-    return {"deployed_l2_contracts": scripts.broadcast(context, entries, inputs)}
+    entries = scripts.broadcast(context, entries, inputs)
+    salt_file.unlink()
+    return {"deployed_l2_contracts": entries}
+
+
+def _salt(file: Path, context: DevkitContext) -> bytes:
+    """Return a random salt, which the file keeps until the deployment has succeeded.
+
+    DevKit records no address after a failure, so only the same salt lets a retry find what was paid for. Every other
+    deployment must get new contracts, because it would reconfigure those that it finds.
+    """
+    if not file.exists():
+        write_secret(file, secrets.token_hex())
+    return keccak(file.read_bytes() + (context.deployed_address(STATE_MACHINE) or b""))
 
 
 async def _eigenlayer_contract(payer: Payer, context: DevkitContext, layer: Layer, name: str) -> Address:

@@ -26,6 +26,8 @@ SCRIPTS: Mapping[Layer, Mapping[str, str]] = {
     },
 }
 """Each chain's scripts in order, with the name of the file in which a script lists the contracts that it deployed."""
+BROADCAST_OPTIONS = ("--broadcast", "--slow", "--skip-simulation", "--sig", "run(string,string)")
+"""The endpoint must estimate the gas, because forge's own simulation lacks the Amsterdam fork's prices."""
 SECRET_NAMES = ("_key", "password", "mnemonic", "url")
 
 
@@ -33,8 +35,8 @@ SECRET_NAMES = ("_key", "password", "mnemonic", "url")
 class FoundryScripts:
     """The project's compiled scripts for one chain."""
 
-    root: Path
-    """The folder in which forge runs."""
+    root: Path | None
+    """The folder in which forge runs, or None if the project's scripts are not run."""
     layer: Layer
     names: Sequence[str]
 
@@ -46,7 +48,7 @@ class FoundryScripts:
         if root is None:
             for name in names:
                 print_note(f"{SCRIPTS_FOLDER / name} is not run, because workflow.foundry_root is not set.")
-            return cls(Path(), layer, ())
+            return cls(None, layer, ())
         for name in names:
             _run_forge(root, "build", name)
         return cls(root, layer, names)
@@ -61,52 +63,43 @@ class FoundryScripts:
 
         `inputs` holds the files of addresses that stock scripts read, by name.
         """
+        if self.root is None or not SCRIPTS_FOLDER.is_dir():
+            return deployed
         KNOWN.register("DevKit's context", map(Secret, _secrets_in(context.document)))
         folder = self.root / "script" / context.name / "output"
+        folder.mkdir(parents=True, exist_ok=True)
+        for file, addresses in inputs.items():  # a script for L2 may also read those of L1
+            listing = {"addresses": {key: str(address) for key, address in addresses.items()}}
+            (folder / f"{file}_output.json").write_text(json.dumps(listing), "utf-8")
         for name in self.names:
-            folder.mkdir(parents=True, exist_ok=True)
-            for file, addresses in inputs.items():
-                listing = {"addresses": {key: str(address) for key, address in addresses.items()}}
-                (folder / f"{file}_output.json").write_text(json.dumps(listing), "utf-8")
             output = folder / f"{SCRIPTS[self.layer][name]}_output.json"
             output.unlink(missing_ok=True)  # an earlier devnet's addresses must not pass for this run's
             document = {"context": context.document | {f"deployed_{self.layer}_contracts": deployed}}
-            _run_forge(
-                self.root,
-                "script",
-                name,
-                # The endpoint must estimate the gas: forge's own simulation lacks the Amsterdam fork's prices.
-                *(
-                    "--rpc-url",
-                    context.chain(self.layer).rpc_url,
-                    "--broadcast",
-                    "--slow",
-                    "--skip-simulation",
-                ),
-                *("--sig", "run(string,string)", context.name, json.dumps(document)),
-            )
+            options = ("--rpc-url", context.chain(self.layer).rpc_url, *BROADCAST_OPTIONS)
+            _run_forge(self.root, "script", name, *options, context.name, json.dumps(document))
             known = {entry["name"] for entry in deployed}
             deployed = [
                 *deployed,
-                *(entry for entry in self._read_output(output) if entry["name"] not in known),
+                *(entry for entry in _read_output(self.root, output) if entry["name"] not in known),
             ]
         return deployed
 
-    def _read_output(self, path: Path) -> list[dict[str, str]]:
-        if not path.exists():
-            return []
-        try:
-            listed = json.loads(path.read_bytes())["addresses"]
-            addresses = {name: Address.parse(address) for name, address in listed.items()}
-        except (ValueError, LookupError, TypeError, AttributeError) as error:
-            raise invalid_config_error(
-                f'{path} must list contracts as {{"addresses": {{"Name": "0x…"}}}}: correct the script that wrote it.'
-            ) from error
-        out, _ = foundry_output(self.root)
-        return [
-            {"name": name, "address": str(address), "abi": str(out / f"{name}.sol" / f"{name}.json")}
-            for name, address in addresses.items()
-        ]
+
+def _read_output(root: Path, path: Path) -> list[dict[str, str]]:
+    if not path.exists():
+        return []
+    try:
+        listed = json.loads(path.read_bytes())["addresses"]
+        addresses = {name: Address.parse(address) for name, address in listed.items()}
+    except (ValueError, LookupError, TypeError, AttributeError) as error:
+        raise invalid_config_error(
+            f'{path} must list contracts as {{"addresses": {{"Name": "0x…"}}}}: correct the script that wrote it.'
+        ) from error
+    out, _ = foundry_output(root)
+    return [
+        {"name": name, "address": str(address), "abi": str(out / f"{name}.sol" / f"{name}.json")}
+        for name, address in addresses.items()
+    ]
 
 
 def _secrets_in(value: object, name: str = "") -> Iterator[str]:

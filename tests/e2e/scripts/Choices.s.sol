@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: MIT
 pragma solidity ^0.8.27;
 
-import {Conditions, Phases} from "hourglass/scripts/Phases.sol";
+import {Conditions, Phases, Reducer} from "hourglass/scripts/Phases.sol";
 import {IWorkflowStateMachine, Settings, Workflows} from "hourglass/scripts/Workflows.sol";
 
 interface Broadcasts {
     function broadcast(uint256 privateKey) external;
     function startBroadcast(uint256 privateKey) external;
+    function toString(uint256 value) external pure returns (string memory);
 }
 
 /// @notice What a team may write in place of the example's script.
@@ -29,6 +30,17 @@ contract Choices {
 
     function withPercent(string memory, string memory context) public {
         _register(context, Phases.immediate("only", 1, 67, 60));
+    }
+
+    function withEveryReducer(string memory, string memory context) public {
+        IWorkflowStateMachine.PhaseDefinition[] memory phases =
+            new IWorkflowStateMachine.PhaseDefinition[](uint256(type(Reducer).max) + 2);
+        for (uint256 i = 0; i < phases.length - 1; ++i) {
+            phases[i] = Phases.coordination(vm.toString(i), 1, 6667, 60, Reducer(i));
+        }
+        phases[phases.length - 1] = Phases.continuous("ticks", 1, 0, 60, 1, 2, Reducer.MEAN);
+        vm.startBroadcast(DEPLOYER);
+        Workflows.register(Workflows.deploy(context, 0), "reducers", phases);
     }
 
     function withoutResults(string memory, string memory context) public {
