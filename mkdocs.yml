@@ -98,6 +98,7 @@ nav:
           - developers/replay.md
       - Migrate:
           - from-hourglass.md
+          - developers/move-an-avs.md
           - developers/devkit.md
           - developers/performers.md
           - from-chainlink.md

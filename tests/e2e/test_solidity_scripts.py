@@ -232,6 +232,11 @@ MISTAKES: dict[str, tuple[str, Callable[[dict[str, Any]], None], str]] = {
         lambda context: context["eigenlayer"]["l2"].update(ecdsa_certificate_verifier=NOWHERE),
         f"no contract at {NOWHERE}, the ECDSA verifier",
     ),
+    "another chain": (
+        "run",
+        lambda context: context["chains"]["l2"].update(chain_id=1),
+        "The context lacks chain 31337",
+    ),
     "no AVS": ("run", lambda context: context.update(avs={}), "The AVS has no address"),
     "before the registrations": (
         "run",
@@ -271,7 +276,7 @@ async def test_settings_supply_what_an_early_context_lacks(
     (project.root / "foundry.toml").write_text("")
     del site.context["eigenlayer"]["l2"]["ecdsa_certificate_verifier"], site.context["operator_registrations"]
     printed = await succeed(project, site.context, script=CHOICES, function="withOwnAggregator")
-    chain = site.chain(Address.parse(re.findall(r"State machine: (\w+)", printed)[0]))
+    chain = site.chain(Address.parse(re.findall(r"workflowStateMachine: (\w+)", printed)[0]))
     (aggregators,) = await chain.view(chain.machine, chain.state_machine, "aggregators")
     assert list(aggregators) == [Address(b"\xa9".rjust(20, b"\0"))]
 

@@ -25,10 +25,10 @@ library Workflows {
     /// @notice Deploys with explicit settings, which apply only to a new state machine.
     function deploy(string memory context, Settings memory settings) internal returns (IWorkflowStateMachine) {
         address admin = broadcaster();
+        DevkitContext.requireOwnChain(context);
         CoreContracts.Addresses memory core = DevkitContext.deployed(context);
         if (core.machine == address(0)) core = CoreContracts.deploy(admin, settings);
         DevkitContext.record(core);
-        printLine(string.concat("State machine: ", VM.toString(core.machine)));
         return IWorkflowStateMachine(core.machine);
     }
 

@@ -77,11 +77,14 @@ class FoundryScripts:
             document = {"context": context.document | {f"deployed_{self.layer}_contracts": deployed}}
             options = ("--rpc-url", context.chain(self.layer).rpc_url, *BROADCAST_OPTIONS)
             _run_forge(self.root, "script", name, *options, context.name, json.dumps(document))
-            known = {entry["name"] for entry in deployed}
-            deployed = [
-                *deployed,
-                *(entry for entry in _read_output(self.root, output) if entry["name"] not in known),
-            ]
+            known = {entry["name"]: entry["address"] for entry in deployed}
+            for entry in _read_output(self.root, output):
+                if entry["name"] not in known:
+                    deployed = [*deployed, entry]
+                elif entry["address"] != known[entry["name"]]:
+                    print_note(
+                        f"{entry['name']} at {entry['address']} is not recorded: give it another name."
+                    )
         return deployed
 
 

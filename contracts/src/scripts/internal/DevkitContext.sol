@@ -3,7 +3,7 @@ pragma solidity ^0.8.27;
 
 import {Settings} from "../Settings.sol";
 import {Builds} from "./Builds.sol";
-import {VM} from "./Cheatcodes.sol";
+import {VM, printLine} from "./Cheatcodes.sol";
 import {CoreContracts} from "./CoreContracts.sol";
 
 /// @title Reads the JSON context that DevKit passes to a script, and adds contracts to the script's output
@@ -24,6 +24,16 @@ library DevkitContext {
         read.ecdsaVerifier = _addressAt(context, ".context.eigenlayer.l2.ecdsa_certificate_verifier");
         read.creators = new address[](1);
         read.creators[0] = VM.addr(uint256(VM.parseJsonBytes32(context, ".context.app_private_key")));
+    }
+
+    /// @notice Reverts if the context lists chains, and the endpoint serves none of them.
+    function requireOwnChain(string memory context) internal view {
+        if (!VM.keyExistsJson(context, ".context.chains.l2.chain_id")) return;
+        require(
+            VM.parseJsonUint(context, ".context.chains.l2.chain_id") == block.chainid
+                || VM.parseJsonUint(context, ".context.chains.l1.chain_id") == block.chainid,
+            string.concat("The context lacks chain ", VM.toString(block.chainid), ": correct --rpc-url or the context.")
+        );
     }
 
     /// @notice Returns the operators that the context registers in an operator set, in the context's order.
@@ -59,7 +69,7 @@ library DevkitContext {
         }
     }
 
-    /// @notice Adds the contracts to the JSON object `addresses`, which the template's scripts hand to DevKit.
+    /// @notice Prints the contracts, and adds them to the JSON object `addresses`, which the template's scripts hand to DevKit.
     function record(CoreContracts.Addresses memory core) internal {
         string memory machineAbi = Builds.MACHINE_ABI;
         _record(MACHINE, core.machine, machineAbi);
@@ -76,6 +86,7 @@ library DevkitContext {
     /// writing it. An existing file stays: where file names ignore case, it may be the artifact of the project's Guard.
     function _record(string memory name, address account, string memory abiJson) private {
         if (account == address(0)) return;
+        printLine(string.concat(name, ": ", VM.toString(account)));
         VM.serializeAddress("addresses", name, account);
         string memory folder = string.concat("out/", name, ".sol");
         string memory file = string.concat(folder, "/", name, ".json");
