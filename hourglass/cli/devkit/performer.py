@@ -1,8 +1,8 @@
 """Completes a DevKit project's `performer` setting, so that its image runs as it does under Hourglass's executor."""
 
 import os
+import platform
 import re
-import sys
 from typing import Any
 
 from hourglass.cli.devkit.context import DevkitContext, ProjectSettings
@@ -47,6 +47,6 @@ def _docker_host() -> str:
     """Return the address at which a container reaches this machine. DevKit's own variable overrides it."""
     if host := os.environ.get("DOCKERS_HOST"):
         return host
-    if sys.platform.startswith("linux"):
+    if platform.system() == "Linux":
         return run_docker("network", "inspect", "--format", "{{(index .IPAM.Config 0).Gateway}}", "bridge")
     return "host.docker.internal"
