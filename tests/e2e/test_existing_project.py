@@ -108,7 +108,6 @@ async def test_a_foundry_script_and_a_go_performer_run_three_phases_and_a_task(p
         assert (task["status"], task["result"]) == ("verified", "0x" + b"16".hex())
 
 
-@pytest.mark.soak
 async def test_a_low_price_is_monitored_for_12_ticks_and_not_updated(anvil: Anvil, project: Project) -> None:
     await asyncio.to_thread(project.merge, "deployL2Contracts")
     with running(project, is_forked=True):

@@ -75,7 +75,7 @@ def follow_fork_steps(folder: Path, rpc_url: str) -> None:
     (terminal.folder / "addresses.json").write_text(re.sub(r"0x\w+", target, blocks(KEEPERS, "json")[0]))
     _, _, serve, status, publish = blocks(KEEPERS, "sh")
     with terminal.running(re.sub(r"https://\S+", rpc_url, serve)) as network:
-        wait_for_output(network, "When you save")
+        wait_for_output(network, "each saved change")
         wait_for_action(terminal, status)
         terminal.run(f"{publish.rstrip()} --yes")
         assert "counter v2 (current)" in terminal.run("hourglass release status")

@@ -140,7 +140,7 @@ def test_dev_confines_only_new_projects_also_after_an_edit(is_new: bool, tmp_pat
     code.write_text(source, "utf-8")
     with terminal.running("hourglass dev --operators 1") as network:
         wait_for_output(network, "handlers +confined" if is_new else "handlers +not confined")
-        wait_for_output(network, "When you save")
+        wait_for_output(network, "each saved change")
         code.write_text(source.replace("denied: ", "no "), "utf-8")
         wait_for_output(network, "run the new code")
         output = terminal.run("hourglass workflow register workflow.py && hourglass workflow execute probe")

@@ -152,13 +152,7 @@ async def test_a_script_deploys_and_registers_what_python_does(project: ScriptPr
 @pytest.mark.processes
 @pytest.mark.parametrize(
     "key",
-    [
-        "deployed_l2_contracts",
-        *(
-            pytest.param(key, marks=pytest.mark.soak)
-            for key in ("deployed_l1_contracts", "deployed_contracts")
-        ),
-    ],
+    ["deployed_l2_contracts", "deployed_l1_contracts", "deployed_contracts"],
 )
 async def test_a_state_machine_in_the_context_is_used_as_it_is(
     key: str, project: ScriptProject, site: Site
@@ -176,7 +170,6 @@ async def test_a_state_machine_in_the_context_is_used_as_it_is(
 
 
 @pytest.mark.processes
-@pytest.mark.soak
 @pytest.mark.parametrize("mined", [2, 4, 9, 10])
 async def test_a_second_run_finishes_an_interrupted_broadcast(
     mined: int, project: ScriptProject, site: Site
@@ -251,10 +244,7 @@ MISTAKES: dict[str, tuple[str, Callable[[dict[str, Any]], None], str]] = {
 
 
 @pytest.mark.processes
-@pytest.mark.parametrize(
-    "mistake",
-    [pytest.param(name, marks=pytest.mark.soak if index else ()) for index, name in enumerate(MISTAKES)],
-)
+@pytest.mark.parametrize("mistake", MISTAKES)
 async def test_a_script_with_a_mistake_sends_nothing(
     mistake: str, project: ScriptProject, site: Site
 ) -> None:
@@ -268,7 +258,6 @@ async def test_a_script_with_a_mistake_sends_nothing(
 
 
 @pytest.mark.processes
-@pytest.mark.soak
 async def test_settings_supply_what_an_early_context_lacks(
     project: ScriptProject, site: Site, tmp_path: Path
 ) -> None:
@@ -282,7 +271,6 @@ async def test_settings_supply_what_an_early_context_lacks(
 
 
 @pytest.mark.processes
-@pytest.mark.soak
 @pytest.mark.parametrize("first", [0, 1], ids=["continuous", "coordination"])
 @pytest.mark.parametrize("is_release", [False, True])
 async def test_a_script_replaces_another_version_unless_it_is_a_release(

@@ -108,7 +108,7 @@ def test_uv_project_becomes_a_release(is_real: bool, tmp_path: Path, monkeypatch
             monkeypatch.delenv("UV_DEFAULT_INDEX")  # the commands must find the index in uv.lock
         terminal.save_files(GUIDE)
         with terminal.running(f"{start.strip()} --mock api.openai.com={url}") as network:
-            wait_for_output(network, "When you save")
+            wait_for_output(network, "each saved change")
             output = terminal.run(f"export XDG_CACHE_HOME={tmp_path}/cache; exec 2>&1\n{publish}")
     assert "test-loaded" not in output
     assert re.search(r"^result +42$", output, re.MULTILINE), output

@@ -126,6 +126,13 @@ def resolver(module: ModuleType) -> Scenario:
     return Scenario(module.resolver, {module.MARKET: market}, module.Question(7, "Rain?"))
 
 
+def existing_project(module: ModuleType) -> Scenario:
+    monitor = module.oracle.phases[0]
+    # Ticks 300 s apart would outlast the simulation.
+    object.__setattr__(monitor, "metadata", (5).to_bytes(WORD_BYTES) + monitor.metadata[WORD_BYTES:])
+    return Scenario(module.oracle)
+
+
 SCENARIOS: dict[Path, Callable[[ModuleType], Scenario]] = {
     TEMPLATES / "blank/workflow.py": lambda module: Scenario(module.service),
     TEMPLATES / "keeper/workflow.py": keeper,
@@ -138,6 +145,7 @@ SCENARIOS: dict[Path, Callable[[ModuleType], Scenario]] = {
     EXAMPLES / "price_agreement/workflow.py": lambda module: Scenario(module.oracle),
     # The hourly oracle has the same phases, and would take twenty times as long to simulate.
     EXAMPLES / "price_oracle/workflow.py": lambda module: Scenario(module.price_oracle("oracle", 5, 90)),
+    EXAMPLES / "existing_project/workflow.py": existing_project,
     EXAMPLES / "resolver.py": resolver,
 }
 SHIPPED = sorted({*TEMPLATES.glob("*/workflow.py"), *EXAMPLES.glob("*/workflow.py"), *EXAMPLES.glob("*.py")})
