@@ -23,6 +23,10 @@ from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
 
 HASH_DIGITS = 8
+WATERMARK_WAIT_S = 2.0
+"""A new journal signs no attempt that began in the second of the agent's start. The chain may mine only on demand, so
+the nodes count as running once that second has surely passed.
+"""
 
 
 async def run(context: DevkitContext, project: ProjectSettings) -> None:
@@ -45,6 +49,7 @@ async def run(context: DevkitContext, project: ProjectSettings) -> None:
         async with asyncio.TaskGroup() as group:
             for node in nodes:
                 group.create_task(_start_nodes(node))
+        await asyncio.sleep(WATERMARK_WAIT_S)
         print_note("All nodes are running. Press Ctrl-C to stop.")
         await asyncio.Event().wait()
 
