@@ -17,6 +17,7 @@ from hourglass import Call, Context, Workflow, all_of, contract, delivered, resu
 from hourglass.releases.names import extract_names
 from hourglass.testing.network import MemoryNetwork, memory_network
 from hourglass.workflow.encoding.abi_signatures import parse_event_signature
+from hourglass.workflow.execution.events import PhaseCompleted
 from hourglass.workflow.identifiers import Address, ExecutionId
 from hourglass.workflow.starting_event import decode_event_payload, encode_event_payload
 
@@ -70,6 +71,12 @@ class Console:
             if execution not in self.network.aggregator_nodes[0].source.history.executions:
                 return None
             page = await self.get(f"/console/executions/0x{execution.hex()}")
+            # A page shows only the transactions that the aggregator has seen, and can read within 0.1 s.
+            chain = self.network.chain
+            logs = await chain.execution_events(execution, 0, self.network.ledger.head.number)
+            results = (logged.tx_hash for logged in logs if isinstance(logged.event, PhaseCompleted))
+            if not all(f"0x{tx_hash.hex()}" in page for tx_hash in results):
+                return None
             return page if badges_of(page)[0][1] == state and "Transaction" in page else None
 
         return await eventually(read, f"the state {state}")
