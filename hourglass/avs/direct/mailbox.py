@@ -6,6 +6,7 @@ from hourglass.avs.direct.local_tables import LocalTables
 from hourglass.avs.direct.transactions import call_contract, deploy_anew
 from hourglass.certificate.operator_table import CurveType
 from hourglass.chain.calls import Receipt
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.operations.payer import Payer
 from hourglass.workflow.encoding.abi import encode as abi_encode
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BasisPoints, OperatorSetId
@@ -15,7 +16,6 @@ TWO_THIRDS = BasisPoints(6_667)
 NONE, STAKE_PROPORTION_THRESHOLD = 0, 1
 """Values of the TaskMailbox's `ConsensusType` enum."""
 HOOK = "FlatFeeHook"
-GET_TASK_CONFIG = "getExecutorOperatorSetTaskConfig"
 NO_FEE = 0
 
 
@@ -61,6 +61,14 @@ async def configure_tasks(payer: Payer, mailbox: Address, key: OperatorSetId, te
     await call_contract(
         payer, MAILBOX, mailbox, "setExecutorOperatorSetTaskConfig", set_key, terms.as_tuple(hook)
     )
+
+
+async def read_hook_and_sla(payer: Payer, mailbox: Address, key: OperatorSetId) -> tuple[Address, int]:
+    """Return a set's task hook and its SLA in seconds, or zeros if it has no configuration. Raises ChainError."""
+    ((hook, sla_s, *_),) = await payer.chain.view(
+        load_contract(MAILBOX), mailbox, "getExecutorOperatorSetTaskConfig", (str(key.avs), key.number)
+    )
+    return hook, sla_s
 
 
 async def submit_task(payer: Payer, mailbox: Address, key: OperatorSetId, payload: bytes) -> Receipt:

@@ -12,7 +12,7 @@ from typing import Annotated, Any
 
 import typer
 
-from hourglass.avs.direct.mailbox import GET_TASK_CONFIG, MAILBOX, submit_task
+from hourglass.avs.direct.mailbox import MAILBOX, read_hook_and_sla, submit_task
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.encoding.decoding import decode_log
 from hourglass.cli.common.exit_codes import Exit
@@ -226,15 +226,15 @@ async def run_task(
             f"The context's deployed_l2_contracts have no {TASK_MAILBOX}: run `devkit avs deploy contracts l2` on a "
             "chain that has EigenLayer's TaskMailbox, or with workflow.verifier set to `local`."
         )
-    set_key = context.avs.address, project.executor.operatorSetId
+    operator_set = executor_set(context, project)
     async with open_context_payer(context.chains.l2, context.app_private_key, "app_private_key") as payer:
-        sent = await submit_task(payer, mailbox, executor_set(context, project), payload)
+        sent = await submit_task(payer, mailbox, operator_set, payload)
         receipt = await payer.chain.rpc.request("eth_getTransactionReceipt", "0x" + sent.tx_hash.hex())
         (created,) = _decode_events("TaskCreated", receipt["logs"], mailbox)
         task_hash = "0x" + created["taskHash"].hex()
         print_note(f"Task {task_hash} was created. Waiting for its result.")
         # Use the on-chain deadline: the project's settings apply only if the mailbox had no task configuration.
-        ((_, sla_s, *_),) = await payer.chain.view(load_contract(MAILBOX), mailbox, GET_TASK_CONFIG, set_key)
+        _, sla_s = await read_hook_and_sla(payer, mailbox, operator_set)
         timeout_s = sla_s + GRACE_S
         try:
             async with asyncio.timeout(timeout_s):

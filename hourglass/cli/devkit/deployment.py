@@ -16,7 +16,7 @@ from hourglass.avs.direct.local_tables import (
     publish_bn254_set,
     publish_ecdsa_set,
 )
-from hourglass.avs.direct.mailbox import deploy_local_mailbox
+from hourglass.avs.direct.mailbox import deploy_local_mailbox, read_hook_and_sla
 from hourglass.avs.networks import EigenLayerAddresses
 from hourglass.avs.planning.direct import DirectSetup
 from hourglass.bls.signatures import SecretKey
@@ -38,7 +38,7 @@ from hourglass.cli.devkit.context import (
 )
 from hourglass.cli.devkit.foundry_scripts import FoundryScripts
 from hourglass.cli.devkit.keystores import decrypt_bls_key, decrypt_ecdsa_key
-from hourglass.cli.devkit.mailbox import configure_eigenlayer_mailbox, executor_set, read_hook, task_terms
+from hourglass.cli.devkit.mailbox import configure_eigenlayer_mailbox, executor_set, task_terms
 from hourglass.cli.devkit.network import RUN_FOLDER
 from hourglass.cli.devkit.operator_sets import executors_by_set
 from hourglass.common.keccak import keccak
@@ -97,7 +97,7 @@ async def deploy_l2(context: DevkitContext, project: ProjectSettings) -> dict[st
             mailbox = await configure_eigenlayer_mailbox(payer, context, project)
         hook = ZERO_ADDRESS
         if mailbox is not None:
-            hook = await read_hook(payer, mailbox, executor_set(context, project))
+            hook, _ = await read_hook_and_sla(payer, mailbox, executor_set(context, project))
             deployed[TASK_MAILBOX] = "TaskMailbox", mailbox
         setup = DirectSetup(
             payer.address,

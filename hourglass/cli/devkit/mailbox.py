@@ -3,9 +3,8 @@
 A chain with EigenLayer already has the contract. A devnet that is not forked from such a chain gets a local copy.
 """
 
-from hourglass.avs.direct.mailbox import GET_TASK_CONFIG, MAILBOX, TaskTerms, configure_tasks
+from hourglass.avs.direct.mailbox import TaskTerms, configure_tasks, read_hook_and_sla
 from hourglass.certificate.operator_table import CurveType
-from hourglass.chain.encoding.codec import load_contract
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.devkit.accounts import open_context_payer
 from hourglass.cli.devkit.context import DevkitContext, ProjectSettings
@@ -31,7 +30,7 @@ async def configure_eigenlayer_mailbox(
             "available."
         )
         return None
-    hook = await read_hook(payer, mailbox, executor_set(context, project))
+    hook, _ = await read_hook_and_sla(payer, mailbox, executor_set(context, project))
     if hook != ZERO_ADDRESS:
         print_note(
             f"The AVS already has a task configuration at {mailbox}, with the hook {hook}. It is left unchanged."
@@ -48,15 +47,6 @@ async def configure_eigenlayer_mailbox(
     ) as avs:
         await configure_tasks(avs, mailbox, executor_set(context, project), task_terms(project))
     return mailbox
-
-
-async def read_hook(payer: Payer, mailbox: Address, key: OperatorSetId) -> Address:
-    """Return an operator set's task hook, which is zero if the set has no configuration. Raises ChainError."""
-    hook: Address
-    ((hook, *_),) = await payer.chain.view(
-        load_contract(MAILBOX), mailbox, GET_TASK_CONFIG, (str(key.avs), key.number)
-    )
-    return hook
 
 
 def executor_set(context: DevkitContext, project: ProjectSettings) -> OperatorSetId:
