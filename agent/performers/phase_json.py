@@ -42,7 +42,7 @@ def has_phase_key(payload: bytes) -> bool:
     for token in TOKEN.finditer(text):
         depth += (token.lastgroup == "open") - (token.lastgroup == "close")
         if depth == 1 and token.lastgroup == "key":
-            with suppress(ValueError):
+            with suppress(ValueError):  # a key with an invalid escape matches no field
                 # `casefold` also maps U+017F and U+212A to letters, as Go does.
                 if json.loads(token["key"]).casefold() in PHASE_KEYS:
                     return True

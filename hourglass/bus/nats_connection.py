@@ -60,7 +60,7 @@ TTL_HEADER = "Nats-TTL"
 TTL_DISABLED = 10166
 """JetStream's error code for a message with a TTL in a stream that does not allow TTLs."""
 TTL_RETRY_S = 60.0
-"""How long messages are sent without a TTL after a stream has rejected one."""
+"""The time for which messages are sent without a TTL after a stream has rejected one."""
 
 
 @dataclass(slots=True)

@@ -42,7 +42,7 @@ RETRY_S = 5.0
 FULL_MARKER_KEY = "hourglass_stored_nothing_at"
 """Metadata key of the "storage full" marker. The value is a timestamp from the server's clock."""
 FULL_MARKER_TTL_S = 6 * RETRY_S
-"""How long a marker stays valid without renewal, since the node that set it may have stopped."""
+"""The lifetime of a marker without renewal, since the node that set it may have stopped."""
 
 log = Logger()
 

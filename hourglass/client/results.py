@@ -43,7 +43,7 @@ UNKNOWN_TIME = datetime.fromtimestamp(0, UTC)
 log = Logger()
 VERSION = "1"
 EXECUTION_PREFIX_BYTES, RESULT_HASH_PREFIX_BYTES = 16, 8
-"""How many leading bytes of the execution ID and of the result's hash a cursor stores for each result."""
+"""The number of leading bytes of the execution ID and of the result's hash that a cursor stores for each result."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -47,7 +47,7 @@ MAX_AGE_S = 600.0
 READ_TIMEOUT_S = 120.0
 """The longest that one service can keep the others waiting."""
 FIRST_VIEW_WAIT_S = 2.0
-"""How long a page view waits for services that it is the first to request. Later readings refresh the page."""
+"""The longest wait of a page view for services that it is the first to request. Later readings refresh the page."""
 MAX_READINGS = 256
 
 ReadService = Callable[[ServiceKey], Awaitable[tuple[ServiceHealth, Sequence[DayActivity] | None]]]

@@ -135,7 +135,7 @@ async def end_schedule(account: ScheduleAccount, schedule: Address, *, cancels: 
 
 @dataclass(frozen=True, slots=True)
 class Leftovers:
-    """What the fee vaults hold for a schedule or a renewal account."""
+    """The funds that the fee vaults hold for a schedule or a renewal account."""
 
     credits: Sequence[Credit] = ()
     """The refunds that the owner can collect now."""
