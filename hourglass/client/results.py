@@ -78,10 +78,8 @@ class Cursor:
         """Record a result mined in `block`. Return True if it has not been yielded before."""
         if block < self.first:
             return False
-        key, seen = (
-            execution_id[:EXECUTION_PREFIX_BYTES],
-            KnownResult(keccak(result)[:RESULT_HASH_PREFIX_BYTES], block),
-        )
+        key = execution_id[:EXECUTION_PREFIX_BYTES]
+        seen = KnownResult(keccak(result)[:RESULT_HASH_PREFIX_BYTES], block)
         before = self._yielded.get(key)
         self._yielded[key] = seen
         self.advance(block)

@@ -280,11 +280,9 @@ class ServiceMethods(ABC):
         """
         if not 0 <= decimals <= MAX_DECIMALS:
             raise invalid_config_error(f"`decimals` is {decimals}: expected 0 to {MAX_DECIMALS}.")
-        index, address, accepted = (
-            resolve_phase_index(workflow, phase),
-            Address.parse(policy),
-            payload_bytes(payload),
-        )
+        index = resolve_phase_index(workflow, phase)
+        address = Address.parse(policy)
+        accepted = payload_bytes(payload)
         max_age_s = None if max_age is None else parse_period(max_age, "`max_age`")
         bounds = BoundOptions(max_change, stale_after, allow_non_positive)
         payer, registered = self._payer, await self._require_registered(workflow, creator)

@@ -297,10 +297,8 @@ async def republish_operator_table(
     ChainError(TRANSACTION_REVERTED), naming the failed step.
     """
     await chain.increase_time(1)
-    script, operator_set_ref = (
-        await DeploymentScript.for_account(chain, deployment.admin),
-        _as_tuple(operator_set),
-    )
+    script = await DeploymentScript.for_account(chain, deployment.admin)
+    operator_set_ref = _as_tuple(operator_set)
     table = deployment.operator_table
     script.call(TABLE, table, SETUP_GAS, "configureOperatorSet", operator_set_ref, max_staleness_s)
     for operator, row in weights.items():

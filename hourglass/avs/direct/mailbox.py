@@ -46,10 +46,8 @@ async def deploy_local_mailbox(
     payer: Payer, tables: LocalTables, key: OperatorSetId, terms: TaskTerms
 ) -> Address:
     """Deploy a mailbox that uses local operator tables, and configure a set in it. Raises ConfigError or ChainError."""
-    mailbox, owner = (
-        await deploy_anew(payer, MAILBOX, str(tables.bn254), str(tables.ecdsa)),
-        str(payer.address),
-    )
+    mailbox = await deploy_anew(payer, MAILBOX, str(tables.bn254), str(tables.ecdsa))
+    owner = str(payer.address)
     await call_contract(payer, MAILBOX, mailbox, "initialize", owner, NO_FEE, owner)
     await configure_tasks(payer, mailbox, key, terms)
     return mailbox

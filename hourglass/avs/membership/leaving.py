@@ -175,10 +175,8 @@ class Leaving:
                     text = f"{held.format(held.current)} of strategy {strategy} is free for other sets from {when}."
                     departure.waits.append(Wait("deallocation delay", text))
         if last_blocks:
-            departure.slashable_until_block, departure.slashable_until = (
-                max(last_blocks),
-                estimate(max(last_blocks)),
-            )
+            departure.slashable_until_block = max(last_blocks)
+            departure.slashable_until = estimate(max(last_blocks))
 
     async def _read_duties(self, departure: Departure) -> None:
         waits = [wait async for wait in self._await_tables()]

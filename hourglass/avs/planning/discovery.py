@@ -84,10 +84,8 @@ def _site(
 ) -> AvsSite:
     recorded = record.of_chain(entry.chain_id)
     known = recorded.contracts.model_dump(exclude_none=True) | entry.contracts.model_dump(exclude_none=True)
-    owner, guardian = (
-        Address.parse(entry.owner or config.owner),
-        Address.parse(entry.guardian or config.guardian),
-    )
+    owner = Address.parse(entry.owner or config.owner)
+    guardian = Address.parse(entry.guardian or config.guardian)
     addresses = {role: Address.parse(address) for role, address in known.items()}
     return AvsSite(entry, chains[entry.chain_id], recorded, owner, guardian, salt, addresses)
 

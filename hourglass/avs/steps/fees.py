@@ -103,10 +103,8 @@ async def check_pricer(site: AvsSite, terms: Terms) -> AsyncIterator[str]:
     """Yield the flaw of a `LoadPricer` that was made for another vault."""
     if terms.pricer == ZERO_ADDRESS:
         return
-    contract, remedy = (
-        load_contract("LoadPricer"),
-        "deploy one with `hourglass deploy load-pricer`, and name it there",
-    )
+    contract = load_contract("LoadPricer")
+    remedy = "deploy one with `hourglass deploy load-pricer`, and name it there"
     bound = await site.chain.view_or_none(contract, terms.pricer, "vault")
     if bound not in (None, site.addresses["fee_vault"]):
         yield (

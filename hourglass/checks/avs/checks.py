@@ -153,10 +153,8 @@ async def _check_funds(deployment: AvsDeployment, source: EvmChain) -> AsyncIter
         balances = {account: await site.chain.balance(account) for _, account in accounts}
         # On a destination chain, an aggregator may pay from another account.
         is_halted = site is deployment.source and not any(balances[account] for account in aggregators)
-        about, low = (
-            f"chain {site.chain_id}",
-            [pair for pair in accounts if balances[pair[1]] < LOW_BALANCE_WEI],
-        )
+        about = f"chain {site.chain_id}"
+        low = [pair for pair in accounts if balances[pair[1]] < LOW_BALANCE_WEI]
         for role, account in low:
             seen = f"The {role} {account} has {ETHER.format_amount(balances[account])}."
             verdict = fails if is_halted and role == "aggregator" else warns

@@ -82,10 +82,8 @@ async def check_eigenlayer_roles(deployment: AvsDeployment) -> AsyncIterator[Che
 
 async def _appointees(deployment: AvsDeployment) -> list[Address]:
     site, avs, found = deployment.stake, deployment.avs, []
-    controller, topics = (
-        site.eigenlayer("permission_controller"),
-        (APPOINTEE_SET, avs.rjust(WORD_BYTES, b"\0")),
-    )
+    controller = site.eigenlayer("permission_controller")
+    topics = (APPOINTEE_SET, avs.rjust(WORD_BYTES, b"\0"))
     for log in await site.history.logs_since(await deployment.first_block(), controller, topics):
         account = Address(log.topics[2][-ADDRESS_BYTES:])
         asked = avs, account, *decode(["address", "bytes4"], log.data)
@@ -108,10 +106,8 @@ async def _grade(holders: list[Holder]) -> AsyncIterator[CheckResult]:
 
 
 def _grade_control(control: Control, roles: list[str], about: str) -> CheckResult:
-    seen, is_limited = (
-        f"Holds {', '.join(roles)}. It is {control.description}.",
-        LIMITED_ROLES.issuperset(roles),
-    )
+    seen = f"Holds {', '.join(roles)}. It is {control.description}."
+    is_limited = LIMITED_ROLES.issuperset(roles)
     if control.strength is Strength.UNKNOWN:
         return unclear(seen, advice="Review by hand who can act through that contract.", about=about)
     if control.strength is Strength.ONE_KEY:
@@ -126,10 +122,8 @@ async def check_delays(deployment: AvsDeployment) -> AsyncIterator[CheckResult]:
     """Check that each timelock leaves time to react."""
     for site in deployment.sites.values():
         delay_s = await site.chain.view_or_none(load_contract(TIMELOCK), site.timelock, "getMinDelay")
-        about, advice = (
-            f"chain {site.chain_id}",
-            "Set `timelock_delay_s` to a day or more, and run `hourglass avs apply`.",
-        )
+        about = f"chain {site.chain_id}"
+        advice = "Set `timelock_delay_s` to a day or more, and run `hourglass avs apply`."
         if not delay_s:
             yield fails("The owner's changes take effect without a delay.", advice=advice, about=about)
         elif delay_s < SHORT_DELAY_S:

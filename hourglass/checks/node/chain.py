@@ -215,10 +215,8 @@ async def _check_chain(
             results.append(await check_remote_deliveries(source_chain, remote, node.chain))
             if isinstance(node, AggregatorConfig) and isinstance(config, OtherChainConfig):
                 account = (await open_account(config.key or node.key)).address
-                balance, (quote, gas) = (
-                    await remote.chain.balance(account),
-                    await cost_of_result(remote.chain),
-                )
+                balance = await remote.chain.balance(account)
+                (quote, gas) = await cost_of_result(remote.chain)
                 results.append(replace(evaluate_balance(balance, quote, gas, settings), about=str(account)))
     except HourglassError as error:
         result = CheckResult.from_error(error, CheckStatus.FAILS)

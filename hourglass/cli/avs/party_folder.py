@@ -301,10 +301,8 @@ class PartyFolder:
                     )
         if not self.uses_bus or (bus := invitation.bus) is None:
             return
-        authority, kept = (
-            self.path / "authority.pem",
-            f"but {self.settings_file} keeps its own. {remedy} `bus`",
-        )
+        authority = self.path / "authority.pem"
+        kept = f"but {self.settings_file} keeps its own. {remedy} `bus`"
         if values["bus"]["url"] != bus.url:
             yield f"The invitation names the bus {bus.url}, {kept} and join again."
         if (

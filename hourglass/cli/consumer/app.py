@@ -246,10 +246,8 @@ async def _read_keys(chain: EvmChain, feed: Address, keys: list[str]) -> dict[st
     chosen = parse_keys(keys)
     if await identify_consumer(chain, feed) is not ConsumerKind.KEYED_FEED:
         raise invalid_config_error(f"--key needs a keyed feed, and {feed} is not one.")
-    decimals, values = (
-        await chain.view_or_none(load_contract("KeyedFeed"), feed, "decimals"),
-        dict.fromkeys(chosen.values()),
-    )
+    decimals = await chain.view_or_none(load_contract("KeyedFeed"), feed, "decimals")
+    values = dict.fromkeys(chosen.values())
     stored = await chain.view_or_none(load_contract("KeyedFeed"), feed, "stored", list(chosen))
     for key, (price, confidence, time, *_) in zip(chosen.values(), stored or (), strict=False):
         if time:

@@ -108,10 +108,8 @@ def prepare_agents(
     nodes, executors = [], executors_by_set(context, project)
     performer = performer_settings(context, project)
     for number, executor in enumerate(project.executor.operators, start=1):
-        node_folder, operator = (
-            _ensure_folder(folder / f"executor-{number}"),
-            context.operator(executor.address),
-        )
+        node_folder = _ensure_folder(folder / f"executor-{number}")
+        operator = context.operator(executor.address)
         settings: dict[str, Any] = {
             "chain": chain_settings(context, project),
             "bus": {"url": bus_url},

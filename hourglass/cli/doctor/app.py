@@ -120,10 +120,8 @@ def check_shadowed_packages() -> list[CheckResult]:
             message = f"Python loads {spec.origin} instead of this project's `{name}`."
             advice = "Start the node from another folder, or remove the conflicting folder from PYTHONPATH."
         else:
-            message, advice = (
-                f"This project's package `{name}` is missing.",
-                "Install hourglass-workflow again.",
-            )
+            message = f"This project's package `{name}` is missing."
+            advice = "Install hourglass-workflow again."
         failures.append(stops(message, advice=advice, about=name))
     return failures
 

@@ -127,10 +127,8 @@ async def _explain_timed_out_attempts(
                 is_late = task.status is PhaseStatus.TIMED_OUT
                 return [await sources.build_verdict(task)] if is_late else [], None
             await log.read_execution(execution)
-            found, searched_since = (
-                find_timed_out_attempts(log, [log.execution(execution).execution_id]),
-                None,
-            )
+            found = find_timed_out_attempts(log, [log.execution(execution).execution_id])
+            searched_since = None
         attempts = await latest_attempts(log, found, attempt_filter.limit)
         if execution is None:
             sources.logs = read_logs(files, [attempt.slot.execution_id for attempt in attempts])

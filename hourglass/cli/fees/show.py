@@ -122,10 +122,8 @@ async def _allowance_fields(vault: FeeVault, account: Address, deliveries: str |
 
 async def _earnings_fields(vault: AtCostVault, account: Address, first: BlockNumber) -> dict[str, str]:
     """Return no fields for an account that has earned nothing."""
-    shares, paid = (
-        await find_pending_shares(vault, account, first),
-        await read_paid_wei(vault, account, first),
-    )
+    shares = await find_pending_shares(vault, account, first)
+    paid = await read_paid_wei(vault, account, first)
     withheld, known = await read_withheld_wei(vault, account, first), [share for share in shares if share.wei]
     if unread := sum(share.wei is None for share in shares):
         print_note(

@@ -139,10 +139,8 @@ async def print_events(
         for other in network.chains:
             remote = await stack.enter_async_context(open_remote_deliveries(other.to_chain_config()))
             chains[other.chain_id] = remote.chain
-        actions, group = (
-            ActionMessages(network, chains, names, print_message),
-            await stack.enter_async_context(asyncio.TaskGroup()),
-        )
+        actions = ActionMessages(network, chains, names, print_message)
+        group = await stack.enter_async_context(asyncio.TaskGroup())
         group.create_task(actions.follow())
         event_source = AllEvents(chain, (deliveries,))
         events = watch(event_source, await chain.start_block(), POLL_INTERVAL_S)

@@ -107,11 +107,9 @@ class LocalProject:
 
         references = await read_local_references(network.anvil, network.deployment)
         first = await resolve_locally(self.folder, network.anvil, network.deployment, self.outlines)
-        sources, last_modified, reported = (
-            self._modification_times("*.sol"),
-            self._modification_times(),
-            set[str](),
-        )
+        sources = self._modification_times("*.sol")
+        last_modified = self._modification_times()
+        reported = set[str]()
         while True:
             await asyncio.sleep(POLL_INTERVAL_S)
             if (modified := self._modification_times()) == last_modified:

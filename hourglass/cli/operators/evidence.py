@@ -254,11 +254,9 @@ async def commitments(
     An operator can be slashed if it ran `evidence commit` before the table's reference timestamp. Exits with 0 if this
     holds for every operator, and with 1 otherwise.
     """
-    set_id, address, chain = (
-        parse_operator_set(operator_set),
-        _judge_address(context, judge),
-        await context.chain(),
-    )
+    set_id = parse_operator_set(operator_set)
+    address = _judge_address(context, judge)
+    chain = await context.chain()
     contract = Judge(chain, address)
     await require_cross_round_support(contract)
     table = await require_table(chain, await operator_set_state(chain, set_id))

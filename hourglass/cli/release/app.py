@@ -179,10 +179,8 @@ async def publish(
     from hourglass.operations.project.settings import require_project
     from hourglass.operations.releases.publishing import publish_project
 
-    folder, options = (
-        require_project(),
-        _switch_options(wait, timeout_s, force, skip_policies, trigger_source, max_fee),
-    )
+    folder = require_project()
+    options = _switch_options(wait, timeout_s, force, skip_policies, trigger_source, max_fee)
 
     def confirm(is_routine: bool) -> bool:
         require_consent("Publish, and apply this plan?", yes or (is_routine and not sys.stdin.isatty()))

@@ -310,12 +310,10 @@ async def show_(context: AccountContext, address: ScheduleAddress, output: Outpu
     """Show a schedule's settings, next occurrence, recent executions, and missed occurrences with their reasons."""
     chain, config = await context.chain(), context.network.chain
     schedules, deliveries = await require_schedules(chain, config), await open_deliveries(chain, config)
-    found, timed = (
-        await await_with_progress(
-            "Querying the chain", diagnose_schedule(schedules, parse_address_argument(address), deliveries)
-        ),
-        None,
+    found = await await_with_progress(
+        "Querying the chain", diagnose_schedule(schedules, parse_address_argument(address), deliveries)
     )
+    timed = None
     if not found.stands.is_for_events:
         timed = await schedules.view(found.stands.schedule, SHOWN_OCCURRENCES)
     leftovers = await find_ended_leftovers(context, [found.stands])

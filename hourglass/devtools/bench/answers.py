@@ -137,10 +137,8 @@ async def _time_one_phase(members: OperatorSetFixture) -> tuple[float, float]:
 
 def _build_attempt_context(members: OperatorSetFixture) -> AttemptContext:
     table, me = members.table, address_of(secrets.token_bytes(WORD_BYTES))
-    execution, machine = (
-        ExecutionId(secrets.token_bytes(WORD_BYTES)),
-        Address(secrets.token_bytes(ADDRESS_BYTES)),
-    )
+    execution = ExecutionId(secrets.token_bytes(WORD_BYTES))
+    machine = Address(secrets.token_bytes(ADDRESS_BYTES))
     slot = ObservationSlot(ChainId(31_337), machine, execution, PhaseIndex(0), Attempt(1), Tick(0))
     inputs, ends = inputs_hash(PAYLOAD, ()), ChainTime(NOW + TIMEOUT_S)
     started = PhaseStarted(

@@ -207,10 +207,8 @@ def add_largest_execution(node: AggregatorNode, operators: int) -> ExecutionId:
     source, me, head = node.phases.source, node.edges.account.address, node.head
     assert isinstance(source, PhaseSource)
     assert head is not None
-    workflow, execution = (
-        WorkflowId(secrets.token_bytes(WORD_BYTES)),
-        ExecutionId(secrets.token_bytes(WORD_BYTES)),
-    )
+    workflow = WorkflowId(secrets.token_bytes(WORD_BYTES))
+    execution = ExecutionId(secrets.token_bytes(WORD_BYTES))
     definition, table = _build_definition(), _build_operator_table(operators)
     source.definitions.put(workflow, definition)
     source.history.add(head.number, WorkflowExecutionStarted(execution, workflow, me, PAYLOAD))
@@ -250,10 +248,8 @@ def _build_operator_table(operators: int) -> EcdsaOperatorTable:
 def _feed_responses(driver: SessionDriver, table: EcdsaOperatorTable) -> None:
     """Give the aggregator one response from every operator, either an attestation or a refusal."""
     terms, reason = driver.session.terms, Reason.HANDLER_FAILED
-    operator_set, events = (
-        terms.operator_set,
-        list[Event]((SessionOpened(), ChainTimeAdvanced(terms.started_at))),
-    )
+    operator_set = terms.operator_set
+    events = list[Event]((SessionOpened(), ChainTimeAdvanced(terms.started_at)))
     for number, operator in enumerate(table.operators):
         address = operator.address
         if number % REFUSAL_EVERY:

@@ -167,11 +167,9 @@ async def _measure_schedule(meter: GasMeter, chain: DevelopmentChain, contract: 
 
     An unmeasured start runs first, to allocate storage.
     """
-    schedules, owner, starter = (
-        EvmSchedules(meter.chain, contract),
-        meter.admin.account,
-        meter.submitter.account,
-    )
+    schedules = EvmSchedules(meter.chain, contract)
+    owner = meter.admin.account
+    starter = meter.submitter.account
     now, hourly = (await meter.chain.head()).timestamp, build_schedule("1h", overlap="start")
     limits = SpendingLimits(ETHER, ETHER // 10**6)
     await meter.admin.send(

@@ -54,10 +54,8 @@ class LongLedger(Ledger):
 
     def stored_blocks(self, first: int, last: int) -> Iterator[MinedBlock]:
         """Yield the stored blocks in this range. All other blocks in the range are empty."""
-        start, end = (
-            bisect_left(self._blocks, first, key=_block_number),
-            bisect_right(self._blocks, last, key=_block_number),
-        )
+        start = bisect_left(self._blocks, first, key=_block_number)
+        end = bisect_right(self._blocks, last, key=_block_number)
         yield from self._blocks[start:end]
 
 

@@ -207,10 +207,8 @@ class _Nodes:
 
     async def _run_agent(self, hub: MemoryHub) -> None:
         operator_set = OperatorSetId(LOCAL_AVS, SET)
-        config, chain = (
-            agent_settings(self.settings, [operator_set]),
-            replace(self.chain, rpc=self._connect()),
-        )
+        config = agent_settings(self.settings, [operator_set])
+        chain = replace(self.chain, rpc=self._connect())
         keys = OperatorKeys(self.operator, {operator_set: LocalBlsSigner(KEYS[0], default_backend())})
         signer = Signer(MemoryJournal(), keys)
         signer.record_heartbeat((await chain.head()).timestamp)

@@ -125,10 +125,8 @@ async def certify_like_upstream(attested_task: AttestedTask, contracts: Contract
         digest = await contracts.call(
             VERIFIER, "calculateCertificateDigest", attestation.reference_timestamp, message_hash
         )
-        key, signature = (
-            table.operator(attestation.operator).pubkey_g2,
-            G1Point.from_bytes(attestation.signature),
-        )
+        key = table.operator(attestation.operator).pubkey_g2
+        signature = G1Point.from_bytes(attestation.signature)
         if not verify(key, Digest(digest), signature, backend):
             raise ValueError("a valid signature does not verify")
         signatures[attestation.operator] = signature

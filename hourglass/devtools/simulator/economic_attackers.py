@@ -116,10 +116,8 @@ class EconomicAttackers:
         ]
         limits = SpendingLimits(ETHER, 100 * GWEI)
         if not own_schedules:
-            now, wanted = (
-                self.ledger.head.timestamp,
-                build_schedule("10s", payload=b"cheated", overlap="start"),
-            )
+            now = self.ledger.head.timestamp
+            wanted = build_schedule("10s", payload=b"cheated", overlap="start")
             wanted = replace(wanted, ends_at=self.services.ends_at)
             self.ledger.try_send(
                 build_create_call(SCHEDULES, creator, workflow, wanted, limits, now, ETHER), self.owner

@@ -220,10 +220,8 @@ async def _trusted_so_far(
     policy: TrustPolicy, versions: Sequence[RegisteredWorkflow]
 ) -> list[WorkflowDefinition]:
     """Return the definitions from the policy's first to the newest that it trusts. `versions` is newest first."""
-    first, definitions = (
-        await policy.read_one("firstDefinition"),
-        [each.definition for each in versions[::-1]],
-    )
+    first = await policy.read_one("firstDefinition")
+    definitions = [each.definition for each in versions[::-1]]
     start = next((at for at, each in enumerate(definitions) if definition_hash(each) == first), None)
     for end in range(len(definitions), start or 0, -1):
         if await policy.read_one("isTrusted", definition_hash(definitions[end - 1])):

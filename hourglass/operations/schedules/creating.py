@@ -448,11 +448,9 @@ class ScheduleCreator:
 
     async def _require_filter_support(self, events: Sequence[ChainEvent]) -> None:
         """Raise ConfigError if the deployed `Schedules` contract would ignore a filter, or never match it."""
-        chain, address, factory = (
-            self.account.chain,
-            self.account.schedules.address,
-            load_contract("Schedules"),
-        )
+        chain = self.account.chain
+        address = self.account.schedules.address
+        factory = load_contract("Schedules")
         feature = "`at_least`"
         try:
             if any(isinstance(event, MinimumAmountEvent) for event in events):

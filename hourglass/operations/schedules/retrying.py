@@ -126,10 +126,8 @@ async def _objection_from_other_starts(account: ScheduleAccount, executions: Seq
         if is_follower and await account.schedules.owner_of(start.initiator) in starters:
             return f"One of its results has started execution {label}."
         if start.initiator in starters and start.payload == first.payload:
-            other, view = (
-                await fetch_execution_workflow(chain, start.execution_id),
-                await chain.execution(start.execution_id),
-            )
+            other = await fetch_execution_workflow(chain, start.execution_id)
+            view = await chain.execution(start.execution_id)
             may_act = (
                 view is None or view.status is ExecutionStatus.RUNNING or await completed_phases(chain, view)
             )

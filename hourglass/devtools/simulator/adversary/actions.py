@@ -29,10 +29,8 @@ FORGE_PROBABILITY = LOW_GAS_PROBABILITY = 0.1
 
 def falsify_action(signed: bytes, slot: ObservationSlot, ledger: Ledger) -> bytes:
     """Return an observation or a result with another action. All Byzantine nodes choose the same for a tick."""
-    random, streamed = (
-        Random(slot.execution_id + slot.tick.to_bytes(4)),
-        StreamValue.decode(signed, None, 2**16),
-    )
+    random = Random(slot.execution_id + slot.tick.to_bytes(4))
+    streamed = StreamValue.decode(signed, None, 2**16)
     # Rounding lets nodes that respond in different blocks choose the same one.
     other = ledger.get_block(ledger.head.number // 8 * 8) or ledger.latest_block
     invented = Action(

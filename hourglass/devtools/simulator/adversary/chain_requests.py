@@ -60,10 +60,8 @@ def _open_phase_targets(
     slot = phase_slot(ledger.home.chain_id, ledger.home.state_machine, started)
     terms = started.operator_set, started.reference_timestamp, started.inputs_hash
     inputs = execution.payload, execution.results(definition.dependencies), phase.trigger_data
-    opened_at, threshold = (
-        state.attempt_starts[execution.execution_id, index].at,
-        definition.consensus_threshold,
-    )
+    opened_at = state.attempt_starts[execution.execution_id, index].at
+    threshold = definition.consensus_threshold
     schedule = None
     if PLANS[definition.phase_type].ticks:
         schedule = tick_schedule_of(definition.metadata, opened_at, started.deadline)
@@ -106,10 +104,8 @@ def _speculative_targets(
             dependency_results = tuple(
                 (dependency, results[dependency]) for dependency in definition.dependencies
             )
-            table, inputs = (
-                state.tables[operator_set][-1].reference_timestamp,
-                inputs_hash(execution.payload, dependency_results),
-            )
+            table = state.tables[operator_set][-1].reference_timestamp
+            inputs = inputs_hash(execution.payload, dependency_results)
             request = PhaseRequest(
                 slot, operator_set, table, inputs, execution.payload, dependency_results, None, (), sender
             )

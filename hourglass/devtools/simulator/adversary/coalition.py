@@ -274,10 +274,8 @@ class Coalition:
 
         If the phase has not started, its speculative parameters are used.
         """
-        execution, machine_settings = (
-            self.ledger.latest_block.state.executions.get(execution_id),
-            self.ledger.home,
-        )
+        execution = self.ledger.latest_block.state.executions.get(execution_id)
+        machine_settings = self.ledger.home
         started = None if execution is None else execution.phase(index).started
         if started is not None:
             slot = phase_slot(machine_settings.chain_id, machine_settings.state_machine, started).in_round(

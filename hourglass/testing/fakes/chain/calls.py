@@ -395,10 +395,8 @@ class CallExecutor(CallState):
         if self.now <= started.deadline:
             raise revert_error("DeadlineNotPassed", started.deadline, self.now)
         phase = workflow.definition.phases[index]
-        execution_deadline, is_met = (
-            self.state.execution_periods[execution_id].deadline,
-            self.evaluate_condition(execution_id, index) is True,
-        )
+        execution_deadline = self.state.execution_periods[execution_id].deadline
+        is_met = self.evaluate_condition(execution_id, index) is True
         action = action_after_deadline(phase, execution.phase(index), self.now, execution_deadline, is_met)
         if action is DeadlineAction.SKIP:
             self.emit(PhaseSkipped(execution_id, index, started.attempt))

@@ -125,10 +125,8 @@ class CoverCall:
         cover = self._cover_state.covers.get(execution_id)
         if cover is None or not cover.amount_wei:
             raise revert_error("NothingCovered", execution_id)
-        execution, deadline = (
-            self.progress.execution(execution_id),
-            self.progress.state.execution_periods[execution_id].deadline,
-        )
+        execution = self.progress.execution(execution_id)
+        deadline = self.progress.state.execution_periods[execution_id].deadline
         is_running = execution.status is ExecutionStatus.RUNNING
         if is_running and self.progress.now <= (deadline or 0):
             raise revert_error("NotOver", deadline)

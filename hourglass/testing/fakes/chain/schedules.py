@@ -142,10 +142,8 @@ class MemorySchedules(LogBasedSchedules):
     ) -> StartOccurrence | StartRejection:
         """Simulate a start, and return either the call to send or the reason why the start would fail."""
         call, ledger = StartOccurrence(schedule, data), self.chain.ledger
-        price, state = (
-            ledger.base_fee_wei + PRIORITY_FEE_WEI,
-            (await self.chain.visible_head_with_state()).state,
-        )
+        price = ledger.base_fee_wei + PRIORITY_FEE_WEI
+        state = (await self.chain.visible_head_with_state()).state
         stored = state.schedules.get(schedule) or state.renewal_accounts.get(schedule)
         if stored is None:
             raise ChainError(Reason.CONTRACT_MISSING, f"The endpoint has no schedule {schedule}.")
