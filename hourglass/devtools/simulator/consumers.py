@@ -3,12 +3,13 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from hourglass.chain.calls import CallContract
+from hourglass.certificate.digests import workflow_id as derive_workflow_id
+from hourglass.chain.calls import Call, CallContract, RegisterWorkflow, StoreHashesOnly
 from hourglass.extensions.delivery.contracts.consumers import build_set_consumer_call
 from hourglass.testing.fakes.chain.consumers import ConsumerReverted, MemoryConsumer, ReportedResult
 from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
 from hourglass.testing.fakes.chain.ledger import Ledger
-from hourglass.workflow.definition import Consumer
+from hourglass.workflow.definition import Consumer, WorkflowDefinition
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, PhaseIndex, WorkflowId
 
 ACCEPTING_CONSUMER, REVERTING_CONSUMER = Address(b"\xc1" * ADDRESS_BYTES), Address(b"\xc2" * ADDRESS_BYTES)
@@ -49,3 +50,16 @@ class Consumers:
 def set_consumer_call(workflow_id: WorkflowId, phase: PhaseIndex, consumer: Consumer) -> CallContract:
     """Build the `setConsumer` call with which a workflow's creator sets a phase's consumer."""
     return build_set_consumer_call(DELIVERIES, workflow_id, phase, consumer)
+
+
+def registration_calls(
+    ledger: Ledger, creator: Address, definition: WorkflowDefinition, version: int
+) -> list[Call]:
+    """Build the calls that register a version of a workflow, and set its storage and its consumers."""
+    home = ledger.home
+    registered = derive_workflow_id(home.chain_id, home.state_machine, creator, definition.name, version)
+    return [
+        RegisterWorkflow(definition),
+        StoreHashesOnly(registered, definition.hash_only_phases),
+        *(set_consumer_call(registered, *each) for each in definition.consumers.items()),
+    ]

@@ -272,8 +272,7 @@ class CrashableJournal:
 
     def record_operator_sets(self, operator_sets: Collection[OperatorSetId], since: ChainTime) -> None:
         """Record the operator sets that the journal protects. Raises SignerError after a crash."""
-        self._require_alive()
-        self.disk.journal.record_operator_sets(operator_sets, since)
+        self._require_journal().record_operator_sets(operator_sets, since)
 
     def read_heartbeat_clock(self) -> LocalTime | None:
         """Return the local clock's time at the last heartbeat, or None if unknown."""
@@ -289,28 +288,23 @@ class CrashableJournal:
 
     def attestations(self, slot: ObservationSlot) -> tuple[Attestation, ...]:
         """Return the slot's journaled attestations. Raises SignerError after a crash."""
-        self._require_alive()
-        return self.disk.journal.attestations(slot)
+        return self._require_journal().attestations(slot)
 
     def observation(self, slot: ObservationSlot) -> Observation | None:
         """Return the slot's journaled observation, if any. Raises SignerError after a crash."""
-        self._require_alive()
-        return self.disk.journal.observation(slot)
+        return self._require_journal().observation(slot)
 
     def attestation(self, slot: Slot) -> JournalEntry | None:
         """Return the slot's journal entry, if any. Raises SignerError after a crash."""
-        self._require_alive()
-        return self.disk.journal.attestation(slot)
+        return self._require_journal().attestation(slot)
 
     def may_contain(self, slot: ObservationSlot | Slot) -> bool:
         """Return True if the journal may hold a signature for the slot. Raises SignerError after a crash."""
-        self._require_alive()
-        return self.disk.journal.may_contain(slot)
+        return self._require_journal().may_contain(slot)
 
     def is_pruned(self, slot: ObservationSlot | Slot) -> bool:
         """Return True if the journal may have pruned the slot's signatures. Raises SignerError after a crash."""
-        self._require_alive()
-        return self.disk.journal.is_pruned(slot)
+        return self._require_journal().is_pruned(slot)
 
     def record_attestation(self, digest: Digest, attestation: Attestation) -> JournalEntry:
         """Journal an attestation, with crash points before and after the write."""
@@ -334,14 +328,15 @@ class CrashableJournal:
 
     def _before_write(self) -> None:
         self.process.survives_crash_point(CrashPoint.BEFORE_WRITE)
-        self._require_alive()
+        self._require_journal()
         if self.disk.full:
             raise SignerError(Reason.JOURNAL_UNAVAILABLE, "No space left on device.")
 
     def _after_write(self) -> None:
         self.process.survives_crash_point(CrashPoint.AFTER_WRITE)
-        self._require_alive()
+        self._require_journal()
 
-    def _require_alive(self) -> None:
+    def _require_journal(self) -> MemoryJournal:
         if not self.process.alive:
             raise SignerError(Reason.JOURNAL_UNAVAILABLE, "The simulated process has crashed.")
+        return self.disk.journal

@@ -170,20 +170,18 @@ class SimulatedDestinationChain:
         Raises RevertedError wherever the contract would revert, and ValueError for a malformed report or certificate.
         """
         (decoded_report,) = load_contract("Reports").decode_result("reportOf", report)
-        state, machine_settings = self.ledger.latest_block.state, self.ledger.home
+        state, home = self.ledger.latest_block.state, self.ledger.home
         newest, signed = self._table_timestamp(), Certificate.decode(certificate)
         now, expires_at = self.ledger.head.timestamp, int.from_bytes(report[-WORD_BYTES:], "big")
         if now > expires_at:
             raise revert_error("ReportExpired", expires_at)
         expiring = expiring_report_id(report_id(self.operator_set, decoded_report), expires_at)
-        slot_key = report_slot(machine_settings.chain_id, REPORTS, expiring, newest)
+        slot_key = report_slot(home.chain_id, REPORTS, expiring, newest)
         signed_hash = message_hash(
             slot_key.in_round(Round(0)), self.operator_set, InputsHash(bytes(WORD_BYTES)), report
         )
         require_certificate_matches(signed, newest, signed_hash)
-        require_quorum(
-            *verified_weights(state, self.operator_set, signed, now, machine_settings.backend), THRESHOLD
-        )
+        require_quorum(*verified_weights(state, self.operator_set, signed, now, home.backend), THRESHOLD)
         _, number, workflow, *_, index, _, _, result = decoded_report[3]
         return (WorkflowId(workflow), PhaseIndex(index), number), result
 
@@ -213,7 +211,7 @@ class ByzantineRelayer:
 
         If the phase has no result, the request uses a fabricated result.
         """
-        state, machine_settings = self.chain.ledger.latest_block.state, self.chain.ledger.home
+        state, home = self.chain.ledger.latest_block.state, self.chain.ledger.home
         phase_key = request.slot.execution_id, request.slot.phase_index
         if phase_key[0] not in state.executions or phase_key not in state.attempt_starts:
             return None
@@ -229,7 +227,7 @@ class ByzantineRelayer:
         operator_set, newest = self.chain.operator_set, self.chain.ledger.latest_block.state.tables
         report_key = report_id(operator_set, decoded_report)
         timestamp = newest[operator_set][-1].reference_timestamp
-        slot = report_slot(machine_settings.chain_id, REPORTS, report_key, timestamp)
+        slot = report_slot(home.chain_id, REPORTS, report_key, timestamp)
         number = execution_number(state, phase_key[0])
         return ReportRequest(
             slot, operator_set, DESTINATION_CHAIN_ID, *phase_key, number, result, (), request.aggregator

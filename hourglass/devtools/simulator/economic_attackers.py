@@ -8,20 +8,27 @@ from hourglass.chain.calls import Account, CallContract, ExecuteWorkflow
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.common.keccak import keccak
 from hourglass.devtools.simulator.consumers import CRE_RECEIVER
-from hourglass.devtools.simulator.schedules import EMITTER, ETHER, GWEI, MOVED_TOPIC, SimulatedSchedules
+from hourglass.devtools.simulator.schedules import (
+    EMITTER,
+    ETHER,
+    GWEI,
+    MOVED_TOPIC,
+    SimulatedSchedules,
+    schedules_awaiting,
+    start_call,
+)
 from hourglass.devtools.simulator.workflows import scheduled_workflow
 from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.calls import (
     build_create_call,
     build_create_for_events_call,
-    encode_start,
 )
-from hourglass.extensions.schedules.contracts.port import Occurrence, SpendingLimits
+from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.testing.fakes.chain.cover_state import COVER, buyer_account_address
 from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
 from hourglass.testing.fakes.chain.fee_rules import quote_start
 from hourglass.testing.fakes.chain.ledger import Ledger
-from hourglass.testing.fakes.chain.schedule_state import SCHEDULES, EventScheduleState
+from hourglass.testing.fakes.chain.schedule_state import SCHEDULES
 from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import WorkflowId
@@ -73,23 +80,15 @@ class EconomicAttackers:
         except ChainError:
             return
         event = StartingEvent(EMITTER, tx_hash, 0, (MOVED_TOPIC,), word)
-        for address, schedule_state in self.ledger.latest_block.state.schedules.items():
-            if isinstance(schedule_state.kind, EventScheduleState) and schedule_state.kind.emitter == EMITTER:
-                self.ledger.try_send(
-                    CallContract(address, encode_start(Occurrence(address, 0, event))),
-                    self.services.third_party,
-                )
+        for address in schedules_awaiting(self.ledger, EMITTER):
+            self.ledger.try_send(start_call(address, event), self.services.third_party)
         await asyncio.sleep(MAX_EARLY_START_S * force)
         self.ledger.try_send(CallContract(self.event_sender.address, b""), self.event_sender)
 
     def deliver_out_of_order(self, workflow: WorkflowId) -> None:
         """Start a third-party execution, and try to deliver certified results in reverse order."""
-        self.ledger.try_send(
-            ExecuteWorkflow(
-                workflow, b"a stranger's %d" % self.random.getrandbits(32), self._quote(workflow)
-            ),
-            self.services.third_party,
-        )
+        payload, fee = b"a stranger's %d" % self.random.getrandbits(32), self._quote(workflow)
+        self.ledger.try_send(ExecuteWorkflow(workflow, payload, fee), self.services.third_party)
         state = self.ledger.latest_block.state
         for number, (execution_id, execution) in reversed(list(enumerate(state.executions.items(), 1))):
             for index, phase in execution.phases.items():
@@ -109,11 +108,7 @@ class EconomicAttackers:
         """
         creator, workflow = self.services.owner.address, scheduled_workflow().definition.name
         schedules = self.ledger.latest_block.state.schedules
-        own_schedules = [
-            address
-            for address, schedule_state in schedules.items()
-            if schedule_state.owner == self.owner.address
-        ]
+        own_schedules = [address for address, each in schedules.items() if each.owner == self.owner.address]
         limits = SpendingLimits(ETHER, 100 * GWEI)
         if not own_schedules:
             now = self.ledger.head.timestamp
@@ -146,12 +141,8 @@ class EconomicAttackers:
         """Buy insurance and try every action that might trigger a payout."""
         payload = self.random.choice((INSURED_PAYLOAD, INSURED_PAYLOAD, b"no handler takes this"))
         wanted = 0, self.random.randint(1, MAX_INSURED_WEI), payload
-        self._call_insurance(
-            self.insured,
-            "start",
-            *wanted,
-            value_wei=MAX_INSURED_WEI * PREMIUM_BPS // 10_000 + self._quote(self.insurable_workflow),
-        )
+        price_wei = MAX_INSURED_WEI * PREMIUM_BPS // 10_000 + self._quote(self.insurable_workflow)
+        self._call_insurance(self.insured, "start", *wanted, value_wei=price_wei)
         state = self.ledger.latest_block.state
         for execution_id in state.cover.covers:
             self._call_insurance(self.insured, "settle", execution_id)

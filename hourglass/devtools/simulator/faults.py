@@ -229,13 +229,11 @@ async def _reorg_completed_phase(world: SimulatedNetwork, fault: InjectedFault) 
     block first.
     """
     first = world.ledger.head.number + 1
-    completed = None
     for _ in range(int(COMPLETION_TIMEOUT_S / BLOCK_S)):
         await asyncio.sleep(BLOCK_S)
-        completed = _find_completion_block(world, first)
-        if completed is not None:
+        if (completed := _find_completion_block(world, first)) is not None:
             break
-    if completed is None:
+    else:
         return
     await asyncio.sleep(fault.force * MAX_BLOCKS_BEFORE_REORG * BLOCK_S)
     depth = world.ledger.head.number - completed + 1
@@ -247,10 +245,9 @@ async def _reorg_completed_phase(world: SimulatedNetwork, fault: InjectedFault) 
 
 def _find_completion_block(world: SimulatedNetwork, first: int) -> int | None:
     """Return the number of the first block at or after `first` in which a phase completed, or None."""
-    for number in range(first, world.ledger.head.number + 1):
-        mined = world.ledger.get_block(number)
-        if mined is not None and any(isinstance(logged.event, PhaseCompleted) for logged in mined.events):
-            return number
+    for mined in world.ledger.stored_blocks(first, world.ledger.head.number):
+        if any(isinstance(logged.event, PhaseCompleted) for logged in mined.events):
+            return mined.header.number
     return None
 
 

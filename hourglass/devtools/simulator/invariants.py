@@ -270,8 +270,8 @@ class InvariantChecker:
         if table is None:
             self.report_violation(f"{phase_label} completed with an operator table that was never published.")
             return
-        machine_settings = self.ledger.home
-        attempt = phase_slot(machine_settings.chain_id, machine_settings.state_machine, started)
+        home = self.ledger.home
+        attempt = phase_slot(home.chain_id, home.state_machine, started)
         if event.round >= FIRST_SPECULATIVE_ROUND:
             self.counts.speculative += 1
         elif attempt in self.signed_speculatively:

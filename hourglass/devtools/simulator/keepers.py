@@ -4,9 +4,8 @@ import asyncio
 from dataclasses import dataclass, replace
 from random import Random
 
-from hourglass.certificate.digests import workflow_id
-from hourglass.chain.calls import Account, RegisterWorkflow, StoreHashesOnly
-from hourglass.devtools.simulator.consumers import set_consumer_call
+from hourglass.chain.calls import Account
+from hourglass.devtools.simulator.consumers import registration_calls
 from hourglass.devtools.simulator.schedules import ETHER, GWEI, SCHEDULE_DURATION_S
 from hourglass.devtools.simulator.workflows import KEEPER_INTERVAL_S, keeper_workflow
 from hourglass.extensions.schedules.contracts.calls import build_create_call
@@ -69,11 +68,6 @@ class Keeper:
                 )
 
     def _publish(self, version: int) -> None:
-        definition, home = keeper_workflow(version).definition, self.ledger.home
-        registered = workflow_id(
-            home.chain_id, home.state_machine, self.creator.address, definition.name, version
-        )
-        self.ledger.try_send(RegisterWorkflow(definition), self.creator)
-        self.ledger.try_send(StoreHashesOnly(registered, definition.hash_only_phases), self.creator)
-        for phase, consumer in definition.consumers.items():
-            self.ledger.try_send(set_consumer_call(registered, phase, consumer), self.creator)
+        definition = keeper_workflow(version).definition
+        for call in registration_calls(self.ledger, self.creator.address, definition, version):
+            self.ledger.try_send(call, self.creator)

@@ -28,7 +28,6 @@ from hourglass.chain.calls import (
     CallContract,
     ExecuteWorkflow,
     RegisterWorkflow,
-    StoreHashesOnly,
 )
 from hourglass.chain.fees.covers import VaultCovers
 from hourglass.chain.tasks.values import TaskHash, TaskStatus
@@ -38,7 +37,7 @@ from hourglass.devtools.simulator.adversary.coalition import ByzantineOperator, 
 from hourglass.devtools.simulator.adversary.moves import Mutator
 from hourglass.devtools.simulator.adversary.ticks import TickAdversary
 from hourglass.devtools.simulator.cached_pairings import CachingBackend
-from hourglass.devtools.simulator.consumers import Consumers, set_consumer_call
+from hourglass.devtools.simulator.consumers import Consumers, registration_calls
 from hourglass.devtools.simulator.crashes import (
     AGENT_CRASH_POINTS,
     AGGREGATOR_CRASH_POINTS,
@@ -186,20 +185,14 @@ class SimulatedNetwork:
         machine_settings = StateMachineSettings(
             CHAIN_ID, STATE_MACHINE, AVS, ADMIN.address, CachingBackend(default_backend())
         )
-        ledger = Ledger(
-            machine_settings, tuple(submitter.address for submitter in submitters), auto_mine=False
-        )
+        ledger = Ledger(machine_settings, tuple(each.address for each in submitters), auto_mine=False)
         weights = generate_stakes(plan, seed)
         byzantine_indexes = choose_byzantine_operators(plan, seed, weights)
         keys = tuple(_derive_operator_keys(index) for index in range(plan.operators))
         for operator_set in operator_sets():
             ledger.publish_table(operator_set, operator_table_rows(operator_set, weights, keys))
-        disks = {operator_keys.operator: Disk() for operator_keys in keys}
-        honest = {
-            operator_keys.operator: disks[operator_keys.operator]
-            for i, operator_keys in enumerate(keys)
-            if i not in byzantine_indexes
-        }
+        disks = [Disk() for _ in keys]
+        honest = {each.operator: disks[i] for i, each in enumerate(keys) if i not in byzantine_indexes}
         script = None
         if FaultKind.WORKLOADS in plan.faults and has_paid_streams(seed):
             script = Script.draw(seeded_random(seed, "paid streams"))
@@ -259,12 +252,8 @@ class SimulatedNetwork:
                 world.paid_streams.sponsor_schedules()
         world.final_block, world.started_at = ledger.head.number, ledger.head.timestamp
         checker.oracle.epoch = world.started_at
-        for index, operator_keys in enumerate(keys):
-            world.agents.append(
-                world._build_agent(
-                    index, operator_keys, disks[operator_keys.operator], index in byzantine_indexes
-                )
-            )
+        for index, (own_keys, disk) in enumerate(zip(keys, disks, strict=True)):
+            world.agents.append(world._build_agent(index, own_keys, disk, index in byzantine_indexes))
         for index, submitter in enumerate(submitters):
             world.aggregators.append(
                 world._build_aggregator(index, submitter, index in byzantine_aggregator_indexes)
@@ -323,10 +312,7 @@ class SimulatedNetwork:
 
     def _find_execution(self, payload: bytes) -> ExecutionId | None:
         executions = self.ledger.latest_block.state.executions
-        return next(
-            (execution_id for execution_id, execution in executions.items() if execution.payload == payload),
-            None,
-        )
+        return next((key for key, execution in executions.items() if execution.payload == payload), None)
 
     def consume_nonce_externally(self, index: int) -> None:
         """Use a nonce of an aggregator's account, as another program would."""
@@ -370,12 +356,8 @@ class SimulatedNetwork:
 
     def running_executions(self) -> list[ExecutionId]:
         """List the executions that have not ended."""
-        state = self.ledger.latest_block.state
-        return [
-            execution_id
-            for execution_id, execution in state.executions.items()
-            if execution.status is ExecutionStatus.RUNNING
-        ]
+        executions = self.ledger.latest_block.state.executions
+        return [key for key, execution in executions.items() if execution.status is ExecutionStatus.RUNNING]
 
     def open_tasks(self) -> list[TaskHash]:
         """List the TaskMailbox tasks that are still waiting for a result and have not expired."""
@@ -414,9 +396,8 @@ class SimulatedNetwork:
         async def live(node: SimulatedNode, life: NodeRun) -> None:
             if keys.operator in self.checker.vault.absentees:
                 await asyncio.Event().wait()
-            inner = MemoryBus(self.hub, link=node.link)
             bus = CrashableBus(
-                inner,
+                MemoryBus(self.hub, link=node.link),
                 life,
                 self._honest_outgoing_hook(node, judged=True)
                 if adversary is None
@@ -476,14 +457,9 @@ class SimulatedNetwork:
             )
 
         async def live(node: SimulatedNode, life: NodeRun) -> None:
-            inner = MemoryBus(self.hub, link=node.link)
-            bus = CrashableBus(
-                inner,
-                life,
-                self._honest_outgoing_hook(node, judged=False)
-                if adversary is None
-                else adversary.tamper_with_message,
-            )
+            honest_hook = self._honest_outgoing_hook(node, judged=False)
+            hook = honest_hook if adversary is None else adversary.tamper_with_message
+            bus = CrashableBus(MemoryBus(self.hub, link=node.link), life, hook)
             chain = self._build_chain_client(
                 node, life, None if adversary is None else adversary.tamper_with_call
             )
@@ -527,11 +503,8 @@ class SimulatedNetwork:
                 if self.paid_streams or self.keeper or self.watch:
                     contracts = replace(contracts, initiators=MemoryInitiators(chain))
                 if self.paid_streams is not None:
-                    contracts = replace(
-                        contracts,
-                        table_checks=self.paid_streams.table_checks(chain),
-                        covers=VaultCovers(chain),
-                    )
+                    checks = self.paid_streams.table_checks(chain)
+                    contracts = replace(contracts, table_checks=checks, covers=VaultCovers(chain))
                 config = _aggregator_config(tuple(AGGREGATOR_TIMING.items()))
                 try:
                     await aggregator_node.run(
@@ -632,21 +605,8 @@ def _is_committed_to_judge(seed: int, index: int) -> bool:
 
 
 def _register_workflows(ledger: Ledger) -> tuple[WorkflowId, ...]:
-    machine_settings = ledger.home
     for work in main_workflows():
-        definition = work.definition
-        registered = workflow_id(
-            machine_settings.chain_id, machine_settings.state_machine, ADMIN.address, definition.name, 1
-        )
-        calls: tuple[Call, ...] = (
-            RegisterWorkflow(definition),
-            StoreHashesOnly(registered, definition.hash_only_phases),
-            *(
-                set_consumer_call(registered, phase, consumer)
-                for phase, consumer in definition.consumers.items()
-            ),
-        )
-        for call in calls:
+        for call in registration_calls(ledger, ADMIN.address, work.definition, 1):
             ledger.send(call, ADMIN)
     ledger.mine()
     return tuple(ledger.latest_block.state.workflows)
@@ -668,10 +628,7 @@ def _set_up_economic_attackers(services: SimulatedSchedules, seed: int) -> Econo
     ledger, definition = services.ledger, insurable_workflow().definition
     ledger.send(RegisterWorkflow(definition), ADMIN)
     ledger.mine()
-    machine_settings = ledger.home
-    insurable = workflow_id(
-        machine_settings.chain_id, machine_settings.state_machine, ADMIN.address, definition.name, 1
-    )
+    insurable = workflow_id(CHAIN_ID, STATE_MACHINE, ADMIN.address, definition.name, 1)
     accounts = map(derive_account, ("culprit", "owner of schedules", "underwriter", "insured"))
     opponents = EconomicAttackers(ledger, seeded_random(seed, "opponents"), services, insurable, *accounts)
     opponents.offer_insurance()

@@ -3,6 +3,7 @@
 from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
+from itertools import pairwise
 from typing import Any
 
 from hourglass.chain.encoding.codec import load_contract
@@ -136,9 +137,8 @@ class ScheduleChecker:
     def _check_daily_limit(self, address: Address) -> None:
         """Check that the schedule's spending never exceeded its daily limit."""
         spent: Counter[int] = Counter()
-        for number in range(1, self.ledger.head.number + 1):
-            before, after = self.ledger.get_block(number - 1), self.ledger.get_block(number)
-            if before is not None and after is not None and address in before.state.schedules:
+        for before, after in pairwise(self._iter_blocks()):
+            if address in before.state.schedules:
                 cost = (
                     before.state.schedules[address].balance_wei - after.state.schedules[address].balance_wei
                 )
@@ -157,21 +157,14 @@ class ScheduleChecker:
     # ── Helpers ──
 
     def _iter_blocks(self) -> Iterator[MinedBlock]:
-        for number in range(self.ledger.head.number + 1):
-            mined = self.ledger.get_block(number)
-            assert mined is not None
-            yield mined
+        return self.ledger.stored_blocks(0, self.ledger.head.number)
 
     def _creator_schedules(self) -> Iterator[tuple[Address, StoredSchedule]]:
         """Yield the schedules that belong to the creator of their workflow. The protocol gives no guarantees for other
         schedules, so those are not checked.
         """
         schedules = self.ledger.latest_block.state.schedules
-        return (
-            (address, schedule)
-            for address, schedule in schedules.items()
-            if schedule.owner == schedule.creator
-        )
+        return ((address, each) for address, each in schedules.items() if each.owner == each.creator)
 
     def _executions_by_event(self, schedule: Address) -> dict[StartingEvent | None, list[ExecutionState]]:
         """The schedule's executions, by event."""
@@ -200,8 +193,7 @@ class ScheduleChecker:
     def _matching_events(self, schedule: StoredSchedule) -> list[tuple[BlockNumber, StartingEvent]]:
         """The matching events on the chain, each with its block."""
         assert isinstance(schedule.kind, EventScheduleState)
-        since = schedule.kind.since
-        blocks = (mined for mined in self._iter_blocks() if mined.header.number >= since)
+        blocks = self.ledger.stored_blocks(schedule.kind.since, self.ledger.head.number)
         return [
             (mined.header.number, StartingEvent(*event))
             for mined in blocks

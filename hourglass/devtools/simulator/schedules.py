@@ -114,19 +114,12 @@ class SimulatedSchedules:
         """Start an execution for an event that never happened. The schedule contract cannot verify events, so it
         accepts the start.
         """
-        for address, schedule_state in self.ledger.latest_block.state.schedules.items():
-            if (
-                not isinstance(schedule_state.kind, EventScheduleState)
-                or schedule_state.kind.emitter != EMITTER
-            ):
-                continue
+        for address in schedules_awaiting(self.ledger, EMITTER):
             event = StartingEvent(EMITTER, keccak(self.unique_word()), 0, (MOVED_TOPIC,), self.unique_word())
             log = self._latest_event()
             if log is not None and force > FAKE_TRANSACTION_FORCE:
                 event = StartingEvent(EMITTER, log.tx_hash, MAX_EVENTS_PER_TRANSACTION, log.topics, log.data)
-            self.ledger.try_send(
-                CallContract(address, encode_start(Occurrence(address, 0, event))), self.third_party
-            )
+            self.ledger.try_send(start_call(address, event), self.third_party)
 
     def _latest_event(self) -> ChainLog | None:
         for number in range(self.ledger.head.number, 0, -1):
@@ -140,3 +133,17 @@ class SimulatedSchedules:
         """Return a unique 32-byte word."""
         self._number += 1
         return self._number.to_bytes(WORD_BYTES, "big")
+
+
+def schedules_awaiting(ledger: Ledger, emitter: Address) -> list[Address]:
+    """List the schedules that start executions for this contract's events."""
+    return [
+        address
+        for address, schedule in ledger.latest_block.state.schedules.items()
+        if isinstance(schedule.kind, EventScheduleState) and schedule.kind.emitter == emitter
+    ]
+
+
+def start_call(schedule: Address, event: StartingEvent) -> CallContract:
+    """Build the call that makes a schedule start an execution for an event."""
+    return CallContract(schedule, encode_start(Occurrence(schedule, 0, event)))

@@ -4,7 +4,7 @@ the tick races, and the payouts.
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Collection, Iterator, MutableMapping
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterator, MutableMapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 from itertools import product
@@ -181,21 +181,7 @@ async def _run(
 ) -> None:
     for node in world.nodes:
         node.start()
-    background_tasks = []
-    if world.services is not None:
-        background_tasks.append(asyncio.create_task(world.services.emit_events()))
-    if world.workloads is not None:
-        background_tasks.append(
-            asyncio.create_task(world.workloads.run(lambda: world.on_chain_changed("task")))
-        )
-    if world.paid_streams is not None:
-        background_tasks.append(
-            asyncio.create_task(world.paid_streams.run(lambda: world.on_chain_changed("table")))
-        )
-    if world.keeper is not None:
-        background_tasks.append(asyncio.create_task(world.keeper.run()))
-    if world.watch is not None:
-        background_tasks.append(asyncio.create_task(world.attack_watch()))
+    background_tasks = [asyncio.create_task(job) for job in _background_jobs(world)]
     async with asyncio.TaskGroup() as storm:
         for fault in faults:
             storm.create_task(_inject_when_due(world, fault))
@@ -238,6 +224,19 @@ async def _run(
         await run_tick_races(world)
     if world.ledger.latest_block.state.at_cost.pools:
         await run_payouts(world)
+
+
+def _background_jobs(world: SimulatedNetwork) -> Iterator[Coroutine[Any, Any, None]]:
+    if world.services is not None:
+        yield world.services.emit_events()
+    if world.workloads is not None:
+        yield world.workloads.run(lambda: world.on_chain_changed("task"))
+    if world.paid_streams is not None:
+        yield world.paid_streams.run(lambda: world.on_chain_changed("table"))
+    if world.keeper is not None:
+        yield world.keeper.run()
+    if world.watch is not None:
+        yield world.attack_watch()
 
 
 async def check_payments(world: SimulatedNetwork, streams: PaidStreams, calm_since: float) -> None:

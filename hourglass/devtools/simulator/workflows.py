@@ -112,52 +112,21 @@ def insurable_workflow() -> CompiledWorkflow:
 @cache
 def stream_workflow() -> CompiledWorkflow:
     """Return a workflow with one short stream."""
-    workflow = Workflow("ticker")
-
-    @workflow.continuous(
-        operator_set=BN254_SET,
-        threshold="66.67%",
-        timeout=STREAM_S,
-        interval=STREAM_INTERVAL_S,
-        keep="latest",
-    )
-    async def stream(ctx: Context) -> int:
-        return noisy_observation(ctx.operator, ctx.payload)
-
-    return _compile(workflow)
+    return _plain_stream("ticker", BN254_SET, STREAM_S, STREAM_INTERVAL_S)
 
 
 @cache
 def paid_workflow(operator_set: int) -> CompiledWorkflow:
     """Return a workflow whose stream is long enough for several settlements and a renewal."""
-    workflow = Workflow(f"paid ticker {operator_set}")
-
-    @workflow.continuous(
-        operator_set=operator_set,
-        threshold="66.67%",
-        timeout=PAID_STREAM_S,
-        interval=PAID_INTERVAL_S,
-        keep="latest",
-    )
-    async def stream(ctx: Context) -> int:
-        return noisy_observation(ctx.operator, ctx.payload)
-
-    return _compile(workflow)
+    return _plain_stream(f"paid ticker {operator_set}", operator_set, PAID_STREAM_S, PAID_INTERVAL_S)
 
 
 @cache
 def keyed_workflow(tolerance: int | None = None) -> CompiledWorkflow:
     """Return a workflow with one short keyed stream. Operators often lack one of its keys."""
-    workflow = Workflow("board")
+    workflow, options = Workflow("board"), _stream_options(ECDSA_SET, STREAM_S, STREAM_INTERVAL_S)
 
-    @workflow.continuous(
-        operator_set=ECDSA_SET,
-        threshold="66.67%",
-        timeout=STREAM_S,
-        interval=STREAM_INTERVAL_S,
-        keep="latest",
-        tolerance=tolerance,
-    )
+    @workflow.continuous(keep="latest", tolerance=tolerance, **options)
     async def keyed(ctx: Context) -> dict[str, int]:
         seen = noisy_observation(ctx.operator, ctx.payload)
         values = {"price": seen, "0x" + "ab" * WORD_BYTES: -seen} | ({"flaky": seen} if seen % 4 else {})
@@ -170,31 +139,14 @@ def keyed_workflow(tolerance: int | None = None) -> CompiledWorkflow:
 @cache
 def racing_stream_workflows() -> tuple[CompiledWorkflow, ...]:
     """Return a plain and a keyed stream, whose ticks are shorter than a round."""
-    plain, keyed = Workflow("fast ticker"), Workflow("fast board")
+    keyed, terms = Workflow("fast board"), (ECDSA_SET, RACING_STREAM_S, RACING_INTERVAL_S)
 
-    @plain.continuous(
-        operator_set=ECDSA_SET,
-        threshold="66.67%",
-        timeout=RACING_STREAM_S,
-        interval=RACING_INTERVAL_S,
-        keep="latest",
-    )
-    async def stream(ctx: Context) -> int:
-        return noisy_observation(ctx.operator, ctx.payload)
-
-    @keyed.continuous(
-        operator_set=ECDSA_SET,
-        threshold="66.67%",
-        timeout=RACING_STREAM_S,
-        interval=RACING_INTERVAL_S,
-        keep="latest",
-        tolerance=OBSERVATION_SPREAD,
-    )
+    @keyed.continuous(keep="latest", tolerance=OBSERVATION_SPREAD, **_stream_options(*terms))
     async def markets(ctx: Context) -> dict[str, int]:
         seen = noisy_observation(ctx.operator, ctx.payload)
         return dict.fromkeys(MARKETS, seen) | {"disputed": seen if seen % 4 else -seen}
 
-    return _compile(plain), _compile(keyed)
+    return _plain_stream("fast ticker", *terms), _compile(keyed)
 
 
 @cache
@@ -323,6 +275,20 @@ def all_workflows() -> tuple[CompiledWorkflow, ...]:
 def _compile(workflow: Workflow) -> CompiledWorkflow:
     definition = workflow.compile()
     return CompiledWorkflow(workflow, definition, definition_hash(definition))
+
+
+def _stream_options(operator_set: int, timeout_s: int, interval_s: int) -> dict[str, Any]:
+    return ON_BN254 | {"operator_set": operator_set, "timeout": timeout_s, "interval": interval_s}
+
+
+def _plain_stream(name: str, operator_set: int, timeout_s: int, interval_s: int) -> CompiledWorkflow:
+    workflow = Workflow(name)
+
+    @workflow.continuous(keep="latest", **_stream_options(operator_set, timeout_s, interval_s))
+    async def stream(ctx: Context) -> int:
+        return noisy_observation(ctx.operator, ctx.payload)
+
+    return _compile(workflow)
 
 
 def _single_phase_workflow(workflow: Workflow) -> Workflow:

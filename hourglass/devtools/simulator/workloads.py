@@ -11,7 +11,14 @@ from random import Random
 
 from hourglass.chain.calls import Account, CallContract, ExecuteWorkflow, RegisterWorkflow
 from hourglass.devtools.simulator.oracle.causes import trigger_events_in_block
-from hourglass.devtools.simulator.schedules import ETHER, GWEI, MOVED_TOPIC, SPARE_GAS_WEI
+from hourglass.devtools.simulator.schedules import (
+    ETHER,
+    GWEI,
+    MOVED_TOPIC,
+    SPARE_GAS_WEI,
+    schedules_awaiting,
+    start_call,
+)
 from hourglass.devtools.simulator.workflows import (
     TIMEOUT_S,
     CompiledWorkflow,
@@ -21,11 +28,11 @@ from hourglass.devtools.simulator.workflows import (
     stream_workflow,
     upstream_workflow,
 )
-from hourglass.extensions.schedules.contracts.calls import build_create_for_events_call, encode_start
-from hourglass.extensions.schedules.contracts.port import Occurrence, SpendingLimits
+from hourglass.extensions.schedules.contracts.calls import build_create_for_events_call
+from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.testing.fakes.chain.fee_rules import quote_start
 from hourglass.testing.fakes.chain.ledger import Ledger
-from hourglass.testing.fakes.chain.schedule_state import SCHEDULES, EventScheduleState
+from hourglass.testing.fakes.chain.schedule_state import SCHEDULES
 from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, OperatorSetId
 from hourglass.workflow.starting_event import (
@@ -132,7 +139,7 @@ class Workloads:
         first = self.ledger.head.number
         for _ in range(RESULT_WAIT_S):
             await asyncio.sleep(1.0)
-            for block in filter(None, map(self.ledger.get_block, range(first, self.ledger.head.number + 1))):
+            for block in self.ledger.stored_blocks(first, self.ledger.head.number):
                 for event in trigger_events_in_block(block, self.ledger.home.state_machine):
                     if (
                         event.upstream_execution_id is not None
@@ -156,18 +163,9 @@ class Workloads:
         state = self.ledger.latest_block.state
         for workflow_id, workflow in state.workflows.items():
             if workflow.definition_hash == work.definition_hash:
-                self.ledger.try_send(
-                    ExecuteWorkflow(
-                        workflow_id,
-                        payload,
-                        quote_start(state, work.definition) + SPARE_GAS_WEI * state.at_cost.is_installed,
-                    ),
-                    account,
-                )
+                fee = quote_start(state, work.definition) + SPARE_GAS_WEI * state.at_cost.is_installed
+                self.ledger.try_send(ExecuteWorkflow(workflow_id, payload, fee), account)
 
     def _start_schedules_for_event(self, event: StartingEvent) -> None:
-        for address, schedule in self.ledger.latest_block.state.schedules.items():
-            if isinstance(schedule.kind, EventScheduleState) and schedule.kind.emitter == event.emitter:
-                self.ledger.try_send(
-                    CallContract(address, encode_start(Occurrence(address, 0, event))), self.third_party
-                )
+        for address in schedules_awaiting(self.ledger, event.emitter):
+            self.ledger.try_send(start_call(address, event), self.third_party)

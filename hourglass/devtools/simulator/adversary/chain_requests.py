@@ -81,7 +81,7 @@ def _speculative_targets(
     """Yield the phases that can be attacked before they start. Each dependency of such a phase has completed or has
     enough signatures for a certificate.
     """
-    state, machine_settings = coalition.ledger.latest_block.state, coalition.ledger.home
+    state, home = coalition.ledger.latest_block.state, coalition.ledger.home
     workflow, execution_id = state.workflows[execution.workflow_id], execution.execution_id
     results: dict[PhaseIndex, bytes] = {}
     certified_claims: dict[PhaseIndex, Claim] = {}
@@ -93,12 +93,7 @@ def _speculative_targets(
             continue
         if phase.status is PhaseStatus.PENDING and results.keys() >= set(definition.dependencies):
             slot = ObservationSlot(
-                machine_settings.chain_id,
-                machine_settings.state_machine,
-                execution_id,
-                index,
-                Attempt(1),
-                Tick(0),
+                home.chain_id, home.state_machine, execution_id, index, Attempt(1), Tick(0)
             )
             operator_set = workflow.operator_set(index)
             dependency_results = tuple(

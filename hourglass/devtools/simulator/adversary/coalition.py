@@ -275,12 +275,10 @@ class Coalition:
         If the phase has not started, its speculative parameters are used.
         """
         execution = self.ledger.latest_block.state.executions.get(execution_id)
-        machine_settings = self.ledger.home
+        home = self.ledger.home
         started = None if execution is None else execution.phase(index).started
         if started is not None:
-            slot = phase_slot(machine_settings.chain_id, machine_settings.state_machine, started).in_round(
-                round
-            )
+            slot = phase_slot(home.chain_id, home.state_machine, started).in_round(round)
             return Claim(slot, started.operator_set, started.inputs_hash, started.reference_timestamp, result)
         known = next(reversed(self._attested[execution_id, index]), None)
         return None if known is None else known._replace(slot=known.slot._replace(round=round), result=result)
