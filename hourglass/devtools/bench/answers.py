@@ -20,7 +20,7 @@ from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.timings import StepTimes
 from aggregator.session_driver import SessionDependencies, SessionDriver
 from hourglass.bls.curve import hash_to_g1
-from hourglass.bls.signatures import default_backend, sign
+from hourglass.bls.signatures import default_backend
 from hourglass.certificate.digests import inputs_hash, phase_message_hash
 from hourglass.certificate.ecdsa import address_of
 from hourglass.certificate.slots import ObservationSlot
@@ -105,10 +105,10 @@ def _p99(values: Sequence[float]) -> float:
 async def _time_one_phase(members: OperatorSetFixture) -> tuple[float, float]:
     """Run one phase. Return the wall-clock time and the CPU time, in milliseconds."""
     terms = _build_attempt_context(members)
-    answers = [
-        (str(subject_of(attestation)), encode(attestation))
-        for attestation in _sign_attestations(members, terms)
-    ]
+    slot = terms.slot.in_round(Round(0))
+    message_hash = phase_message_hash(slot, members.table.operator_set, terms.inputs_hash, PAYLOAD)
+    attestations = members.attest(slot, terms.inputs_hash, PAYLOAD, message_hash)
+    answers = [(str(subject_of(attestation)), encode(attestation)) for attestation in attestations]
     # signing may have cached the digest's curve point; a real aggregator starts cold
     hash_to_g1.cache_clear()
 
@@ -141,39 +141,9 @@ def _build_attempt_context(members: OperatorSetFixture) -> AttemptContext:
     machine = Address(secrets.token_bytes(ADDRESS_BYTES))
     slot = ObservationSlot(ChainId(31_337), machine, execution, PhaseIndex(0), Attempt(1), Tick(0))
     inputs, ends = inputs_hash(PAYLOAD, ()), ChainTime(NOW + TIMEOUT_S)
-    started = PhaseStarted(
-        *(execution, PhaseIndex(0), Attempt(1), table.operator_set, table.reference_timestamp, ends, inputs)
-    )
+    operator_set, timestamp = table.operator_set, table.reference_timestamp
+    started = PhaseStarted(execution, PhaseIndex(0), Attempt(1), operator_set, timestamp, ends, inputs)
     phase = PhaseDefinition(
-        *(
-            "answer",
-            PhaseType.IMMEDIATE,
-            TIMEOUT_S,
-            (),
-            b"",
-            table.operator_set.number,
-            b"",
-            0,
-            BasisPoints(6_667),
-        )
+        "answer", PhaseType.IMMEDIATE, TIMEOUT_S, (), b"", operator_set.number, b"", 0, BasisPoints(6_667)
     )
     return AttemptContext(me, slot, started, NOW, phase, PAYLOAD, (), None, table, (me,))
-
-
-def _sign_attestations(members: OperatorSetFixture, terms: AttemptContext) -> list[Attestation]:
-    """Return a signed attestation from every operator."""
-    table, backend, slot = members.table, default_backend(), terms.slot.in_round(Round(0))
-    message_hash = phase_message_hash(slot, table.operator_set, terms.inputs_hash, PAYLOAD)
-    digest = table.digest(message_hash)
-    return [
-        Attestation(
-            slot,
-            table.operator_set,
-            operator.address,
-            terms.inputs_hash,
-            table.reference_timestamp,
-            PAYLOAD,
-            sign(secret, digest, backend).to_bytes(),
-        )
-        for operator, secret in zip(table.operators, members.secret_keys, strict=True)
-    ]

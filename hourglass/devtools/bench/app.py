@@ -427,8 +427,7 @@ def rpc(
         _run_and_show(output, "An aggregator's RPC requests", "Running monitors on virtual time", measuring)
         return
     bench = _import_benchmark("rpc")
-    rows = _run_benchmark("Running idle nodes on virtual time", bench.measure(hours))
-    print_rows(output, "RPC requests", rows)
+    _run_and_show(output, "RPC requests", "Running idle nodes on virtual time", bench.measure(hours))
 
 
 @app.command()

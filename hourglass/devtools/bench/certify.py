@@ -27,15 +27,18 @@ from hourglass.bls.signatures import (
 from hourglass.certificate.certificates import Certificate, certify
 from hourglass.certificate.digests import certificate_digest
 from hourglass.certificate.operator_table import Operator, OperatorTable
+from hourglass.certificate.slots import Slot
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
     Address,
     Digest,
+    InputsHash,
     MessageHash,
     OperatorSetId,
     ReferenceTimestamp,
     StakeWeight,
 )
+from messages.types import Attestation
 
 REPETITIONS = 5
 ONE_BY_ONE_SAMPLE = 64
@@ -54,6 +57,23 @@ class OperatorSetFixture:
 
     table: OperatorTable
     secret_keys: tuple[SecretKey, ...]
+
+    def sign(self, digest: Digest, backend: Backend) -> dict[Address, bytes]:
+        """Return every operator's serialized signature, in table order."""
+        return {
+            operator.address: sign(secret, digest, backend).to_bytes()
+            for operator, secret in zip(self.table.operators, self.secret_keys, strict=True)
+        }
+
+    def attest(
+        self, slot: Slot, inputs: InputsHash, result: bytes, message: MessageHash
+    ) -> list[Attestation]:
+        """Return every operator's attestation of a result, whose message hash is `message`."""
+        operator_set, timestamp = self.table.operator_set, self.table.reference_timestamp
+        return [
+            Attestation(slot, operator_set, operator, inputs, timestamp, result, signature)
+            for operator, signature in self.sign(self.table.digest(message), default_backend()).items()
+        ]
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,10 +114,7 @@ def sign_all(members: OperatorSetFixture, backend: Backend) -> SignedDigest:
     """Sign a new random digest with every operator's key. This setup is not timed."""
     message_hash = MessageHash(secrets.token_bytes(32))
     digest = certificate_digest(members.table.reference_timestamp, message_hash)
-    signatures = {
-        operator.address: sign(secret, digest, backend).to_bytes()
-        for operator, secret in zip(members.table.operators, members.secret_keys, strict=True)
-    }
+    signatures = members.sign(digest, backend)
     # signing may have cached the digest's curve point; a real aggregator starts cold
     hash_to_g1.cache_clear()
     return SignedDigest(members.table, message_hash, digest, signatures)

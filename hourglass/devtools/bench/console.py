@@ -254,14 +254,10 @@ def _feed_responses(driver: SessionDriver, table: EcdsaOperatorTable) -> None:
         address = operator.address
         if number % REFUSAL_EVERY:
             signed = terms.inputs_hash, table.reference_timestamp, PAYLOAD, bytes(SIGNATURE_BYTES)
-            events.append(
-                AttestationReceived(
-                    Attestation(terms.slot.in_round(Round(0)), operator_set, address, *signed)
-                )
-            )
+            attestation = Attestation(terms.slot.in_round(Round(0)), operator_set, address, *signed)
+            events.append(AttestationReceived(attestation))
         else:
-            events.append(
-                RefusalReceived(Refusal(terms.slot, operator_set, address, reason.code, "No price."))
-            )
+            refusal = Refusal(terms.slot, operator_set, address, reason.code, "No price.")
+            events.append(RefusalReceived(refusal))
             driver.diagnostics.record(address, reason, "No price.")
     driver._receive(events, asyncio.get_running_loop().time())

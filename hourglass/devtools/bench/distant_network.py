@@ -9,35 +9,26 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
 
-from agent import node as agent_node
-from agent.handlers import Handlers
-from agent.node_io import Connections
 from agent.signer.signer import OperatorKeys, Signer
 from aggregator import node as aggregator_node
 from aggregator.streams.latest import ProvenStreamValue, StreamKey, Streams
-from hourglass.bls.signatures import default_backend
-from hourglass.certificate.digests import definition_hash
-from hourglass.chain.calls import Account, ExecuteWorkflow, RegisterWorkflow
+from hourglass.chain.calls import Account, ExecuteWorkflow
 from hourglass.chain.tables.acceptance import TableCheck
 from hourglass.devtools.bench.long_chain import CountingChain, LongLedger
-from hourglass.devtools.bench.memory import AcceptAllBackend
+from hourglass.devtools.bench.memory import machine_settings, set_up_ledger, start_agent
 from hourglass.errors import ChainError
-from hourglass.localnet.node_files import new_account, operator_keys
+from hourglass.localnet.node_files import new_account
 from hourglass.reasons import Reason
-from hourglass.testing.direct_performer import DirectPerformer
 from hourglass.testing.fakes.bus import Link, MemoryBus, MemoryHub
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
-from hourglass.testing.fakes.chain.rules import StateMachineSettings
 from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.testing.memory_settings import (
-    agent_settings,
     aggregator_settings,
     memory_chain_settings,
-    operator_table_rows,
 )
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.handler.context import Context
-from hourglass.workflow.identifiers import Address, ChainId, OperatorSetId
+from hourglass.workflow.identifiers import ChainId
 
 BLOCK_S = 12
 WARM_UP_S = BLOCK_S + 7
@@ -155,12 +146,7 @@ class DistantNetwork:
         """Start an operator's agent with an empty journal."""
         chain, signer = self._endpoint(), Signer(MemoryJournal(), keys)
         signer.record_heartbeat(self.ledger.head.timestamp)
-        config = agent_settings(memory_chain_settings(chain.chain_id, chain.state_machine), keys.bls)
-        performer = DirectPerformer({definition_hash(served.compile()): served})
-        connections = Connections(
-            chain, self._bus(round_trip_s), signer, Handlers(performer, config.handler_timeout_s)
-        )
-        self.agents.append(DistantNode(chain, asyncio.create_task(agent_node.run(config, connections))))
+        self.agents.append(DistantNode(chain, start_agent(chain, self._bus(round_trip_s), signer, served)))
 
     async def mine(self) -> None:
         """Mine a block every BLOCK_S until cancelled."""
@@ -208,16 +194,8 @@ async def run_distant_network(
     """Start a network, and wait until its stream produces values. The stream's execution began `age_s` earlier."""
     served = served or ticker_workflow(distances.source_s)
     admin, submitter = new_account(), new_account()
-    machine, avs = Address(b"\xaa" * 20), Address(b"\xbb" * 20)
-    settings = StateMachineSettings(
-        ChainId(31_337), machine, avs, admin.address, AcceptAllBackend(default_backend())
-    )
-    ledger, operator_set = LongLedger(settings, (submitter.address,), auto_mine=False), OperatorSetId(avs, 1)
-    keys = [operator_keys(new_account(), [operator_set], ()) for _ in range(operators)]
-    ledger.publish_table(operator_set, operator_table_rows(operator_set, [100] * operators, keys))
-    ledger.send(RegisterWorkflow(served.compile()), admin)
-    ledger.mine()
-    (workflow,) = ledger.latest_block.state.workflows
+    ledger = LongLedger(machine_settings(admin), (submitter.address,), auto_mine=False)
+    workflow, keys = set_up_ledger(ledger, admin, served, operators)
     for number in range(streams):
         ledger.send(ExecuteWorkflow(workflow, bytes(number)), admin)
     if age_s:

@@ -8,19 +8,17 @@ import asyncio
 import logging
 import random
 import statistics
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field
 from typing import Any
-
-import yaml
 
 from hourglass.bus.nats import NatsBus
 from hourglass.chain.loop_time import loop_time
 from hourglass.cli.common.log_setup import set_up_logs
 from hourglass.cli.workflow.executing import start_execution
 from hourglass.devtools.bench.endpoint_proxy import EndpointProxy, endpoint_proxy
-from hourglass.devtools.bench.network import start_bench_network, wait_for_execution_end
+from hourglass.devtools.bench.network import set_endpoint, start_bench_network, wait_for_execution_end
 from hourglass.devtools.bench.phase import WARM_UP
 from hourglass.localnet.local_network import LocalNetwork
 from hourglass.operations.payer import Payer
@@ -82,11 +80,10 @@ async def measure(seconds: int, runs: int) -> list[dict[str, Any]]:
     async with _start_network() as (network, payer, proxies):
         delays = await _measure_delays(network, payer, runs)
         requests = await _measure_idle_requests(network, proxies, seconds)
+    delay_label = "from the block with PhaseStarted to the first request on the bus, median (ms)"
     return [
         _build_result_row(f"requests an hour, idle, with a block every {BLOCK_S} s", requests),
-        _build_result_row(
-            "from the block with PhaseStarted to the first request on the bus, median (ms)", delays
-        ),
+        _build_result_row(delay_label, delays),
     ]
 
 
@@ -112,17 +109,10 @@ async def _start_network() -> AsyncIterator[tuple[LocalNetwork, Payer, list[Endp
             )
             urls = (proxies[0].url, proxies[1].websocket_url)
             for node, url in zip(network.aggregators, urls, strict=True):
-                _update_chain_config(network, node.name, {"rpc_url": url, "poll_interval_s": POLL_S})
+                set_endpoint(network, node, url)
 
         async with start_bench_network({"slow": WORKFLOW}, 1, part, aggregators=2) as (network, payer):
             yield network, payer, proxies
-
-
-def _update_chain_config(network: LocalNetwork, node: str, chain: Mapping[str, Any]) -> None:
-    path = network.folder / node / "config.yaml"
-    settings = yaml.safe_load(path.read_text("utf-8"))
-    settings["chain"] |= chain
-    path.write_text(yaml.safe_dump(settings), "utf-8")
 
 
 async def _measure_idle_requests(

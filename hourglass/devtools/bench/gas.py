@@ -207,11 +207,8 @@ async def _upgrade_contracts(chain: DevelopmentChain, deployed: Deployment, fold
     script = await DeploymentScript.for_account(chain, deployed.admin)
 
     def create(name: str, *arguments: str) -> str:
-        return str(
-            script.create(
-                name, _load_compiled_contract(name, folder).encode_creation_code(*arguments), DEPLOY_GAS
-            )
-        )
+        code = _load_compiled_contract(name, folder).encode_creation_code(*arguments)
+        return str(script.create(name, code, DEPLOY_GAS))
 
     parts = create("WorkflowRegistry"), create("TriggerConditions")
     code = create("WorkflowStateMachine", *parts)

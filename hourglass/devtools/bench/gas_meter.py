@@ -45,10 +45,8 @@ from hourglass.workflow.identifiers import (
 
 MAJOR_OPERATOR_COUNT = 4
 """Number of operators that hold nearly all of the stake. They have the lowest indexes."""
-ONE_NON_SIGNER, TEN_NON_SIGNERS = (
-    range(MAJOR_OPERATOR_COUNT, MAJOR_OPERATOR_COUNT + 1),
-    range(MAJOR_OPERATOR_COUNT + 1, MAJOR_OPERATOR_COUNT + 11),
-)
+ONE_NON_SIGNER = range(MAJOR_OPERATOR_COUNT, MAJOR_OPERATOR_COUNT + 1)
+TEN_NON_SIGNERS = range(MAJOR_OPERATOR_COUNT + 1, MAJOR_OPERATOR_COUNT + 11)
 """The indexes of the operators that do not sign: one operator in one measurement, and ten in another.
 
 The verifier caches each non-signer, which makes later calls cheaper. The two measurements therefore use different
@@ -164,12 +162,10 @@ class GasMeter:
 
         A warm-up submission first allocates the storage slot for the submitter's credit.
         """
-        for is_measured in (False, True):
-            call = await self.build_submission(await self.start_execution(workflow, 2 * PHASE_FEE_WEI), HASH)
-            if is_measured:
-                await self.measure("submitPhaseResult, a hash, with fees", call, vault)
-            else:
-                await self.submitter.send(call)
+        warm_up = await self.start_execution(workflow, 2 * PHASE_FEE_WEI)
+        await self.submitter.send(await self.build_submission(warm_up, HASH))
+        call = await self.build_submission(await self.start_execution(workflow, 2 * PHASE_FEE_WEI), HASH)
+        await self.measure("submitPhaseResult, a hash, with fees", call, vault)
 
     async def measure(
         self, name: str, call: Call, vault: FeeVault | None = None, by: TransactionSender | None = None
@@ -251,18 +247,18 @@ class DeliveryMeter:
         """
         bare = await create_bare_consumer(self.chain)
         following = await self.meter.register_workflow("following")
-        machine = str(self.meter.chain.state_machine)
+        machine, creator = str(self.meter.chain.state_machine), str(self.meter.admin.account.address)
         await self._measure(NO_OP_CONSUMER_LABEL, await self.meter.register_workflow("bare"), bare)
         for contract, arguments in (
             ("PriceFeed", (2, "ETH / USD")),
             ("FixedCall", (str(bare), b"")),
             ("WorkflowStarter", (machine, following, 0)),
         ):
-            await self._measure(
-                contract,
-                await self.meter.register_workflow(contract),
-                await self._deploy_bundled_consumer(contract, contract, arguments),
+            workflow = await self.meter.register_workflow(contract)
+            code = load_contract(contract).encode_creation_code(
+                str(self.deliveries), creator, contract, *arguments
             )
+            await self._measure(contract, workflow, await _deploy_bytecode(self.chain, code))
 
     async def measure_refund(self, vault: FeeVault, fee_wei: int) -> None:
         """Measure the gas of a delivery whose cost the workflow's creator reimburses. An unmeasured delivery runs
@@ -307,15 +303,6 @@ class DeliveryMeter:
         ready = await deliveries.prepare_delivery(arguments, self.meter.submitter.account.address)
         assert isinstance(ready, DeliverResult), ready.error
         return ready
-
-    async def _deploy_bundled_consumer(
-        self, contract: str, workflow: str, arguments: tuple[Any, ...]
-    ) -> Address:
-        creator = str(self.meter.admin.account.address)
-        code = load_contract(contract).encode_creation_code(
-            str(self.deliveries), creator, workflow, *arguments
-        )
-        return await _deploy_bytecode(self.chain, code)
 
 
 async def create_bare_consumer(chain: DevelopmentChain) -> Address:

@@ -26,7 +26,7 @@ from agent import node as agent_node
 from agent.handlers import Handlers
 from agent.journal.sqlite import Journal
 from agent.node_io import Connections
-from agent.signer.signer import Signer
+from agent.signer.signer import OperatorKeys, Signer
 from aggregator import node as aggregator_node
 from aggregator.extensions.registry import aggregator_extensions
 from hourglass.bls.signatures import default_backend
@@ -72,6 +72,7 @@ DRAIN_S = 120
 """Time to wait for all in-flight executions to end."""
 MIB = 2**20
 STREAM_BLOCK_S = 12
+OPERATOR_SET = OperatorSetId(Address(b"\xbb" * 20), 1)
 
 ticker = Workflow("bench-week")
 
@@ -142,27 +143,14 @@ class PruningLedger(LongLedger):
                 self._receipts.pop(transaction.tx_hash, None)
         del self._blocks[1:-RETAINED_BLOCKS]
         state, since = self.latest_block.state, self.head.timestamp - RETENTION_S
-        running = {
-            execution_id
-            for execution_id, execution in state.executions.items()
-            if execution.status is ExecutionStatus.RUNNING
-        }
-        kept = {
-            execution_id: span
-            for execution_id, span in state.execution_periods.items()
-            if span.started_at >= since or execution_id in running
-        }
+        running = {key for key, each in state.executions.items() if each.status is ExecutionStatus.RUNNING}
+        periods = state.execution_periods
+        kept = {key: span for key, span in periods.items() if span.started_at >= since or key in running}
         state = replace(
             state,
             execution_periods=kept,
-            executions={
-                execution_id: execution
-                for execution_id, execution in state.executions.items()
-                if execution_id in kept
-            },
-            attempt_starts={
-                slot: opening for slot, opening in state.attempt_starts.items() if slot[0] in kept
-            },
+            executions={key: execution for key, execution in state.executions.items() if key in kept},
+            attempt_starts={slot: start for slot, start in state.attempt_starts.items() if slot[0] in kept},
         )
         self._blocks[-1] = replace(self.latest_block, state=state)
 
@@ -219,11 +207,9 @@ class Nodes:
         self.ledger.mine(BLOCK_S)
         self.ledger.append_events(others)
         await asyncio.sleep(BLOCK_S)
-        running = self.ledger.latest_block.state.executions.values()
-        if (
-            sum(execution.status is ExecutionStatus.RUNNING for execution in running)
-            > EXECUTIONS_PER_BLOCK * RETENTION_S // BLOCK_S // 2
-        ):
+        executions = self.ledger.latest_block.state.executions.values()
+        running = sum(execution.status is ExecutionStatus.RUNNING for execution in executions)
+        if running > EXECUTIONS_PER_BLOCK * RETENTION_S // BLOCK_S // 2:
             raise RuntimeError("The nodes cannot keep up with the rate of new executions.")
         self.prune()
 
@@ -299,21 +285,9 @@ async def _build_result_rows(counts: Sequence[int], worked: int) -> list[dict[st
 @asynccontextmanager
 async def start_nodes(served: Workflow) -> AsyncIterator[Nodes]:
     """Start an aggregator and an agent that serve this workflow."""
-    admin, submitter, operator = new_account(), new_account(), new_account()
-    machine_settings = StateMachineSettings(
-        ChainId(31_337),
-        Address(b"\xaa" * 20),
-        Address(b"\xbb" * 20),
-        admin.address,
-        AcceptAllBackend(default_backend()),
-    )
-    ledger = PruningLedger(machine_settings, (submitter.address,), auto_mine=False)
-    operators = OperatorSetId(machine_settings.avs, 1)
-    keys = operator_keys(operator, [operators], ())
-    ledger.publish_table(operators, operator_table_rows(operators, [100], [keys]))
-    ledger.send(RegisterWorkflow(served.compile()), admin)
-    ledger.mine()
-    (workflow,) = ledger.latest_block.state.workflows
+    admin, submitter = new_account(), new_account()
+    ledger = PruningLedger(machine_settings(admin), (submitter.address,), auto_mine=False)
+    workflow, (keys,) = set_up_ledger(ledger, admin, served, operators=1)
     nodes = Nodes(ledger, MemoryHub(), admin, workflow)
     with TemporaryDirectory(prefix="hourglass-") as folder, Journal.open(Path(folder) / "journal") as journal:
         signer = Signer(journal, keys)
@@ -321,7 +295,7 @@ async def start_nodes(served: Workflow) -> AsyncIterator[Nodes]:
         began = ledger.head.timestamp - asyncio.get_running_loop().time()
         nodes.tasks = {
             "aggregator": _start_aggregator(nodes, ClockedChain(ledger, epoch=began), submitter),
-            "agent": _start_agent(nodes, ClockedChain(ledger, epoch=began), signer, operators, served),
+            "agent": start_agent(ClockedChain(ledger, epoch=began), MemoryBus(nodes.hub), signer, served),
         }
         try:
             yield nodes
@@ -331,23 +305,38 @@ async def start_nodes(served: Workflow) -> AsyncIterator[Nodes]:
             await asyncio.gather(*nodes.tasks.values(), return_exceptions=True)
 
 
+def machine_settings(admin: Account) -> StateMachineSettings:
+    """Return the settings of a fake state machine that accepts every certificate."""
+    machine, backend = Address(b"\xaa" * 20), AcceptAllBackend(default_backend())
+    return StateMachineSettings(ChainId(31_337), machine, OPERATOR_SET.avs, admin.address, backend)
+
+
+def set_up_ledger(
+    ledger: LongLedger, admin: Account, served: Workflow, operators: int
+) -> tuple[WorkflowId, list[OperatorKeys]]:
+    """Publish a table of operators with equal stakes, and register the workflow. Return its ID and their keys."""
+    keys = [operator_keys(new_account(), [OPERATOR_SET], ()) for _ in range(operators)]
+    ledger.publish_table(OPERATOR_SET, operator_table_rows(OPERATOR_SET, [100] * operators, keys))
+    ledger.send(RegisterWorkflow(served.compile()), admin)
+    ledger.mine()
+    (workflow,) = ledger.latest_block.state.workflows
+    return workflow, keys
+
+
+def start_agent(chain: MemoryChain, bus: MemoryBus, signer: Signer, served: Workflow) -> asyncio.Task[None]:
+    """Start an agent that serves the workflow in `OPERATOR_SET`."""
+    config = agent_settings(memory_chain_settings(chain.chain_id, chain.state_machine), [OPERATOR_SET])
+    performer = DirectPerformer({definition_hash(served.compile()): served})
+    connections = Connections(chain, bus, signer, Handlers(performer, config.handler_timeout_s))
+    return asyncio.create_task(agent_node.run(config, connections))
+
+
 def _start_aggregator(nodes: Nodes, chain: MemoryChain, submitter: Account) -> asyncio.Task[None]:
     config = aggregator_settings(memory_chain_settings(chain.chain_id, chain.state_machine))
     extensions = aggregator_extensions(deliveries=MemoryDeliveries(chain))
     return asyncio.create_task(
         aggregator_node.run(config, chain, MemoryBus(nodes.hub), submitter, extensions=extensions)
     )
-
-
-def _start_agent(
-    nodes: Nodes, chain: MemoryChain, signer: Signer, operators: OperatorSetId, served: Workflow
-) -> asyncio.Task[None]:
-    config = agent_settings(memory_chain_settings(chain.chain_id, chain.state_machine), [operators])
-    handlers = Handlers(
-        DirectPerformer({definition_hash(served.compile()): served}), config.handler_timeout_s
-    )
-    connections = Connections(chain, MemoryBus(nodes.hub), signer, handlers)
-    return asyncio.create_task(agent_node.run(config, connections))
 
 
 @ticker.continuous(operator_set=1, threshold="66.67%", timeout="7d", interval="1s", keep="latest")

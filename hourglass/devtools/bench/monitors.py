@@ -13,8 +13,6 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-import yaml
-
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
 from hourglass.chain.calls import ExecuteWorkflow
@@ -22,7 +20,7 @@ from hourglass.chain.quorum_limits import DAY_S
 from hourglass.cli.common.arguments import require_latest_workflow
 from hourglass.cli.common.screen import print_note
 from hourglass.devtools.bench.endpoint_proxy import EndpointProxy, endpoint_proxy
-from hourglass.devtools.bench.network import start_bench_network
+from hourglass.devtools.bench.network import set_endpoint, start_bench_network
 from hourglass.devtools.bench.overhead import cpu_ms
 from hourglass.devtools.bench.stream import sync_chain_clock
 from hourglass.devtools.bench.stream_samples import (
@@ -69,7 +67,7 @@ async def measure(
             for role, nodes in _nodes_by_role(network).items():
                 proxies[role] = await stack.enter_async_context(endpoint_proxy(network.chain_url))
                 for node in nodes:
-                    _set_endpoint(network, node, proxies[role].url if node is nodes[0] else network.chain_url)
+                    set_endpoint(network, node, proxies[role].url if node is nodes[0] else network.chain_url)
 
         code = {"monitor": WORKFLOW.format(interval_s=interval_s)}
         async with start_bench_network(code, operators, add_proxies, block_s=1) as (network, payer):
@@ -159,15 +157,6 @@ class _Bench:
 
 def _nodes_by_role(network: LocalNetwork) -> dict[str, list[LocalNode]]:
     return {"agent": network.agents, "aggregator": network.aggregators}
-
-
-def _set_endpoint(network: LocalNetwork, node: LocalNode, url: str) -> None:
-    """Give a node this RPC endpoint, and the default poll interval instead of a local network's short one."""
-    file = network.folder / node.name / "config.yaml"
-    settings = yaml.safe_load(file.read_text("utf-8"))
-    settings["chain"]["rpc_url"] = url
-    del settings["chain"]["poll_interval_s"]
-    file.write_text(yaml.safe_dump(settings), "utf-8")
 
 
 def _resident_mib(node: LocalNode) -> float:

@@ -5,6 +5,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
 from typing import Any
 
+import yaml
+
 from hourglass.chain.calls import RegisterWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
@@ -12,6 +14,7 @@ from hourglass.cli.common.sending import open_silent_payer
 from hourglass.client.execution import view_if_ended
 from hourglass.localnet.local_network import (
     LocalNetwork,
+    LocalNode,
     NetworkPlan,
     OperatorPlan,
     start_local,
@@ -57,3 +60,12 @@ async def wait_for_execution_end(chain: EvmChain, execution: ExecutionId, poll_s
     """Poll until the execution has ended. Raises ChainError."""
     while view_if_ended(await chain.execution(execution)) is None:
         await asyncio.sleep(poll_s)
+
+
+def set_endpoint(network: LocalNetwork, node: LocalNode, url: str) -> None:
+    """Give a node this RPC endpoint, and the default poll interval instead of a local network's short one."""
+    file = network.folder / node.name / "config.yaml"
+    settings = yaml.safe_load(file.read_text("utf-8"))
+    settings["chain"]["rpc_url"] = url
+    del settings["chain"]["poll_interval_s"]
+    file.write_text(yaml.safe_dump(settings), "utf-8")

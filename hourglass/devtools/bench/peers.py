@@ -17,7 +17,7 @@ from aggregator.attempt.events import AttestationReceived, Certify, Effects, Ses
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.terms import AttemptContext
 from hourglass.bls.curve import G1Point, hash_to_g1
-from hourglass.bls.signatures import default_backend, sign, verify
+from hourglass.bls.signatures import default_backend, verify
 from hourglass.certificate.certificates import Certificate, certify
 from hourglass.certificate.certification import certify_or_find_bad_signers
 from hourglass.certificate.digests import task_message_hash
@@ -53,10 +53,8 @@ class Contracts:
     async def call(self, contract: str, function: str, *arguments: object) -> Any:
         """Make an `eth_call` and return the decoded value."""
         abi = load_contract(contract)
-        call = {
-            "to": str(self.addresses[contract]),
-            "data": "0x" + abi.encode_call(function, *arguments).hex(),
-        }
+        data = abi.encode_call(function, *arguments)
+        call = {"to": str(self.addresses[contract]), "data": "0x" + data.hex()}
         encoded: str = await self.anvil.rpc.request("eth_call", call, "latest")
         (value,) = abi.decode_result(function, bytes.fromhex(encoded[2:]))
         return value
@@ -90,26 +88,15 @@ async def deploy_contracts() -> AsyncIterator[Contracts]:
 
 def attest_new_task(members: OperatorSetFixture, contracts: Contracts) -> AttestedTask:
     """Create a task and sign an attestation for every operator. This setup is not timed."""
-    table, backend = members.table, default_backend()
+    table = members.table
     task, result = TaskHash(secrets.token_bytes(WORD_BYTES)), secrets.token_bytes(WORD_BYTES)
     mailbox, me = contracts.addresses[MAILBOX], contracts.anvil.accounts[0].address
     timestamp, deadline = table.reference_timestamp, ChainTime(SLA_S)
     started = as_phase_started(TaskCreated(me, task, table.operator_set, timestamp, me, 0, deadline, b""))
     slot = task_slot(ChainId(contracts.anvil.chain_id), mailbox, task)
     phase = build_task_phase_definition(table.operator_set, SLA_S, BasisPoints(FULL_BASIS_POINTS))
-    digest = table.digest(task_message_hash(task, result))
-    answers = tuple(
-        Attestation(
-            slot.in_round(Round(0)),
-            table.operator_set,
-            operator.address,
-            started.inputs_hash,
-            timestamp,
-            result,
-            sign(secret, digest, backend).to_bytes(),
-        )
-        for operator, secret in zip(table.operators, members.secret_keys, strict=True)
-    )
+    message_hash = task_message_hash(task, result)
+    answers = tuple(members.attest(slot.in_round(Round(0)), started.inputs_hash, result, message_hash))
     opening = AttemptContext(me, slot, started, ChainTime(0), phase, b"", (), None, table, (me,))
     return AttestedTask(table, opening, answers)
 

@@ -10,7 +10,7 @@ import json
 import logging
 import statistics
 from collections import Counter
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable, Coroutine
 from contextlib import aclosing, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -67,6 +67,7 @@ EVENT_INTERVAL_BLOCKS = 7
 """The number of blocks between two simulated events in the measurement of event delays."""
 
 Config = TypeVar("Config", AgentConfig, AggregatorConfig)
+NodeRunner = Callable[[EvmChain], Coroutine[Any, Any, None]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,7 +149,7 @@ async def measure(hours: int) -> list[dict[str, Any]]:
         plain, alerts = (
             partial(_run_aggregator, config, nodes[1].account) for config in (aggregator, alerting)
         )
-        cases: tuple[tuple[str, BlockTiming, Callable[[EvmChain], Awaitable[None]]], ...] = (
+        cases: tuple[tuple[str, BlockTiming, NodeRunner], ...] = (
             ("agent", STEADY, partial(_run_agent, agent)),
             ("aggregator", STEADY, plain),
             ("aggregator with alerts", STEADY, alerts),
@@ -161,14 +162,9 @@ async def measure(hours: int) -> list[dict[str, Any]]:
                 network.anvil.rpc_url, pace.chain(start=head.number, start_time=head.timestamp)
             )
             count = partial(_count_requests_per_day, run, payer.chain, endpoint, hours * HOUR_S)
-            row = {
-                "node": name,
-                "blocks": pace.name,
-                "requests_a_day": await asyncio.to_thread(run_simulated, count, 0),
-            }
-            rows.append(
-                row | await asyncio.to_thread(_delay_columns, None if name == "agent" else pace, hours)
-            )
+            requests = await asyncio.to_thread(run_simulated, count, 0)
+            delays = await asyncio.to_thread(_delay_columns, None if name == "agent" else pace, hours)
+            rows.append({"node": name, "blocks": pace.name, "requests_a_day": requests} | delays)
         return rows
 
 
@@ -177,23 +173,17 @@ def _with_defaults(config: Config) -> Config:
     return config.model_copy(update={"chain": chain, "api": None})
 
 
-async def _count_requests_per_day(
-    run: Callable[[EvmChain], Awaitable[None]], chain: EvmChain, endpoint: _Endpoint, seconds: int
-) -> int:
+async def _count_requests_per_day(run: NodeRunner, chain: EvmChain, endpoint: _Endpoint, seconds: int) -> int:
     clock = asyncio.get_running_loop().time
     # Nodes compare block timestamps with the wall clock.
     with patch("time.time", lambda: endpoint.blocks.start_time + clock()):
         async with asyncio.TaskGroup() as group:
-            node = group.create_task(_as_coroutine(run(replace(chain, rpc=endpoint))))
+            node = group.create_task(run(replace(chain, rpc=endpoint)))
             await asyncio.sleep(WARM_UP_S)
             endpoint.requests.clear()
             await asyncio.sleep(seconds)
             node.cancel()
     return endpoint.requests.total() * DAY_S // seconds
-
-
-async def _as_coroutine(running: Awaitable[None]) -> None:
-    await running
 
 
 async def _run_agent(config: AgentConfig, chain: EvmChain) -> None:

@@ -95,10 +95,8 @@ async def measure_keyed(keys: list[int], seconds: int, block_s: int, operators: 
         async with _start_bench("keyed", KEYED_WORKFLOW.format(keys=number), operators, block_s) as bench:
             await sync_chain_clock(bench.network.anvil, block_s)
             bench.keys = number
-            rows.append(
-                await bench.measure_streams(1, seconds)
-                | {"": f"{number:,} keys a second, {operators} operators"}
-            )
+            label = f"{number:,} keys a second, {operators} operators"
+            rows.append(await bench.measure_streams(1, seconds) | {"": label})
     return rows
 
 
@@ -116,14 +114,10 @@ async def measure_readers(
         async with stream_readers.subscribed(port, path, names, readers) as results:
             crowded = await bench.measure_streams(1, seconds)
     complete, p99 = "readers with every value", "readers' p99 (ms)"
+    crowded |= {complete: results["complete"], p99: round(results["p99_ms"])}
     return [
         alone | {"": f"{keys:,} keys, no readers", complete: "", p99: ""},
-        crowded
-        | {
-            "": f"{keys:,} keys, {readers:,} readers",
-            complete: results["complete"],
-            p99: round(results["p99_ms"]),
-        },
+        crowded | {"": f"{keys:,} keys, {readers:,} readers"},
     ]
 
 
@@ -149,9 +143,8 @@ async def _start_bench(
     async with start_bench_network(
         {name: code}, operators, block_s=block_s or None, streams_ports=streams_ports
     ) as (network, payer):
-        yield _Bench(
-            network, payer, await require_latest_workflow(payer.chain, payer.address, f"bench-{name}")
-        )
+        registered = await require_latest_workflow(payer.chain, payer.address, f"bench-{name}")
+        yield _Bench(network, payer, registered)
 
 
 async def sync_chain_clock(anvil: Anvil, block_s: int) -> None:
@@ -160,7 +153,7 @@ async def sync_chain_clock(anvil: Anvil, block_s: int) -> None:
     Mining one block per transaction moves block timestamps ahead of real time, so the clocks differ after setup.
     """
     await anvil.request("evm_setIntervalMining", 0)
-    newest = int((await anvil.request("eth_getBlockByNumber", "latest", False))["timestamp"], 16)
+    newest = await anvil.block_timestamp()
     now = time.time()
     next_second = max(newest, int(now)) + 1
     await asyncio.sleep(next_second - now)
@@ -264,16 +257,12 @@ class _Bench:
         await self.start_streams(1)
         feed = await self._deploy_feed()
         await self._send_feed_update(feed, everybody=True)
-        rows = [
-            _build_result_row(
-                "update of a feed, all signed", gas=await self._median_update_gas(feed, everybody=True)
-            )
-        ]
+        all_signed = await self._median_update_gas(feed, everybody=True)
         await self.network.agents[-1].process.stop()
         first = await self._send_feed_update(feed, everybody=False)
         later = await self._median_update_gas(feed, everybody=False)
         return [
-            *rows,
+            _build_result_row("update of a feed, all signed", gas=all_signed),
             _build_result_row("one absent, for the first time", gas=first),
             _build_result_row("one absent, later", gas=later),
         ]

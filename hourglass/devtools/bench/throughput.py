@@ -131,6 +131,11 @@ class Network:
         self.cpu.update(self._cpu_ms_by_role() - before)
         self.activity_samples.update(await self._collect_stack_samples() - seen)
 
+    def activity_ms(self, role: str, activity: str) -> float:
+        """Return the CPU time per phase that all nodes of a role have spent on an activity."""
+        samples = sum(times for (sampled, _), times in self.activity_samples.items() if sampled == role)
+        return self.cpu[role] / self.phases * self.activity_samples[role, activity] / max(1, samples)
+
     def _cpu_ms_by_role(self) -> Counter[str]:
         agents = self.started["agents"]
         pids = {
@@ -327,21 +332,7 @@ def _build_result_rows(
         )
     for role in PROFILED_ROLES:
         for part in (*ACTIVITY_PATHS, OTHER_ACTIVITY):
-            used = [
-                network.cpu[role]
-                / network.phases
-                / process_counts[role]
-                * network.activity_samples[role, part]
-                / max(
-                    1,
-                    sum(
-                        times
-                        for (sampled_role, _), times in network.activity_samples.items()
-                        if sampled_role == role
-                    ),
-                )
-                for network in networks
-            ]
+            used = [network.activity_ms(role, part) / process_counts[role] for network in networks]
             if any(used):
                 rows.append(row(f"  {role}: {part} (ms)", used))
     return rows
