@@ -48,8 +48,6 @@ FEE_WEI = 20 * 10**9
 """The maximum fee per gas for deployment transactions. It leaves room for the base fee to rise from its initial 1 gwei
 during deployment.
 """
-PUSH1, PUSH32, MSTORE, LOG0, RETURN = 0x60, 0x7F, 0x52, 0xA0, 0xF3
-"""EVM instructions."""
 RECEIPT_TIMEOUT_S = 120.0
 RECEIPT_POLL_S = 0.003
 RESEND_INTERVAL_S = 1.0
@@ -306,23 +304,6 @@ async def republish_operator_table(
     gas = SETUP_GAS + PUBLISH_GAS_PER_OPERATOR * len(weights)
     script.call(TABLE, table, gas, "publishTable", operator_set_ref)
     await script.run()
-
-
-async def emit_log(chain: DevelopmentChain, topics: Sequence[bytes], data: bytes) -> Address:
-    """Deploy a contract that emits one log, and return the contract's address. `data` is limited to 255 bytes."""
-    words = [data[start : start + WORD_BYTES] for start in range(0, len(data), WORD_BYTES)]
-    code = b"".join(
-        bytes([PUSH32]) + word.ljust(WORD_BYTES, b"\0") + bytes([PUSH1, at * WORD_BYTES, MSTORE])
-        for at, word in enumerate(words)
-    )
-    for topic in reversed(topics):
-        code += bytes([PUSH32]) + topic
-    code += bytes([PUSH1, len(data), PUSH1, 0, LOG0 + len(topics), PUSH1, 0, PUSH1, 0, RETURN])
-    admin = chain.accounts[0]
-    script = await DeploymentScript.for_account(chain, admin)
-    emitter = script.create("a contract that logs", code, SETUP_GAS)
-    await script.run()
-    return emitter
 
 
 @dataclass(slots=True)

@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 from forked import hourglass_program
+from support.chain.event_emitter import emit_log
 from support.commands import local_network
 from support.servers.faulty_endpoint import faulty_endpoint
 from support.waiting import eventually_blocking
 
 from hourglass.common.keccak import keccak
 from hourglass.localnet.anvil import Anvil
-from hourglass.localnet.deployment import emit_log
 from hourglass.project.contract_addresses import FORK_CHAIN, placeholder_address, read_addresses
 from hourglass.reasons import Reason
 from hourglass.runtime.process_group import child_process_group, stop_process

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from support.chain.mailbox_tasks import create_task
 from support.nodes.local_network_driver import WORKFLOWS, LocalNetworkDriver, Witnessing
 from support.servers.foreign_performer import command
 
@@ -19,7 +20,6 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.localnet.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.localnet.nats_server import free_port
-from hourglass.localnet.task_mailbox import create_task
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import BasisPoints, ExecutionId, OperatorSetId
 

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 import pytest_asyncio
+from support.chain.mailbox_tasks import create_task
 from support.nodes.local_network_driver import WORKFLOWS, LocalNetworkDriver, Witness
 from support.waiting import TIMEOUT_S
 
@@ -23,7 +24,6 @@ from hourglass.cli.common.network import load_network
 from hourglass.localnet.deployment import OperatorSetRef
 from hourglass.localnet.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.localnet.nats_server import free_port
-from hourglass.localnet.task_mailbox import create_task
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.streams.series import decode_series
 from messages.subjects import RESPONSES

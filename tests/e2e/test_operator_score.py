@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 import yaml
 from support import commands
+from support.chain.mailbox_tasks import create_task
 from support.nodes.local_network_driver import LocalNetworkDriver, Start
 from support.waiting import TIMEOUT_S
 
@@ -21,7 +22,6 @@ from hourglass.chain.tasks.values import TaskStatus
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.localnet.local_network import NetworkPlan, OperatorPlan, start_local
-from hourglass.localnet.task_mailbox import create_task
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId
 from hourglass.workflow.streams.series import decode_series

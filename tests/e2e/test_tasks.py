@@ -7,6 +7,7 @@ from contextlib import asynccontextmanager
 from typing import Any
 
 import pytest
+from support.chain.mailbox_tasks import create_task
 from support.nodes.local_network_driver import (
     ONE_OPERATOR,
     THREE_OPERATORS,
@@ -24,7 +25,6 @@ from hourglass.chain.tasks.values import TaskHash, TaskStatus, TaskVerified, Tas
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.localnet.local_network import NetworkPlan, OperatorPlan, start_local
-from hourglass.localnet.task_mailbox import create_task
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.identifiers import BlockNumber, ExecutionId, OperatorSetId
 

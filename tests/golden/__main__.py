@@ -14,6 +14,7 @@ from urllib.request import urlopen
 
 import yaml
 from golden.stored import DATA
+from support.chain.mailbox_tasks import create_task
 from support.nodes.local_network_driver import WEIGHTS, LocalNetworkDriver
 
 from hourglass.avs.direct.mailbox import TaskTerms
@@ -26,7 +27,6 @@ from hourglass.chain.tasks.values import TaskHash, TaskStatus
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.localnet.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
-from hourglass.localnet.task_mailbox import create_task
 from hourglass.workflow.identifiers import ExecutionId, OperatorSetId
 from messages.subjects import PHASES, RESPONSES, STREAMS, agent_consumer_name, aggregator_consumer_name
 

@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from support.chain.mailbox_tasks import create_task
 from support.chain.transported_tables import SET, keys, operator
 from support.servers.faulty_endpoint import faulty_endpoint
 
@@ -29,7 +30,7 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import ChainError, RevertedError
 from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.deployment import OperatorRegistration, deploy_local
-from hourglass.localnet.task_mailbox import create_task, deploy_mailbox
+from hourglass.localnet.task_mailbox import deploy_mailbox
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime
 

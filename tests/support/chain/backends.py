@@ -8,6 +8,8 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
 
+from support.chain.event_emitter import emit_log
+
 from hourglass.bls.signatures import SecretKey, default_backend, sign
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.certification import AnyTable
@@ -25,7 +27,6 @@ from hourglass.localnet.deployment import (
     LOCAL_AVS,
     Deployment,
     OperatorRegistration,
-    emit_log,
     republish_operator_table,
 )
 from hourglass.localnet.development_chain import DevelopmentChain

@@ -1,10 +1,16 @@
 """A contract on a real chain that emits events on request."""
 
+from collections.abc import Sequence
+
 from eth_hash.auto import keccak
 from support.nodes.local_network_driver import LocalNetworkDriver
 
-from hourglass.localnet.deployment import DeploymentScript
-from hourglass.workflow.identifiers import Address
+from hourglass.localnet.deployment import SETUP_GAS, DeploymentScript
+from hourglass.localnet.development_chain import DevelopmentChain
+from hourglass.workflow.identifiers import WORD_BYTES, Address
+
+PUSH1, PUSH32, MSTORE, LOG0, RETURN = 0x60, 0x7F, 0x52, 0xA0, 0xF3
+"""EVM instructions."""
 
 
 async def deploy_emitter(driver: LocalNetworkDriver, event: str) -> Address:
@@ -25,3 +31,20 @@ async def deploy_emitter(driver: LocalNetworkDriver, event: str) -> Address:
 def numbers(first: int, count: int = 1) -> bytes:
     """Return the calldata that makes the emitter log `count` numbers from `first`."""
     return first.to_bytes(32, "big") + count.to_bytes(32, "big")
+
+
+async def emit_log(chain: DevelopmentChain, topics: Sequence[bytes], data: bytes) -> Address:
+    """Deploy a contract that emits one log, and return the contract's address. `data` is limited to 255 bytes."""
+    words = [data[start : start + WORD_BYTES] for start in range(0, len(data), WORD_BYTES)]
+    code = b"".join(
+        bytes([PUSH32]) + word.ljust(WORD_BYTES, b"\0") + bytes([PUSH1, at * WORD_BYTES, MSTORE])
+        for at, word in enumerate(words)
+    )
+    for topic in reversed(topics):
+        code += bytes([PUSH32]) + topic
+    code += bytes([PUSH1, len(data), PUSH1, 0, LOG0 + len(topics), PUSH1, 0, PUSH1, 0, RETURN])
+    admin = chain.accounts[0]
+    script = await DeploymentScript.for_account(chain, admin)
+    emitter = script.create("a contract that logs", code, SETUP_GAS)
+    await script.run()
+    return emitter
