@@ -118,11 +118,7 @@ class Deployment:
 
     def operator_set_id(self, operator_set_ref: OperatorSetRef) -> OperatorSetId:
         """Resolve an operator set number to a full `OperatorSetId`."""
-        return (
-            operator_set_ref
-            if isinstance(operator_set_ref, OperatorSetId)
-            else OperatorSetId(self.avs, operator_set_ref)
-        )
+        return local_operator_set_id(operator_set_ref, self.avs)
 
 
 async def deploy_local(
@@ -169,9 +165,8 @@ async def deploy_local(
     funded = {*aggregators, *(registration.address for registration in registrations)}
     await asyncio.gather(script.run(), *(chain.fund(address, BALANCE_WEI) for address in funded))
     mark = "0x" + found["state_machine"].rjust(WORD_BYTES, b"\0").hex()
-    own = {table, ecdsa_table, registrar, judge, *found.values()} - {
-        admin.address
-    }  # the admin acts as the timelock
+    # The admin acts as the timelock, and is no contract.
+    own = {table, ecdsa_table, registrar, judge, *found.values()} - {admin.address}
     await asyncio.gather(
         *(chain.request("anvil_setStorageAt", str(each), NETWORK_SLOT, mark) for each in own)
     )
@@ -197,28 +192,17 @@ def _publish_tables(
     registrations: Sequence[OperatorRegistration],
     max_staleness_s: int,
 ) -> None:
-    sets = sorted(
-        {
-            local_operator_set_id(operator_set_ref)
-            for registration in registrations
-            for operator_set_ref in registration.weights
-            if operator_set_ref not in registration.ecdsa_keys
-        }
-    )
+    members = [
+        (registration, reference)
+        for registration in registrations
+        for reference in registration.weights
+        if reference not in registration.ecdsa_keys
+    ]
+    sets = sorted({local_operator_set_id(reference) for _, reference in members})
     for operator_set in sets:
         script.call(TABLE, table, SETUP_GAS, "configureOperatorSet", _as_tuple(operator_set), max_staleness_s)
-    for registration in registrations:
-        for operator_set_ref, weights in registration.weights.items():
-            if operator_set_ref in registration.ecdsa_keys:
-                continue
-            _register_operator(
-                script,
-                table,
-                registration.address,
-                registration.key(operator_set_ref),
-                local_operator_set_id(operator_set_ref),
-                weights,
-            )
+    for registration, reference in members:
+        _register_operator(script, table, registration, reference)
     for operator_set in sets:
         gas = SETUP_GAS + PUBLISH_GAS_PER_OPERATOR * len(registrations)
         script.call(TABLE, table, gas, "publishTable", _as_tuple(operator_set))
@@ -242,13 +226,9 @@ def _publish_ecdsa_tables(
         script.call(ECDSA_TABLE, table, gas, "publishTable", which_set, members)
 
 
-def local_operator_set_id(operator_set_ref: OperatorSetRef) -> OperatorSetId:
-    """Resolve an operator set number to a full `OperatorSetId` of `LOCAL_AVS`."""
-    return (
-        operator_set_ref
-        if isinstance(operator_set_ref, OperatorSetId)
-        else OperatorSetId(LOCAL_AVS, operator_set_ref)
-    )
+def local_operator_set_id(reference: OperatorSetRef, avs: Address = LOCAL_AVS) -> OperatorSetId:
+    """Resolve an operator set number to a full `OperatorSetId`, by default of `LOCAL_AVS`."""
+    return reference if isinstance(reference, OperatorSetId) else OperatorSetId(avs, reference)
 
 
 def _as_tuple(operator_set: OperatorSetId) -> tuple[str, int]:
@@ -257,29 +237,14 @@ def _as_tuple(operator_set: OperatorSetId) -> tuple[str, int]:
 
 
 def _register_operator(
-    script: "DeploymentScript",
-    table: Address,
-    operator: Address,
-    key: SecretKey,
-    operator_set: OperatorSetId,
-    weights: tuple[int, ...],
+    script: "DeploymentScript", table: Address, registration: OperatorRegistration, reference: OperatorSetRef
 ) -> None:
-    backend = default_backend()
-    key_data = key.public_key(backend).key_data
-    chain_id = ChainId(script.chain.chain_id)
-    digest = key_registration_digest(table, chain_id, operator, operator_set, key_data)
-    proof = sign(key, digest, backend).to_bytes()
-    script.call(
-        TABLE,
-        table,
-        SETUP_GAS,
-        "registerOperator",
-        _as_tuple(operator_set),
-        str(operator),
-        key_data,
-        proof,
-        list(weights),
-    )
+    operator, key, backend = registration.address, registration.key(reference), default_backend()
+    operator_set, key_data = local_operator_set_id(reference), key.public_key(backend).key_data
+    digest = key_registration_digest(table, ChainId(script.chain.chain_id), operator, operator_set, key_data)
+    proof, weights = sign(key, digest, backend).to_bytes(), list(registration.weights[reference])
+    arguments = _as_tuple(operator_set), str(operator), key_data, proof, weights
+    script.call(TABLE, table, SETUP_GAS, "registerOperator", *arguments)
 
 
 async def republish_operator_table(

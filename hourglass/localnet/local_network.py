@@ -203,61 +203,46 @@ async def start_local(
             OperatorSecrets.generate(operator.stakes(plan.operator_sets), plan.ecdsa_sets)
             for operator in plan.operators
         ]
+        sets = {
+            keys.account.address: tuple(map(local_operator_set_id, keys.stakes)) for keys in operator_secrets
+        }
         aggregators = [new_account() for _ in range(plan.aggregators)]
+        addresses = [account.address for account in aggregators]
         bus_folder = NodeFolder.make(folder, "nats").local_path
         socket = folder / "chain.ipc" if plan.endpoint == "ipc" else None
         start_chain = Anvil.start if plan.upstream is None else plan.upstream.start_fork
         nats, anvil, _ = await asyncio.gather(
-            stack.enter_async_context(
-                await _bus_server(
-                    plan, bus_folder, operator_secrets, [aggregator.address for aggregator in aggregators]
-                )
-            ),
+            stack.enter_async_context(await _bus_server(plan, bus_folder, sets, addresses)),
             stack.enter_async_context(start_chain(port=plan.chain_port, chain_id=plan.chain_id, ipc=socket)),
             asyncio.to_thread(preload),
         )
         if plan.secured:
             # The user's address is known only once the chain runs, and a new NATS account needs a restart.
-            addresses = [account.address for account in aggregators]
-            authorize_nodes(
-                bus_folder,
-                nats.port,
-                _sets_by_operator(operator_secrets),
-                addresses,
-                anvil.accounts[0].address,
-            )
+            authorize_nodes(bus_folder, nats.port, sets, addresses, anvil.accounts[0].address)
             await nats.stop()
             await nats.start_process()
         announce(f"NATS with JetStream on {nats.url}")
         chain_url = str(socket) if socket is not None else anvil.rpc_url.replace("http", plan.endpoint, 1)
         announce(f"chain {anvil.chain_id} (anvil) on {chain_url}")
+        registrations = [keys.registration for keys in operator_secrets]
+        deployment = await deploy_local(anvil, registrations, addresses, with_fees=plan.fees and LOCAL_FEES)
         network = LocalNetwork(
             folder,
             nats,
             anvil,
-            await deploy_local(
-                anvil,
-                [keys.registration for keys in operator_secrets],
-                [account.address for account in aggregators],
-                with_fees=LOCAL_FEES if plan.fees else False,
-            ),
+            deployment,
             agents=[],
             aggregators=[],
             chain_url=chain_url,
             upstream=plan.upstream,
         )
         if plan.tasks:
-            terms = {
-                network.deployment.operator_set_id(operator_set): task_terms
-                for operator_set, task_terms in plan.tasks.items()
-            }
-            network.mailbox = await deploy_mailbox(anvil, network.deployment, terms)
+            terms = {deployment.operator_set_id(reference): each for reference, each in plan.tasks.items()}
+            network.mailbox = await deploy_mailbox(anvil, deployment, terms)
         announce(f"contracts deployed, {len(operator_secrets)} operators registered with their stake")
         if plan.chains > 1:
             signing_set = plan.operator_sets[0]
-            opening = start_destination_chain(
-                anvil, network.deployment, signing_set, signing_set in plan.ecdsa_sets
-            )
+            opening = start_destination_chain(anvil, deployment, signing_set, signing_set in plan.ecdsa_sets)
             network.second = await stack.enter_async_context(opening)
             destination = network.second.anvil
             announce(
@@ -300,20 +285,12 @@ async def start_local(
 async def _bus_server(
     plan: NetworkPlan,
     folder: Path,
-    operator_secrets: Sequence[OperatorSecrets],
+    sets: Mapping[Address, tuple[OperatorSetId, ...]],
     aggregators: Sequence[Address],
 ) -> AbstractAsyncContextManager[NatsServer]:
     if not plan.secured:
         return NatsServer.start(folder, plan.bus_port)
-    return start_secured_server(
-        folder, plan.bus_port or await free_port(), _sets_by_operator(operator_secrets), aggregators
-    )
-
-
-def _sets_by_operator(
-    operator_secrets: Sequence[OperatorSecrets],
-) -> dict[Address, tuple[OperatorSetId, ...]]:
-    return {keys.account.address: tuple(map(local_operator_set_id, keys.stakes)) for keys in operator_secrets}
+    return start_secured_server(folder, plan.bus_port or await free_port(), sets, aggregators)
 
 
 async def _start_nodes(node: LocalNode, announce: Callable[[str], None]) -> None:

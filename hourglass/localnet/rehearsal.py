@@ -59,7 +59,7 @@ class StateHistory:
 
     async def prune(self) -> None:
         """Delete the states of all blocks that are neither recent nor in `kept_blocks`. Raises ChainError."""
-        head = int(await self.chain.request("eth_blockNumber"), 16)
+        head = await self.chain.head_number()
         while self._next_block < head - RECENT_BLOCKS:
             if self._next_block not in self.kept_blocks:
                 block = await self.chain.request("eth_getBlockByNumber", hex(self._next_block), False)
@@ -204,8 +204,7 @@ class Rehearsal:
         return timestamp
 
     async def _next_timestamp(self) -> int:
-        heads = [await chain.request("eth_getBlockByNumber", "latest", False) for chain in self.chains]
-        return max(int(head["timestamp"], 16) for head in heads) + 1
+        return max([await chain.block_timestamp() for chain in self.chains]) + 1
 
     async def _read(self, contract: str, function: str, *arguments: Any, block: str) -> Any:
         return (await self._read_all(contract, function, *arguments, block=block))[0]

@@ -19,14 +19,7 @@ async def deploy_mailbox(
     script.call(MAILBOX, mailbox, SETUP_GAS, "initialize", admin, 0, admin)
     for operator_set, task_terms in terms.items():
         hook = script.deploy("FlatFeeHook", task_terms.fee)
-        set_struct = (str(operator_set.avs), operator_set.number)
-        script.call(
-            MAILBOX,
-            mailbox,
-            SETUP_GAS,
-            "setExecutorOperatorSetTaskConfig",
-            set_struct,
-            task_terms.as_tuple(hook),
-        )
+        set_struct, config = (str(operator_set.avs), operator_set.number), task_terms.as_tuple(hook)
+        script.call(MAILBOX, mailbox, SETUP_GAS, "setExecutorOperatorSetTaskConfig", set_struct, config)
     await script.run()
     return mailbox
