@@ -19,6 +19,8 @@ requested_abi_files: set[Path] = set()
 """The files that the most recently loaded workflow read. A build checks that the bundle has them."""
 loaded_declarations: dict[tuple[Kind, str], Declaration] = {}
 """Each declaration that `contract` has read, by kind and signature. Commands decode messages with them."""
+loaded_abis: dict[tuple[str, int, str], tuple[Address, int | None, object]] = {}
+"""The address, chain and ABI of each contract, by the file and line that declared it and its name or address."""
 
 
 def contract(
@@ -67,6 +69,9 @@ def contract(
     if not declarations:
         raise DefinitionError(f"{label}: the ABI has no function, event or error.")
     loaded_declarations.update(((kind_of(each), each.signature), each) for each in declarations)
+    # A handler may create objects for any number of addresses.
+    if (caller := sys._getframe(1)).f_code.co_name == "<module>" or name:
+        loaded_abis[caller_file or "", caller.f_lineno, name or str(address)] = address, chain_id, abi
     return Contract(address, ContractAbi.of(declarations, name), chain_id)
 
 

@@ -27,6 +27,7 @@ from hourglass.project.name_clashes import INTERNAL_PACKAGES
 from hourglass.project.trusted_files import require_trusted_owner
 from hourglass.reasons import Reason
 from hourglass.workflow.authoring.workflow import Workflow
+from hourglass.workflow.streams.feed_updates import accepts_key_mappings
 
 SOURCE_FOLDER = "src"
 executed_files = ExecutedFiles()
@@ -54,6 +55,7 @@ def load_for_handlers(spec: str) -> Workflow:
     location, name = _parse_spec(spec)
     # An edit restarts the process. Loading a second copy of a module here would break pickling and shared state.
     executed_files.expires = False
+    accepts_key_mappings.set(True)
     return _select_workflow(_import(location, _import_with_folder_first), location, name)
 
 

@@ -10,11 +10,11 @@ from typing import Any, get_args
 
 from pydantic import BaseModel, BeforeValidator
 
+from hourglass.common.amounts import parse_number
 from hourglass.settings.model_fields import SettingPath, annotation_at, format_safe_path, iter_setting_values
 from hourglass.settings.quantities import parse_amount, parse_duration_with_unit, parse_stake
 from hourglass.settings.raw_settings import RawSettings, iter_leaves
 from hourglass.settings.variables import variable_name
-from hourglass.workflow.durations import has_unit
 
 VARIABLE_REFERENCE = re.compile(r"\$\{|\$\([A-Z_]+\)|[/=:]\$[A-Z_]{3}|^\$[A-Z_]+(?:/|$(?<=_URL))")
 """Matches `${NAME}`, Kubernetes' `$(NAME)`, and a shell's `$NAME` as a URL or in one. Others name contracts."""
@@ -73,11 +73,17 @@ def _explain_bare_number(
             f"has no unit, so it is only {value} wei: write `{value} ether` for {value} tokens with 18 decimals, "
             f"or `{value} wei` to keep it"
         )
-    if parse_duration_with_unit in parsers and not has_unit(str(written)):
-        return (
-            f"has no unit, so it counts seconds: add the unit that you mean, or write `{value}s` to keep it"
-        )
-    return ""
+    return explain_bare_duration(str(written)) if parse_duration_with_unit in parsers else ""
+
+
+def explain_bare_duration(text: str) -> str:
+    """Return the warning for a duration such as 70, or a rate such as 10%/5, without its subject. Otherwise ""."""
+    share, slash, period = text.rpartition("/")
+    seconds, unit = parse_number(period.strip().replace("_", "")) or (0, "")
+    if not seconds or unit:
+        return ""
+    written = f"{share}{slash}{seconds}"
+    return f"has no unit, so it counts seconds: add the unit that you mean, or write `{written}s` to keep it"
 
 
 def _iter_parsed(settings: BaseModel) -> Iterator[tuple[SettingPath, set[Callable[..., Any]], object]]:

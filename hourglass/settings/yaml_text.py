@@ -30,6 +30,7 @@ values.
 NUMBER_TAGS = ("tag:yaml.org,2002:int", "tag:yaml.org,2002:float")
 NOT_DECIMAL = re.compile(r"[+-]?(?:0[0_]*[1-7]_*[0-7][0-7_]*|[0-9_]+:[0-9:._]+)")
 """Matches the numbers that YAML 1.1 reads in base 8 or 60, such as 0500 and 48:00, unless the base has no effect."""
+GROUPED_NUMBER = re.compile(r"""#.*|'[^'\n]*'|"[^"\n]*"|(?<![\w.])([1-9][0-9]{0,2}(?:,[0-9]{3})+)(?![0-9])""")
 QUOTED = re.compile(r"""'[^']*'|"[^"]*\"""")
 SWALLOWED_NAME = re.compile(r"\s(?:\w+:|-)(?:\s|$)")
 TYPOGRAPHIC_QUOTES = "“”„‟«»‘’‚‛"
@@ -130,6 +131,12 @@ class YamlText:
                 case yaml.ScalarNode() if node.tag in NUMBER_TAGS and NOT_DECIMAL.fullmatch(node.value):
                     found.append((_to_position(node.start_mark), node.value, yaml.safe_load(node.value)))
         return found
+
+    def find_split_numbers(self, within: "SettingPath") -> list[str]:
+        """Return the numbers such as 1,500 in a setting's text, outside comments and quotes."""
+        node = self._find_node(within)[1]
+        source = (node.start_mark.buffer or "")[node.start_mark.index : node.end_mark.index] if node else ""
+        return list(filter(None, GROUPED_NUMBER.findall(source)))
 
     def _find_node(self, path: "SettingPath") -> tuple[yaml.Mark | None, yaml.Node | None]:
         node, mark = self._root, None

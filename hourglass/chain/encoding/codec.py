@@ -41,7 +41,7 @@ class Contract:
 
     def __init__(self, abi: list[dict[str, Any]], bytecode: bytes) -> None:
         """Index the functions, events and errors of a compiler-generated ABI."""
-        self.bytecode = bytecode
+        self.abi, self.bytecode = abi, bytecode
         self._functions: dict[str, _Function] = {}
         self._events: dict[bytes, _Event] = {}
         self._named_events: dict[str, tuple[bytes, _Event]] = {}

@@ -4,6 +4,7 @@ from typing import Annotated
 
 import typer
 
+from hourglass.settings.doubts import explain_bare_duration
 from hourglass.settings.hex_text import try_decode_hex
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import WORD_BYTES
@@ -72,8 +73,16 @@ def parse_release(text: str | None) -> bytes | None:
     return digest
 
 
+def warn_without_unit(**durations: object) -> None:
+    """Print a warning for each of these options that has a duration without a unit."""
+    for name, given in durations.items():
+        if problem := explain_bare_duration(str(given)):
+            typer.echo(f"! --{name.replace('_', '-')} {given} {problem}.", err=True)
+
+
 def require_policy_for(policy: str | None, **options: object) -> None:
-    """Raise ConfigError if one of these options is set although there is no policy."""
+    """Raise ConfigError if one of these options is set although there is no policy, and warn about bare durations."""
+    warn_without_unit(**{name: options.get(name) for name in ("max_change", "stale_after", "max_age")})
     given = [name for name, value in options.items() if value]
     if policy is None and given:
         raise invalid_config_error(

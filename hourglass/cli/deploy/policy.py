@@ -14,7 +14,7 @@ from hourglass.cli.common.arguments import (
 from hourglass.cli.common.context import AccountContext
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.policy_fields import describe_policy
-from hourglass.cli.common.policy_options import parse_release
+from hourglass.cli.common.policy_options import parse_release, warn_without_unit
 from hourglass.cli.deploy.site import select_site
 from hourglass.extensions.delivery.contracts.trust_policy import (
     TrustPolicy,
@@ -110,6 +110,7 @@ async def deploy_policy(
         raise invalid_config_error(
             "--overlap and --proposer need --delay: a pinned policy admits no new version."
         )
+    warn_without_unit(delay=delay, overlap=overlap)
     delay_s, digest = 0 if delay is None else parse_period(delay, "--delay"), parse_release(release)
     registered = await context.workflow(workflow, creator)
     terms = PolicyTerms(

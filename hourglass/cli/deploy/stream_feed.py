@@ -194,6 +194,7 @@ async def keyed_feed(
 
     For Chainlink's interface, run `hourglass deploy key-adapter` afterwards.
     """
+    require_policy_for(policy, max_change=max_change, stale_after=stale_after)
     options = FeedOptions(
         payload=parse_payload(payload),
         decimals=decimals,

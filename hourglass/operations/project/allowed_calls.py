@@ -6,7 +6,7 @@ calls:
 """
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import Any
 
 from hourglass.workflow.encoding.abi import AbiType, encode, parse_type
@@ -18,6 +18,8 @@ CALLS_KEY = "calls"
 ENTRY = re.compile(r"\s*(\$[\w-]+|0x\w+)\.(.+)", re.DOTALL)
 ADDRESS = re.compile(r"0x[0-9a-fA-F]{40}")
 EXAMPLE = "$Target.performUpkeep(bytes)"
+WRITTEN_VALUE = re.compile(r"""[(,\s=](\$[\w-]+|-?\d[\w.]*|true\b|false\b|["'][^,)]*)""")
+FIX_ARGUMENTS = "fix the leading arguments as in `$Token.approve(address,uint256): [$Pool]`"
 
 
 def parse_allowed_calls(given: object, path: str) -> list[list[Any]]:
@@ -30,8 +32,12 @@ def parse_allowed_calls(given: object, path: str) -> list[list[Any]]:
     return [_parse_entry(entry, f"{path}[{index}]") for index, entry in enumerate(given)]
 
 
+def _split_entry(entry: object) -> tuple[Any, Any]:
+    return next(iter(entry.items())) if isinstance(entry, dict) and len(entry) == 1 else (entry, [])
+
+
 def _parse_entry(entry: object, path: str) -> list[Any]:
-    text, fixed = next(iter(entry.items())) if isinstance(entry, dict) and len(entry) == 1 else (entry, [])
+    text, fixed = _split_entry(entry)
     if not isinstance(text, str) or not (match := ENTRY.fullmatch(text)):
         raise ValueError(f"`{path}` is {entry}: write a contract and a function, such as {EXAMPLE}")
     if text.count("(") > text.count(")"):
@@ -47,7 +53,9 @@ def _parse_entry(entry: object, path: str) -> list[Any]:
     try:
         function = parse_function_signature(match[2])
     except ValueError as error:
-        raise ValueError(f"`{path}`: {error}") from error
+        value = WRITTEN_VALUE.search(match[2])
+        cause = f"a signature has only types, not the value {value[1]}: {FIX_ARGUMENTS}" if value else error
+        raise ValueError(f"`{path}`: {cause}") from error
     inputs, fixed = function.declaration.inputs, fixed or []
     if not isinstance(fixed, list):
         raise ValueError(
@@ -76,6 +84,23 @@ def _order_members(parameter: Parameter, value: object, path: str) -> object:
     remedy = f"a list of its {len(members)} members, in brackets of their own" if members else "one value"
     remedy += f", or the names {', '.join(names)}" if names and all(names) else ""
     raise ValueError(f"`{path}` fixes an argument of type {kind} to {value}: write {remedy}")
+
+
+def explain_open_arguments(entry: object, contracts: Collection[str]) -> Iterator[str]:
+    """Yield each way in which a valid entry only seems to fix an argument, as a sentence without its subject."""
+    text, fixed = _split_entry(entry)
+    inputs = parse_function_signature(text.partition(".")[2]).declaration.inputs
+    if isinstance(entry, dict) and inputs and not fixed:
+        yield f"has nothing after its colon, so it allows any arguments: {FIX_ARGUMENTS}, or remove the colon"
+    pending = list(inputs[len(fixed) :])
+    for parameter in pending:
+        pending += filter(None, (*parameter.components, parameter.item))
+        name, is_address = parameter.name, "address" in parameter.type
+        if name.startswith("$") or name.lower() in ("true", "false") or (is_address and name in contracts):
+            yield (
+                f"has `{parameter}`, in which {name} is only the parameter's name, so it allows any value there: "
+                f"{FIX_ARGUMENTS}, or remove the name"
+            )
 
 
 def listed_functions(given: object) -> list[FunctionSignature]:

@@ -48,6 +48,13 @@ def unit_of(struct: str, name: str) -> Unit | None:
     return Unit.SECONDS if DURATION_NAME.fullmatch(name) and not BLOCKS_NAME.search(name) else None
 
 
+def takes_bare_seconds(path: list[str]) -> bool:
+    """Return True if an argument is a duration that accepts a bare number, although its name states no unit."""
+    name = next(part for part in reversed(["", *path]) if not part.isdigit())
+    is_strict = len(path) > 1 and any(name == member for _, member in LIBRARY_UNITS)
+    return unit_of("", name) is Unit.SECONDS and not is_strict and not re.search("sec(ond)?s?$", name)
+
+
 def convert_integer(struct: str, name: str, text: str, path: str) -> int | str:
     """Return a share's basis points, a duration's seconds, or else the text. Raises ValueError for a doubtful unit."""
     unit, stated = unit_of(struct, name), f"`{path}` is {text}"

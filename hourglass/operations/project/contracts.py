@@ -536,6 +536,8 @@ def _convert_argument(kind: AbiType, given: Any, addresses: References, folder: 
         return str(value) if isinstance(value, Address) else value
     if kind.name == "bytes32" and (hashed := HASHED_TEXT.fullmatch(given)):
         return keccak(hashed[1].encode())
+    if kind.name == "bytes32" and "keccak" in given.lower():
+        raise ValueError(f"{given} is not a hash: write keccak(TEXT), without quotes around the text")
     if kind.name in ("bytes", "bytes4") and (function := SELECTOR.fullmatch(given)):
         return parse_function_signature(function[1]).selector
     if kind.name == "bool" and given.lower() in SafeLoader.bool_values:

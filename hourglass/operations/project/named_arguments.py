@@ -73,6 +73,8 @@ def _convert(parameter: Parameter, value: Any, defaults: Defaults, struct: str, 
     kind = str(parameter["type"])
     if struct_name(parameter) == ALLOWED_CALL and kind.endswith("]"):
         return parse_allowed_calls(value, path)
+    if value in ("", "~", "null") and kind != "string":
+        raise ValueError(f"`{path}` has no value: write one of type {kind}")
     if isinstance(value, dict):
         if kind != "tuple":
             raise ValueError(f"`{path}` has type {kind}, which has no named members")

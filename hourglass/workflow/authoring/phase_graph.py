@@ -1,7 +1,7 @@
 """A workflow's settings and phases, and the steps that every phase decorator shares."""
 
 import inspect
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, TypeVar, get_args, get_origin
 
@@ -61,6 +61,8 @@ class PhaseGraph(AutomaticStarts):
     operator_set: int | None = field(default=None, kw_only=True)
     threshold: str | int | None = field(default=None, kw_only=True)
     required_stake: int | str = field(default=0, kw_only=True)
+    _doubts: list[str] = field(default_factory=list, init=False, repr=False, compare=False)
+    """The warnings about arguments that earlier releases accepted."""
 
     def __post_init__(self) -> None:
         where = f"workflow {self.name!r}"
@@ -69,6 +71,7 @@ class PhaseGraph(AutomaticStarts):
         if self.threshold is not None:
             parse_threshold(self.threshold, where)
         parse_required_stake(self.required_stake, where)
+        self._note_mappings(where, hosts=self.hosts, secrets=self.secrets)
         self.chains = parse_chains(self.chains, where)
         self.hosts = parse_hosts(self.hosts, where)
         self.secrets = parse_secret_names(self.secrets, where)
@@ -77,6 +80,12 @@ class PhaseGraph(AutomaticStarts):
     def permissions(self) -> Permissions:
         """The declared hosts, secrets and chains."""
         return Permissions(tuple(self.hosts), tuple(self.secrets), tuple(self.chains))
+
+    def _note_mappings(self, where: str, **lists: object) -> None:
+        for name, given in lists.items():
+            if isinstance(given, Mapping) and given:
+                problem = f"`{name}` of {where} is a mapping, whose values are ignored"
+                self._doubts.append(f"{problem}: write a list, or `{name}=list(…)` to keep only its keys.")
 
     def _add_phase(self, phase: Phase[T]) -> Phase[T]:
         if any(phase.name == other.name for other in self.phases):
@@ -109,6 +118,7 @@ class PhaseGraph(AutomaticStarts):
         name = given_name if given_name is not None else getattr(handler, "__name__", "")
         where = f"phase {name!r}"
         check_option_names(common, DecoratorKeywords.__annotations__, where)
+        self._note_mappings(where, after=common.get("after"))
         if not inspect.iscoroutinefunction(handler):
             raise DefinitionError(f"{where}: write its handler as `async def`.")
         check_handler_signature(handler, where)

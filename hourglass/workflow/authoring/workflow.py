@@ -326,6 +326,7 @@ class Workflow(ContinuousPhases, BranchPhases):
             ```
         """
         check_reducer(reduce)
+        self._note_mappings(f"phase {name!r}", of=of)
         phases = require_phase_list(of, f"phase {name!r}", "of")
 
         async def combined(ctx: Context) -> Any:

@@ -101,6 +101,7 @@ def find_definition_warnings(workflow: Workflow, definition: WorkflowDefinition)
         *_warn_overall_timeout(definition),
         *_warn_alarm_schedules(workflow, definition),
         *_warn_several_streams(definition),
+        *(Finding(Severity.WARNING, "ignored_values", text) for text in workflow._doubts),
         *(
             Finding(Severity.WARNING, NEVER_MATCHES.name, text)
             for text in _warn_unmatchable(event.doubt for event in workflow.awaited)

@@ -32,8 +32,11 @@ CRON_ALIASES = {
     "@yearly": "0 0 1 1 *",
     "@annually": "0 0 1 1 *",
 }
-ZONE = re.compile(r"(?:CRON_)?TZ=(\S*) ?(.*)", re.IGNORECASE)
-UTC_NAMES = frozenset({"UTC", "ETC/UTC", "GMT", "ETC/GMT"})
+ZONE = re.compile(
+    r"(?i:(?:CRON_)?TZ=(\S*)|[a-z]+/[a-z]\S*|(?:UTC|GMT)\S*|[+-]\d\d:?\d\d)|(?!SAT|OCT)[A-Z]{1,3}T"
+)
+"""Matches a time zone's name, offset or abbreviation. No cron field has one of these forms."""
+UTC_NAMES = frozenset({"UTC", "ETC/UTC", "GMT", "ETC/GMT", "+00:00", "+0000"})
 EVERY = re.compile(r"@?every (.+)", re.IGNORECASE)
 YEAR = re.compile(r"[0-9]{4}.*")
 ANY = ("*", "?")
@@ -308,15 +311,15 @@ def is_cron(notation: str) -> bool:
 
 
 def _strip_time_zone(text: str) -> str:
-    zoned = ZONE.fullmatch(text)
-    if zoned is None:
-        return text
-    if zoned[1].strip("\"'").upper() not in UTC_NAMES:
-        raise ValueError(
-            f"schedules run in UTC, since the chain knows no time zone or daylight saving. Convert {zoned[2]!r} "
-            f"from {zoned[1]} to UTC, and omit the zone."
-        )
-    return zoned[2]
+    zones = {word: found for word in text.split() if (found := ZONE.fullmatch(word.strip("()[]")))}
+    rest = " ".join(word for word in text.split() if word not in zones)
+    for zone in (found[1] or found[0] for found in zones.values()):
+        if zone.strip("\"'").upper() not in UTC_NAMES:
+            raise ValueError(
+                f"schedules run in UTC, since the chain knows no time zone or daylight saving. Convert {rest!r} "
+                f"from {zone} to UTC, and omit the zone."
+            )
+    return rest
 
 
 def _normalize(text: str) -> str:

@@ -1,6 +1,7 @@
 """Deviation and heartbeat rules that decide when a stream's value is pushed to a price feed."""
 
 from collections.abc import Iterable, Mapping, Sequence
+from contextvars import ContextVar
 from dataclasses import dataclass, field
 from decimal import Decimal
 from functools import lru_cache
@@ -21,6 +22,8 @@ KEY_PREFIX_BYTES = 5
 """A rule identifies a key by this many leading bytes of its ID's hash, so that 100 keys fit in a phase's metadata.
 The ID is hashed because IDs such as padded numbers share their leading bytes.
 """
+accepts_key_mappings = ContextVar("accepts_key_mappings", default=False)
+"""True in an operator's handler process. A published release may pass a mapping as `keys`, and must keep running."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -168,6 +171,11 @@ def _key_prefix(id: bytes) -> bytes:
 def _names_by_prefix(keys: object) -> dict[bytes, str]:
     if isinstance(keys, str) or not isinstance(keys, Iterable):
         raise DefinitionError(f'moved_by: `keys` must be a list such as ["BTC/USD"], not {keys!r}.')
+    if isinstance(keys, Mapping) and not accepts_key_mappings.get():
+        raise DefinitionError(
+            "moved_by: `keys` is a mapping, whose values would be ignored. Give `deliver_when` a list of rules, one "
+            "`moved_by` for each deviation, or write `keys=list(…)` to apply this rule to all the keys."
+        )
     listed = list(keys)
     if not all(isinstance(key, str) for key in listed):
         raise DefinitionError('moved_by: `keys` must hold strings, such as "BTC/USD".')

@@ -1,0 +1,80 @@
+"""Finds the terms in `hourglass.yaml` that are valid, but probably not what their author meant.
+
+Deployed addresses follow from these terms, so each keeps its meaning, and its warning shows how to state that meaning.
+"""
+
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+from hourglass.common.keccak import keccak
+from hourglass.operations.project.allowed_calls import CALLS_KEY, explain_open_arguments, listed_functions
+from hourglass.operations.project.argument_units import takes_bare_seconds
+from hourglass.operations.project.feed_settings import HASHED_TEXT
+from hourglass.operations.project.named_arguments import setting_name
+from hourglass.operations.project.settings import ProjectConfig
+from hourglass.operations.project.target_abis import explain_mismatch
+from hourglass.project.contract_addresses import PROJECT, read_all_addresses
+from hourglass.settings.doubts import explain_bare_duration, find_doubts
+from hourglass.settings.loading import explain_misread_numbers, read_raw_settings
+from hourglass.settings.model_fields import SettingPath, annotation_at, format_setting_path
+from hourglass.settings.raw_settings import iter_leaves
+from hourglass.settings.yaml_text import YamlText
+
+OMITTED = {"max_change": "the price may move without limit", "stale_after": "no price is too old to read"}
+NOT_PLAIN_TEXT = re.compile(r"""["'`“”„‘’«»]|^\s|\s$|^\$|^0x""")
+
+
+def find_doubtful_terms(folder: Path, project: ProjectConfig) -> Iterator[str]:
+    """Yield a warning for each doubtful term. The project's workflows must be loaded, because they supply the ABIs."""
+    given = read_raw_settings(folder / PROJECT)
+    assert given.text is not None
+    yield from find_doubts(given, project) + explain_misread_numbers(given, ("policies",))
+    for path, problem in _explain_terms(folder, project, given.text):
+        if problem:
+            yield f"`{format_setting_path(path)}` in {PROJECT} {problem}."
+
+
+def _explain_terms(folder: Path, project: ProjectConfig, text: YamlText) -> Iterator[tuple[SettingPath, str]]:
+    for path, value in iter_leaves(text.values):
+        if path[0] in ("policies", "feeds", "funding"):
+            yield path, _explain_setting(path, value)
+    known = {*project.policies, *project.all_contracts, *project.destination_contracts}
+    known.update(*read_all_addresses(folder))
+    for section in ("contracts", "destination_contracts"):
+        for name, spec in getattr(project, section).items():
+            for number in text.find_split_numbers((section, name)):
+                advice = f"write {number.replace(',', '')}, or `{number.replace(',', ', ')}` to keep them"
+                yield (section, name), f"has {number}, in which YAML's comma separates values: {advice}"
+            for path, value in iter_leaves(text.raw_value((section, name))):
+                names = [setting_name({"name": part}) for part in path]
+                is_duration = CALLS_KEY not in path and takes_bare_seconds(names)
+                explain = explain_bare_duration if is_duration else _explain_hash
+                yield (section, name, *path), explain(str(value))
+            calls = spec.get(CALLS_KEY, ()) if isinstance(spec, dict) else ()
+            for index, entry in enumerate(calls if listed_functions(calls) else ()):
+                path = section, name, CALLS_KEY, index
+                yield from ((path, problem) for problem in explain_open_arguments(entry, known))
+                yield path, explain_mismatch(entry, folder, project, is_source=section == "contracts")
+
+
+def _explain_setting(path: SettingPath, value: object) -> str:
+    if value is None:
+        meaning = OMITTED.get(str(path[-1]), "its default applies")
+        return (
+            f"has no value, so {meaning}: write the value that you mean, or remove the setting to keep it so"
+        )
+    if isinstance(value, bool) and annotation_at(ProjectConfig, path) is not bool:
+        return f"is a boolean in YAML, so it counts as {value:d}: write the number that you mean"
+    if path[-1] in ("max_change", "stale_after", "max_age"):
+        return explain_bare_duration(str(value))
+    return _explain_hash(str(value)) if path[-1] == "price_id" else ""
+
+
+def _explain_hash(text: str) -> str:
+    if not ((hashed := HASHED_TEXT.fullmatch(text)) and NOT_PLAIN_TEXT.search(hashed[1])):
+        return ""
+    return (
+        f"is {text}, which hashes every character, including quotes, spaces, `$` and `0x`: write only the text, "
+        f'as in keccak(ETH/USD), or write "0x{keccak(hashed[1].encode()).hex()}" to keep this hash'
+    )

@@ -1,0 +1,71 @@
+"""Compares the functions in a forwarder's `calls` with the ABIs of their targets."""
+
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from difflib import SequenceMatcher, get_close_matches
+from pathlib import Path
+
+from hourglass.errors import ConfigError
+from hourglass.operations.project.allowed_calls import CALLS_KEY, parse_allowed_calls
+from hourglass.operations.project.artifacts import compiled_contract
+from hourglass.operations.project.settings import ProjectConfig, contract_name, is_forwarder
+from hourglass.project.contract_addresses import read_all_addresses, requested_names
+from hourglass.project.contract_objects import loaded_abis
+from hourglass.workflow.encoding.abi_json import read_declarations
+
+TOKEN_CALLS = "transfer(address,uint256)", "approve(address,uint256)", "transferFrom(address,address,uint256)"
+"""Authors list these to move a forwarder's tokens, and rarely declare or mock them."""
+JSON_WORD = re.compile(r"""["'](inputs|fallback|constructor)\\*["']""")
+
+
+def explain_mismatch(entry: object, folder: Path, project: ProjectConfig, *, is_source: bool) -> str:
+    """Return why a valid entry of `calls` probably cannot act, as a sentence without its subject, or ""."""
+    ((target, (signature, *_)),) = parse_allowed_calls([entry], CALLS_KEY)
+    views, is_complete = dict[str, bool](), False
+    for abi, is_mock in _find_abis(target, folder, project, is_source):
+        functions = {each.signature: each.is_view for each in read_declarations(abi) if each.kind != "event"}
+        if is_mock and not views.keys() <= functions.keys():
+            continue  # It lacks a declared function, so it is a template's leftover.
+        # Solidity declarations usually cover only what the handlers use, and a fallback function may accept any call.
+        words, views = set(JSON_WORD.findall(str(abi))), functions | views
+        is_proof = signature not in TOKEN_CALLS or ("constructor" in words and not is_mock)
+        is_complete |= is_proof and "inputs" in words and "fallback" not in words
+    if views.get(signature):
+        return f"lists the view function {signature}, whose call changes nothing: list the function that acts"
+    acting = {each for each, is_view in views.items() if not is_view}
+    similar = sorted(each for each in acting.union(TOKEN_CALLS) if _is_slip(signature, each))
+    if signature in views or not (similar or is_complete):
+        return ""
+    hint = " or ".join(similar or get_close_matches(signature, acting, 1))
+    return (
+        f"lists {signature}, which no known ABI of {target} has. {f'Did you mean {hint}? ' if hint else ''}If the "
+        "contract has this function, declare it in the `abi` of a `contract()`"
+    )
+
+
+def _find_abis(
+    name: str, folder: Path, project: ProjectConfig, is_source: bool
+) -> Iterator[tuple[object, bool]]:
+    """Yield the ABIs that `contract` has loaded for a target and then its compiled one, each with True for a mock's."""
+    pairs = [
+        (f"${key}", str(at).lower()) for chain in read_all_addresses(folder) for key, at in chain.items()
+    ]
+    spellings = {name, name.lower()}.union(*(pair for pair in pairs if name in pair or name.lower() in pair))
+    names = [each[1:] for each in spellings if each.startswith("$")]
+    for (file, *_), (address, chain_id, abi) in loaded_abis.items():
+        if Path(file).resolve().is_relative_to(folder.resolve()) and (
+            str(address).lower() in spellings or requested_names(folder, address, chain_id, names)
+        ):
+            yield abi, False
+    for key, spec in (project.all_contracts if is_source else project.destination_contracts).items():
+        if key in names and not is_forwarder(spec):
+            with suppress(ConfigError):  # The deployment reports a contract that is not compiled.
+                yield compiled_contract(folder, contract_name(spec)).contract.abi, key in project.stand_ins
+
+
+def _is_slip(listed: str, known: str) -> bool:
+    """Return True if two signatures differ only in their types, in letter case or by one letter, unlike `unpause`."""
+    first, second = (each.partition("(")[0].lower() for each in (listed, known))
+    shared = sum(block.size for block in SequenceMatcher(None, first, second).get_matching_blocks())
+    return listed != known and max(len(first), len(second)) - shared <= 1
