@@ -23,8 +23,8 @@ from typing import Any
 
 import yaml
 
-from hourglass.errors import invalid_config_error
 from hourglass.runtime.process_group import child_process_group, stop_process
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address, OperatorSetId
 from messages.node_permissions import StreamRights, agent_users, aggregator_access, observer_access
 from messages.subjects import aggregator_consumer_name
