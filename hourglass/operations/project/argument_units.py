@@ -52,7 +52,7 @@ def takes_bare_seconds(path: list[str]) -> bool:
     """Return True if an argument is a duration that accepts a bare number, although its name states no unit."""
     name = next(part for part in reversed(["", *path]) if not part.isdigit())
     is_strict = len(path) > 1 and any(name == member for _, member in LIBRARY_UNITS)
-    return unit_of("", name) is Unit.SECONDS and not is_strict and not re.search("sec(ond)?s?$", name)
+    return unit_of("", name) is Unit.SECONDS and not is_strict and not re.search("(second|sec)s?$", name)
 
 
 def convert_integer(struct: str, name: str, text: str, path: str) -> int | str:

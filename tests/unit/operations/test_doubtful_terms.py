@@ -166,7 +166,7 @@ def test_a_listed_function_that_the_targets_abi_lacks_is_named_with_the_similar_
         "$Target.performUpkeep(bytes32)": "Did you mean performUpkeep(bytes)?",
         "$Target.sweep()": "no known ABI of $Target",
         "$Target.checkUpkeep(bytes)": "view function",
-        "$Token.tranfer(address,uint256)": "Did you mean transfer(address,uint256)?",
+        "$Token.tranfer(address,uint256)": "Did you mean transfer(address,uint256)?",  # codespell:ignore
         f"{TOKEN}.transfer(uint256,address)": "Did you mean transfer(address,uint256)?",
     }
     warnings = warnings_of(listing(tmp_path, *causes))
