@@ -98,9 +98,10 @@ DOUBTFUL = [
     forwarder("max_age: 5", "max_age: 5s", "write `5s` to keep it"),
     price_id('"ETH/USD"'),
     ("price-oracle", CHANGE, "max_change: 10%/5", "max_change: 10%/5s", "write `10%/5s` to keep it"),
-    ("price-oracle", CHANGE, "max_change:", "", "the price may move without limit"),
+    ("price-oracle", STALE, "stale_after:", "", "no price is too old"),
 ]
 MORE_DOUBTFUL = [
+    ("price-oracle", CHANGE, "max_change:", "", "the price may move without limit"),
     call("$Token.transfer(address Target, uint256)", TRANSFER, "Target is only the parameter's name"),
     call("$Token.f((address $owner, uint8)[2])", "$Token.f((address,uint8)[2])", "$owner is only"),
     call("$Token.f(address a, address $b): [$owner]", "$Token.f(address,address): [$owner]", "$b is only"),
@@ -117,10 +118,7 @@ MORE_DOUBTFUL = [
     ("price-oracle", STALE, "stale_after: 70", "stale_after: 70s", "write `70s` to keep it"),
     ("price-oracle", STALE, 'stale_after: "70"', "stale_after: 70s", "write `70s` to keep it"),
     ("price-oracle", STALE, "max_age: 0x10", "max_age: 16s", "write `16s` to keep it"),
-    *(
-        ("price-oracle", STALE, f"stale_after: {empty}", "", "no price is too old")
-        for empty in ("", "~", "null")
-    ),
+    *(("price-oracle", STALE, f"stale_after: {empty}", "", "no price is too old") for empty in ("~", "null")),
     ("price-oracle", "per_day: 2 ether", "per_day:", "", "`funding.per_day` in hourglass.yaml has no value"),
     ("keeper", "delay: 2d", "min_stake: ", "", "its default applies"),
     ("keeper", "delay: 2d", "min_stake: no", "min_stake: 0", "counts as 0"),
@@ -129,10 +127,21 @@ MORE_DOUBTFUL = [
 ]
 
 
-@pytest.mark.parametrize(
-    ("template", "old", "doubtful", "explicit", "cause"),
-    [*DOUBTFUL, *(pytest.param(*case, marks=pytest.mark.soak) for case in MORE_DOUBTFUL)],
-)
+@pytest.mark.parametrize("template", ["keeper", "price-oracle"])
+def test_each_kind_of_doubtful_term_is_named_and_keeps_its_meaning(tmp_path: Path, template: str) -> None:
+    before, after = create(tmp_path / "a" / "k", template), create(tmp_path / "b" / "k", template)
+    cases = [case[1:] for case in DOUBTFUL if case[0] == template]
+    for old, doubtful, explicit, _ in cases:
+        edit(before / "hourglass.yaml", old, doubtful)
+        edit(after / "hourglass.yaml", old, explicit)
+    warnings = warnings_of(before)
+    assert len(warnings) == len(cases)
+    assert [cause for *_, cause in cases if cause not in "".join(warnings)] == []
+    assert terms_of(before) == terms_of(after)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize(("template", "old", "doubtful", "explicit", "cause"), DOUBTFUL + MORE_DOUBTFUL)
 def test_a_doubtful_term_keeps_its_address_and_its_explicit_spelling_has_no_warning(
     tmp_path: Path, template: str, old: str, doubtful: str, explicit: str, cause: str
 ) -> None:
@@ -144,7 +153,9 @@ def test_a_doubtful_term_keeps_its_address_and_its_explicit_spelling_has_no_warn
     assert terms_of(before) == terms_of(after)
 
 
-@pytest.mark.parametrize("empty", ["", "~", "null", '""'])
+@pytest.mark.parametrize(
+    "empty", ["", *(pytest.param(each, marks=pytest.mark.soak) for each in ("~", "null", '""'))]
+)
 def test_a_constructor_argument_without_a_value_is_rejected_by_name(tmp_path: Path, empty: str) -> None:
     folder = create(tmp_path / "k", "keeper", "    calls:", f"    max_age: {empty}\n    calls:")
     with pytest.raises(ConfigError, match="`max_age` has no value"):
