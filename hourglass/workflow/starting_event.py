@@ -17,6 +17,7 @@ from hourglass.workflow.definition import MAX_PAYLOAD_BYTES, MAX_RESULT_BYTES
 from hourglass.workflow.encoding import abi, abi_signatures
 from hourglass.workflow.encoding.abi_values import NamedValues
 from hourglass.workflow.encoding.addresses import make_comparable
+from hourglass.workflow.encoding.comparable_bytes import ComparableBytes
 from hourglass.workflow.encoding.value_codecs import value_type_of
 from hourglass.workflow.handler.chain_reads import ChainReadError
 from hourglass.workflow.identifiers import (
@@ -202,7 +203,7 @@ class StartingEvent:
     @property
     def block_hash(self) -> bytes:
         """The hash of the block that contains the log."""
-        return self._require_position().block_hash
+        return ComparableBytes(self._require_position().block_hash)
 
     @property
     def time(self) -> ChainTime:

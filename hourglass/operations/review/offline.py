@@ -8,6 +8,7 @@ from hourglass.operations.project.forwarder_checks import (
     find_project_of,
 )
 from hourglass.operations.project.settings import unknown_contracts
+from hourglass.project.contract_objects import loaded_declarations
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import TriggerMode, WorkflowDefinition
 from hourglass.workflow.identifiers import Address, PhaseIndex
@@ -33,7 +34,7 @@ def offline_findings(
                 Finding(Severity.WARNING, "no_trigger_source", NO_TRIGGER_SOURCE_MESSAGE, PhaseIndex(index))
             )
     for issue in (
-        *review_code(workflow, _read_source, workflow.hosts),
+        *review_code(workflow, _read_source, workflow.hosts, loaded_declarations.values()),
         *review_loops(workflow, _read_source),
         *review_conditions(workflow, _read_source),
     ):

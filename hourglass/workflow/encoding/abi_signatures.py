@@ -15,12 +15,14 @@ from hourglass.workflow.encoding.abi_declarations import Declaration, Kind, Para
 from hourglass.workflow.encoding.abi_json import AbiSource, read_declarations
 from hourglass.workflow.encoding.abi_values import (
     NamedValues,
+    decode_return_values,
     decode_values,
     name_values,
     position_of,
     to_abi_tuple,
-    undecoded,
 )
+from hourglass.workflow.encoding.argument_errors import encode_arguments
+from hourglass.workflow.encoding.comparable_bytes import UndecodedBytes
 from hourglass.workflow.encoding.log_filters import TopicFilter, build_any_of_filter
 from hourglass.workflow.encoding.topics import decode_topic, encode_filter, encode_topic, with_both_readings
 
@@ -83,7 +85,7 @@ class FunctionSignature:
     def encode_calldata(self, arguments: Sequence[Any]) -> bytes:
         """Encode a call with these arguments. Raises ValueError if they do not match the parameter types."""
         try:
-            return self.selector + encode(self.input_types, to_abi_tuple(self.declaration.inputs, arguments))
+            return self.selector + encode_arguments(self.declaration.inputs, arguments)
         except ValueError as error:
             raise ValueError(f"{self.signature}: {error}") from error
 
@@ -103,9 +105,8 @@ class FunctionSignature:
         Raises ValueError if the data does not match the return types.
         """
         if self.declaration.outputs is None:
-            return undecoded(data)
-        values = decode_values(self.declaration.outputs, data)
-        return values[0] if len(values) == 1 else values
+            return UndecodedBytes(data)
+        return decode_return_values(self.declaration, data)
 
 
 @dataclass(frozen=True, eq=False)

@@ -7,13 +7,15 @@ from functools import lru_cache
 from operator import itemgetter
 from typing import Any, ClassVar, SupportsIndex, cast
 
-from hourglass.workflow.encoding.abi import WORD, RawString, decode_leniently
-from hourglass.workflow.encoding.abi_declarations import Parameter
+from hourglass.workflow.encoding.abi import RawString, decode_leniently
+from hourglass.workflow.encoding.abi_declarations import Declaration, Parameter
 from hourglass.workflow.encoding.addresses import AddressText
+from hourglass.workflow.encoding.comparable_bytes import ComparableBytes, NegatesEquality
 from hourglass.workflow.encoding.contract_strings import ESCAPES, bytes_to_text, text_to_bytes
+from hourglass.workflow.encoding.unread import SCALARS
 
 
-class NamedValues(tuple[Any, ...]):
+class NamedValues(NegatesEquality, tuple[Any, ...]):
     """A tuple whose items are also available by name, as `market.lltv` or `market["lltv"]`.
 
     It prints like a plain tuple, so a handler that formats it returns the same text in every release.
@@ -22,6 +24,15 @@ class NamedValues(tuple[Any, ...]):
     __slots__ = ()
     _names: ClassVar[tuple[str, ...]] = ()
     """Not `_fields`, by which `dataclasses` and pandas would take this class for a namedtuple."""
+    __hash__ = tuple.__hash__
+
+    def __eq__(self, other: object) -> Any:
+        if isinstance(other, SCALARS):
+            raise TypeError(f"a tuple never equals one value: {self._describe_choice()}")
+        if isinstance(other, dict):
+            return all(self._names) and self._asdict() == other
+        # web3.py returns several values as a list.
+        return tuple.__eq__(self, tuple(other) if isinstance(other, list) else other)
 
     def __getitem__(self, key: SupportsIndex | slice | str) -> Any:
         if not isinstance(key, str):
@@ -41,18 +52,44 @@ class NamedValues(tuple[Any, ...]):
         return {name: value for name, value in zip(self._names, self, strict=True) if name}
 
     def _describe_missing(self, name: str) -> str:
-        known = ", ".join(filter(None, self._names))
+        known = ", ".join(filter(None, self._names)) or "no names"
         return f"there is no field {name!r}: the values have {known}"
+
+    def _describe_choice(self) -> str:
+        first = f".{self._names[0]}" if self._names[0] else "[0]"
+        names = ", ".join(name or f"value{index}" for index, name in enumerate(self._names))
+        return f"take one of its values, as in `result{first}` or `{names} = await ctx.chain.read(…)`"
+
+
+class ReturnValues(NamedValues):
+    """The tuple that a call returns. Python treats `(False, b"")` as true, so such a truth value raises TypeError."""
+
+    __slots__ = ()
+
+    def __bool__(self) -> bool:
+        if _looks_false(self):
+            raise TypeError(
+                f"the call returned a tuple, which would count as true although it holds False or starts with zero: "
+                f"{self._describe_choice()}. To test for a missing result, write `is None`"
+            )
+        return True
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return _name_return_values, (self._names, tuple(self))
+
+
+def _looks_false(values: tuple[Any, ...]) -> bool:
+    return any(value is False for value in values) or (type(values[0]) is int and values[0] == 0)
 
 
 @lru_cache(1_024)
-def _named_type(names: tuple[str, ...]) -> type[NamedValues]:
+def _named_type(base: type[NamedValues], names: tuple[str, ...]) -> type[NamedValues]:
     getters = {
         name + "_" * keyword.iskeyword(name): property(itemgetter(index))
         for index, name in reversed(list(enumerate(names)))
         if name and not name.startswith("__") and name not in (*vars(NamedValues), "_fields")
     }
-    return type(NamedValues.__name__, (NamedValues,), {"__slots__": (), "_names": names, **getters})
+    return type(NamedValues.__name__, (base,), {"__slots__": (), "_names": names, **getters})
 
 
 def name_values(names: tuple[str, ...], values: Sequence[Any]) -> NamedValues:
@@ -60,38 +97,24 @@ def name_values(names: tuple[str, ...], values: Sequence[Any]) -> NamedValues:
 
     Without any name the tuple is a plain one, as in earlier releases, because some serializers reject subclasses.
     """
-    return _named_type(names)(values) if any(names) else cast("NamedValues", tuple(values))
+    return _named_type(NamedValues, names)(values) if any(names) else cast("NamedValues", tuple(values))
 
 
-class UndecodedWord(bytes):
-    """One word that a function without declared return types returned. It may be a bool or a number.
-
-    Python treats the 32 zero bytes of `false` as true, so the uses that would silently be wrong raise TypeError.
-    """
-
-    __slots__ = ()
-    __hash__ = bytes.__hash__
-    REMEDY = 'add the return type to the signature, as in "paused()(bool)"'
-
-    def __bool__(self) -> bool:
-        if not any(self):
-            raise TypeError(
-                f"the call returned 32 undecoded zero bytes, which would count as true: {self.REMEDY}"
-            )
-        return True
-
-    def __eq__(self, other: object) -> bool:
-        if isinstance(other, int):
-            raise TypeError(f"the call returned undecoded bytes, which never equal {other!r}: {self.REMEDY}")
-        return NotImplemented if isinstance(other, str) else bytes(self) == other
-
-    def __ne__(self, other: object) -> bool:
-        return not self == other
+def _name_return_values(names: tuple[str, ...], values: Sequence[Any]) -> NamedValues:
+    return _named_type(ReturnValues, names)(values)
 
 
-def undecoded(data: bytes) -> bytes:
-    """Return the data of a call without return types to a handler."""
-    return UndecodedWord(data) if len(data) == WORD else data
+def decode_return_values(function: Declaration, data: bytes) -> Any:
+    """Decode return data to one value or a tuple. Raises ValueError if it does not match the declaration."""
+    outputs = function.outputs or ()
+    values: Any = decode_values(outputs, data)
+    if len(outputs) == 1:
+        outputs, values = outputs[0].components, values[0]
+    names = tuple(output.name for output in outputs)
+    # Foundry's notation has always given a plain tuple, which stays wherever its truth value cannot mislead.
+    if not outputs or (function.kind is None and not any(names) and not _looks_false(values)):
+        return values
+    return _name_return_values(names, values)
 
 
 def decode_values(parameters: Sequence[Parameter], data: bytes) -> NamedValues:
@@ -114,7 +137,9 @@ def _from_abi(parameter: Parameter, value: Any) -> Any:
         return _from_abi_tuple(parameter.components, value)
     if parameter.type == "string":
         return bytes_to_text(value)
-    return AddressText(value) if parameter.type == "address" else value
+    if parameter.type == "address":
+        return AddressText(value)
+    return ComparableBytes(value) if isinstance(value, bytes) else value
 
 
 def to_abi_tuple(parameters: Sequence[Parameter], values: Any) -> Any:

@@ -14,9 +14,11 @@ import re
 from collections.abc import Callable
 from typing import Any
 
-from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, HasAddress, to_address
+from hourglass.workflow.encoding.comparable_bytes import ComparableBytes, number_in
+from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, HasAddress, to_address
 
 ADDRESS_TEXT = re.compile(r"0[xX][0-9a-fA-F]{40}")
+ENS_NAME = re.compile(r"[\w.-]+\.eth")
 
 
 def address_bytes(value: object) -> bytes | None:
@@ -28,13 +30,30 @@ def address_bytes(value: object) -> bytes | None:
     return bytes(value) if isinstance(value, bytes | bytearray) and len(value) == ADDRESS_BYTES else None
 
 
-def _by_value(compare: Callable[[bytes, bytes], bool]) -> Callable[[Any, object], bool]:
+def _as_number(value: object) -> int | None:
+    """Return the value of a word from the chain, of 0 or of "0x0". Raises TypeError for an ENS name."""
+    if isinstance(value, str) and ENS_NAME.fullmatch(value):
+        raise TypeError(
+            f"an address never equals the ENS name {value!r}, which is not resolved: write its address"
+        )
+    if isinstance(value, ComparableBytes) and len(value) == WORD_BYTES:
+        return int.from_bytes(value)
+    return None if isinstance(value, bool) else number_in(value)
+
+
+def _by_value(compare: Callable[[Any, Any], bool]) -> Callable[[Any, object], bool]:
     def method(self: Any, other: object) -> bool:
         own, others = address_bytes(self), address_bytes(other)
-        if own is None or others is None:
-            fallback: bool = getattr(super(ComparesAsAddress, self), f"__{compare.__name__}__")(other)
-            return fallback
-        return compare(own, others)
+        if own is not None and others is not None:
+            return compare(own, others)
+        if (
+            own is not None
+            and compare in (operator.eq, operator.ne)
+            and (number := _as_number(other)) is not None
+        ):
+            return compare(int.from_bytes(own), number)
+        fallback: bool = getattr(super(ComparesAsAddress, self), f"__{compare.__name__}__")(other)
+        return fallback
 
     return method
 
@@ -56,6 +75,10 @@ class AddressText(ComparesAsAddress, str):
 
     __slots__ = ()
     __hash__ = str.__hash__
+
+    def lower(self) -> "AddressText":
+        """Return the address in lowercase, which still equals a checksummed constant."""
+        return AddressText(super().lower())
 
 
 class _IncludesEveryAddress(type):
@@ -80,7 +103,12 @@ AuthorAddress.__name__ = Address.__name__
 
 
 def make_comparable(value: Any) -> Any:
-    """Convert an address, also as a string or in a list, to a type that compares by value. Its hash and text stay."""
+    """Convert an address or a word, also in a list, to a type that compares by value. Its hash and text stay.
+
+    Other bytes stay plain, because they may be a document, and some parsers reject subclasses.
+    """
+    if type(value) is bytes and len(value) == WORD_BYTES:
+        return ComparableBytes(value)
     if type(value) is list:
         return list(map(make_comparable, value))
     if type(value) is str and ADDRESS_TEXT.fullmatch(value):

@@ -1,8 +1,9 @@
 """Contract objects, and the `Call` that a handler reads with, or returns for a forwarder to make."""
 
 from dataclasses import dataclass, field
-from typing import Any, NoReturn
+from typing import Any
 
+from hourglass.workflow.encoding.abi_declarations import Declaration
 from hourglass.workflow.encoding.abi_signatures import (
     EventSignature,
     FunctionSignature,
@@ -10,15 +11,30 @@ from hourglass.workflow.encoding.abi_signatures import (
     ambiguity_error,
     describe_revert,
 )
-from hourglass.workflow.encoding.abi_values import bind_arguments, undecoded
+from hourglass.workflow.encoding.abi_values import bind_arguments
 from hourglass.workflow.encoding.addresses import ComparesAsAddress, address_text, author_address
+from hourglass.workflow.encoding.comparable_bytes import UndecodedBytes
 from hourglass.workflow.encoding.contract_abi import ContractAbi
 from hourglass.workflow.encoding.topics import parse_bytes
+from hourglass.workflow.encoding.unread import Unread
 from hourglass.workflow.identifiers import Address, HasAddress
 
+TRANSACTION_OPTIONS = (
+    "sender",
+    "from",
+    "from_",
+    "value",
+    "gas",
+    "gas_limit",
+    "gasLimit",
+    "block_id",
+    "blockTag",
+)
+"""The options that Ape, web3.py and ethers take beside a call's arguments."""
 
-@dataclass(frozen=True, slots=True, init=False)
-class Call:
+
+@dataclass(frozen=True, slots=True, init=False, eq=False)
+class Call(Unread):
     """A call of a contract function, with its arguments encoded. Creating it sends nothing.
 
     A contract object creates one, as in `target.performUpkeep(data)`. For calldata that is already encoded, such as
@@ -61,8 +77,29 @@ class Call:
 
     def __bool__(self) -> bool:
         if self.function is not None and self.function.declaration.is_view:
-            _reject_truth_value(self.function)
+            self._reject()
         return True
+
+    def __eq__(self, other: object) -> bool:
+        if not isinstance(other, Call):
+            self._check_comparison(other)
+            return NotImplemented
+        return (self.to, self.data, self.chain_id) == (other.to, other.data, other.chain_id)
+
+    def __ne__(self, other: object) -> bool:
+        # Lists and dicts of calls need `==` between reads. They never use `!=`, so that compares results.
+        if self == other:
+            return False
+        if isinstance(other, Call) and self.function is not None and self.function.declaration.is_view:
+            self._reject()
+        return True
+
+    def __hash__(self) -> int:
+        return hash((self.to, self.data, self.chain_id))
+
+    def _unread_function(self) -> Declaration | None:
+        declared = None if self.function is None else self.function.declaration
+        return declared if declared is not None and (declared.outputs or declared.is_view) else None
 
     def decode_result(self, data: bytes) -> Any:
         """Decode the call's return data.
@@ -76,7 +113,7 @@ class Call:
         Raises:
             ValueError: The data does not match the declaration.
         """
-        return undecoded(data) if self.function is None else self.function.decode_return_data(data)
+        return UndecodedBytes(data) if self.function is None else self.function.decode_return_data(data)
 
     def describe_revert(self, data: bytes) -> str:
         """Describe the call's revert data for an error message.
@@ -153,7 +190,7 @@ def chain_of(account: object, chain_id: int | None = None) -> int | None:
 
 
 @dataclass(frozen=True, eq=False, repr=False)
-class ContractFunction(Overloads):
+class ContractFunction(Unread, Overloads):
     """A function of a contract object, with all its overloads."""
 
     contract: Contract
@@ -174,7 +211,16 @@ class ContractFunction(Overloads):
         return Call(self.contract, data, function=function)
 
     def __bool__(self) -> bool:
-        _reject_truth_value(self.functions[0])
+        self._reject()
+
+    def __eq__(self, other: object) -> bool:
+        self._check_comparison(other)
+        return self is other
+
+    __hash__ = object.__hash__
+
+    def _unread_function(self) -> Declaration:
+        return self.functions[0].declaration
 
     def __repr__(self) -> str:
         return f"<function {' or '.join(function.signature for function in self.functions)}>"
@@ -185,11 +231,8 @@ def bind_call(function: FunctionSignature, arguments: tuple[Any, ...], named: di
     try:
         return bind_arguments(function.declaration.inputs, arguments, named)
     except ValueError as error:
-        raise ValueError(f"{function.signature}: {error}") from error
-
-
-def _reject_truth_value(function: FunctionSignature) -> NoReturn:
-    name = function.declaration.name
-    raise TypeError(
-        f"{function.signature} has not been read yet: write `await ctx.chain.read(target.{name}(…))`"
-    )
+        extra = arguments[len(function.declaration.inputs) :]
+        keys = [*named, *(key for options in extra if isinstance(options, dict) for key in options)]
+        remedy = ". A call takes no options: the forwarder sends it without ether, and a reader has one block"
+        has_options = any(key in TRANSACTION_OPTIONS for key in keys)
+        raise ValueError(f"{function.signature}: {error}{remedy * has_options}") from error

@@ -5,9 +5,11 @@ from collections.abc import Iterable
 from typing import Any
 
 from hourglass.common.keccak import keccak
-from hourglass.workflow.encoding.abi import WORD, encode
+from hourglass.workflow.encoding.abi import WORD
 from hourglass.workflow.encoding.abi_declarations import Parameter
 from hourglass.workflow.encoding.abi_values import decode_values
+from hourglass.workflow.encoding.argument_errors import encode_arguments
+from hourglass.workflow.encoding.comparable_bytes import ComparableBytes
 from hourglass.workflow.encoding.contract_strings import text_to_bytes
 from hourglass.workflow.encoding.log_filters import is_choice
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, ChecksumError, HasAddress
@@ -28,12 +30,12 @@ def encode_topic(parameter: Parameter, value: Any) -> bytes:
         raise ValueError(
             f"values of type {parameter.type} can't be filtered, because the log contains only their hash"
         )
-    return encode([parameter.type], [value])
+    return encode_arguments([parameter], [value])
 
 
 def decode_topic(parameter: Parameter, topic: bytes) -> Any:
     """Return a topic's value, or the topic itself if it is a hash. Raises ValueError if it has the wrong type."""
-    return topic if is_hashed(parameter) else decode_values([parameter], topic)[0]
+    return ComparableBytes(topic) if is_hashed(parameter) else decode_values([parameter], topic)[0]
 
 
 def is_hashed(parameter: Parameter) -> bool:

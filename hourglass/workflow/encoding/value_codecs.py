@@ -15,8 +15,8 @@ from hourglass.reasons import Reason
 from hourglass.workflow.encoding.abi import decode as abi_decode
 from hourglass.workflow.encoding.abi import encode as abi_encode
 from hourglass.workflow.encoding.abi import parse_type
-from hourglass.workflow.encoding.abi_values import UndecodedWord
-from hourglass.workflow.encoding.addresses import AddressText, AuthorAddress
+from hourglass.workflow.encoding.addresses import AddressText, make_comparable
+from hourglass.workflow.encoding.comparable_bytes import ComparableBytes, HexText
 from hourglass.workflow.encoding.struct_layout import Layout, layout_of, needs_layout
 from hourglass.workflow.identifiers import Address, HasAddress
 
@@ -87,9 +87,9 @@ class ValueType(Generic[T]):
         """Encode a value. Raises HandlerError(HANDLER_WRONG_TYPE) for any other type, including a bool for an int."""
         if self.layout is not None:
             return self.to_bytes(value)  # type: ignore[arg-type]
-        if isinstance(value, Address | UndecodedWord):
+        if isinstance(value, Address | ComparableBytes):
             value = bytes(value)  # Handlers treat an address such as `ctx.operator` as bytes.
-        if isinstance(value, AddressText):
+        if isinstance(value, AddressText | HexText):
             value = str(value)
         if type(value) is not (get_origin(self.python_type) or self.python_type):
             raise HandlerError(
@@ -277,7 +277,7 @@ def _from_abi(raw: Any, layout: Layout) -> Any:
     if layout.fields:
         pairs = zip(layout.fields, raw, strict=True)
         return layout.kind(**{name: _from_abi(item, part) for (name, part), item in pairs})
-    return AuthorAddress(raw) if layout.kind is Address else raw
+    return make_comparable(raw) if layout.kind in (Address, bytes) else raw
 
 
 @lru_cache(256)
@@ -370,9 +370,9 @@ def _declared_type(value: object) -> type:
     """Return the type that a handler would declare for this value."""
     if isinstance(value, HasAddress):
         return Address
-    return (
-        bytes if isinstance(value, UndecodedWord) else str if isinstance(value, AddressText) else type(value)
-    )
+    if isinstance(value, ComparableBytes):
+        return bytes
+    return str if isinstance(value, AddressText | HexText) else type(value)
 
 
 def encode_by_runtime_type(value: object) -> bytes:

@@ -17,6 +17,7 @@ from hourglass.workflow.encoding import abi_signatures
 from hourglass.workflow.encoding.abi_values import NamedValues
 from hourglass.workflow.encoding.addresses import address_text, make_comparable
 from hourglass.workflow.encoding.calls import Call, Contract
+from hourglass.workflow.encoding.comparable_bytes import ComparableBytes, with_comparable_bytes
 from hourglass.workflow.encoding.log_filters import Emitters, TopicFilter, encode_choice, is_choice
 from hourglass.workflow.handler.block_header import BlockHeader
 from hourglass.workflow.handler.simulation import Outcome, Simulation, describe_failure, split_off_failing
@@ -149,7 +150,7 @@ class ContractError(Exception):
 
     def __init__(self, *args: object, data: bytes = b"") -> None:
         super().__init__(*args)
-        self.data = data
+        self.data: bytes = ComparableBytes(data)
 
 
 class ChainReadError(HandlerError):
@@ -357,7 +358,8 @@ class ChainReader:
             raise ValueError(
                 f"expected a block number from 0 to the reader's block {self.block}, not {number!r}"
             )
-        return await self._record_failure(self.source.header(None if number is None else BlockNumber(number)))
+        read = self.source.header(None if number is None else BlockNumber(number))
+        return with_comparable_bytes(await self._record_failure(read))
 
     async def read(self, call: Call) -> Any:
         """Make a call with `eth_call`, and decode its result. Nothing is sent, and no state changes.
@@ -519,7 +521,7 @@ class ChainReader:
             ChainReadError: The agent could not perform the read.
             ValueError: The address is invalid.
         """
-        return await self._record_failure(self.source.code(self._to_own_address(account)))
+        return ComparableBytes(await self._record_failure(self.source.code(self._to_own_address(account))))
 
     async def storage(self, contract: Contract | Address | bytes | str, slot: int | bytes | str) -> bytes:
         """Read a storage slot.
@@ -535,7 +537,8 @@ class ChainReader:
             ChainReadError: The agent could not perform the read.
             ValueError: The address or the slot is invalid.
         """
-        return await self._record_failure(self.source.storage(self._to_own_address(contract), to_slot(slot)))
+        read = self.source.storage(self._to_own_address(contract), to_slot(slot))
+        return ComparableBytes(await self._record_failure(read))
 
     async def transaction(self, tx_hash: bytes | str) -> Transaction:
         """Read a transaction that was mined in the reader's block or earlier.
@@ -551,7 +554,8 @@ class ChainReader:
                 prove that a transaction does not exist, so that is never a result.
             ValueError: The hash is invalid.
         """
-        return await self._record_failure(self.source.transaction(_to_word(tx_hash, "a transaction hash")))
+        mined = await self._record_failure(self.source.transaction(_to_word(tx_hash, "a transaction hash")))
+        return with_comparable_bytes(mined, events=tuple(map(with_comparable_bytes, mined.events)))
 
     async def events(
         self,
@@ -608,7 +612,7 @@ class ChainReader:
         if blocks < 1 or () in (emitters, *topics):
             return ()
         logs = await self._record_failure(self.source.logs(emitters, topics, blocks, last))
-        return tuple(replace(log, signature=event) for log in logs)
+        return tuple(with_comparable_bytes(log, signature=event) for log in logs)
 
     def _to_own_address(self, account: object) -> Address:
         """Convert an address. Raises ValueError for a contract object of another chain, which would read as empty."""

@@ -1,13 +1,14 @@
 """The inputs passed to handlers: `Context` for phases and `TaskContext` for TaskMailbox tasks."""
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from decimal import Decimal
 from functools import partial
 from typing import Any, Generic, TypeVar
 
 from hourglass.reasons import Reason
 from hourglass.workflow.encoding.addresses import make_comparable
+from hourglass.workflow.encoding.comparable_bytes import with_comparable_bytes
 from hourglass.workflow.encoding.value_codecs import ValueType, decode_struct
 from hourglass.workflow.handler.chain_reads import ChainReader, ChainReadError, SeenEvent
 from hourglass.workflow.handler.http_access import HttpAccess, HttpSession
@@ -154,7 +155,7 @@ class Context(HttpAccess):
         event = decode_event_payload(self.payload)
         if event is None:
             raise LookupError("this execution was not started by an event")
-        return replace(event, _position=self._event_position, _failures=self._failed_reads)
+        return with_comparable_bytes(event, _position=self._event_position, _failures=self._failed_reads)
 
     @property
     def awaited(self) -> SeenEvent:
@@ -168,7 +169,7 @@ class Context(HttpAccess):
                 "this phase's condition held without an event, or this is a gRPC performer, which receives no "
                 "events"
             )
-        return self.awaited_event
+        return with_comparable_bytes(self.awaited_event)
 
     @property
     def chain(self) -> ChainReader:

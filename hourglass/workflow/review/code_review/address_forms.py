@@ -28,7 +28,7 @@ Forms = frozenset[tuple[Form, bool]]
 """Each possible form, with True if the value is known to be an address, and False if it may be one."""
 UNKNOWN: Forms = frozenset({(Form.UNKNOWN, False)})
 _ADDRESS: Forms = frozenset({(Form.BYTES, True)})
-_DECODED: Forms = frozenset({(Form.CHECKSUMMED, False)})
+DECODED: Forms = frozenset({(Form.CHECKSUMMED, False)})
 _CONTRACT: Forms = frozenset({(Form.CHECKSUMMED, True)})
 _RESULTS = {
     **dict.fromkeys(("hourglass.contract_address", "hourglass.Address", "hourglass.Address.parse"), _ADDRESS),
@@ -126,16 +126,16 @@ class FormInference:
             return UNKNOWN
         # Only a decoded value or a contract object is known to have parts in its own form.
         forms = self.of(owner)
-        return forms if forms and forms <= _DECODED | _CONTRACT else UNKNOWN
+        return forms if forms and forms <= DECODED | _CONTRACT else UNKNOWN
 
     def _of_call(self, node: ast.Call) -> Forms:
-        if chain_method(node, self._names) in ("call", "read", "transaction"):
-            return _DECODED
+        if chain_method(node, self._names) in ("call", "read", "storage", "transaction"):
+            return DECODED
         if found := self._names.resolve(node.func).qualified_names & _RESULTS.keys():
             return _RESULTS[min(found)]
         match node:
             case ast.Call(func=ast.Attribute(attr="args")):
-                return _DECODED
+                return DECODED
             case ast.Call(func=ast.Attribute(value=ast.Name(id="Address"), attr="parse")):
                 return _ADDRESS
             case ast.Call(func=ast.Attribute(value=inner, attr="lower" | "casefold")):

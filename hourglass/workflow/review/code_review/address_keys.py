@@ -5,18 +5,30 @@ the key is known to have the form of the container's keys.
 """
 
 import ast
-from collections.abc import Iterator
+import re
+from collections.abc import Iterable, Iterator
+from typing import Any
 
-from hourglass.workflow.review.code_review.address_forms import Form, FormInference, addresses_in, form_of
+from hourglass.workflow.review.code_review.address_forms import (
+    DECODED,
+    Form,
+    FormInference,
+    addresses_in,
+    form_of,
+)
+from hourglass.workflow.review.code_review.contract_uses import Violation
 from hourglass.workflow.review.code_review.names import NameResolver
+from hourglass.workflow.review.code_review.rules import ADDRESS_KEY, HEX_KEY
 
+HEX_KEY_TEXT = re.compile(r"0x([0-9a-fA-F]{8}|[0-9a-fA-F]{64})")
+"""A selector or a word."""
 _DICT_METHODS = ("get", "pop", "setdefault")
 _SET_METHODS = ("difference", "discard", "intersection", "isdisjoint", "issubset", "issuperset", "remove")
 _HASHED_TYPES = ("Counter", "defaultdict", "dict", "frozenset", "set")
 
 
-def find_mixed_address_lookups(function: ast.AST, names: NameResolver) -> Iterator[ast.expr]:
-    """Yield each lookup in which an address may have another form than the container's keys."""
+def find_mixed_address_lookups(function: ast.AST, names: NameResolver) -> Iterator[Violation]:
+    """Yield each lookup in which an address or a word may have another form than the container's keys."""
     forms = FormInference(function, names)
     for node in ast.walk(function):
         match node:
@@ -39,7 +51,20 @@ def find_mixed_address_lookups(function: ast.AST, names: NameResolver) -> Iterat
         # Only a mapping takes an address as its index.
         is_mapping = (Form.BYTES, True) in forms.of(key) and _is_indexing(node)
         if (is_mapping or _is_hashed(container, names)) and _can_miss(key, container, forms, names):
-            yield node
+            yield node, ADDRESS_KEY
+        elif _is_hashed(container, names) and forms.of(key) == DECODED and _has_hex_key(container, names):
+            yield node, HEX_KEY
+
+
+def _has_hex_key(container: ast.expr, names: NameResolver) -> bool:
+    match names.follow_assignments(container):
+        case ast.Set(elts=written) | ast.Dict(keys=written):
+            keys: Any = [names.resolve_constant(key) for key in written if key]
+        case _:
+            keys = names.resolve_constant(container)
+    return isinstance(keys, Iterable) and any(
+        isinstance(key, str) and HEX_KEY_TEXT.fullmatch(key) for key in keys
+    )
 
 
 def _is_indexing(node: ast.expr) -> bool:

@@ -7,30 +7,22 @@ from typing import Any
 
 from hourglass.workflow.conditions.event_filters import build_event_filter
 from hourglass.workflow.conditions.trigger_conditions import TriggerError
-from hourglass.workflow.encoding.abi import encode
 from hourglass.workflow.encoding.abi_signatures import (
     EventSignature,
     FunctionSignature,
     parse_event_signature,
     parse_function_signature,
 )
-from hourglass.workflow.encoding.abi_values import to_abi_tuple
-from hourglass.workflow.encoding.calls import Call, Contract, ContractFunction, bind_call
+from hourglass.workflow.encoding.argument_errors import check_argument
+from hourglass.workflow.encoding.calls import Contract, ContractFunction, bind_call
 from hourglass.workflow.review.code_review.names import NOTHING, NameResolver
-from hourglass.workflow.review.code_review.rules import (
-    INVALID_CALL,
-    NEVER_MATCHES,
-    NOT_READ,
-    TUPLE_AS_TRUTH,
-    UNDECODED,
-    CodeRule,
-)
+from hourglass.workflow.review.code_review.rules import INVALID_CALL, NEVER_MATCHES, CodeRule
 
 Violation = tuple[ast.expr, CodeRule]
 
 
 def find_contract_misuse(function: ast.AST, names: NameResolver) -> Iterator[Violation]:
-    """Yield the uses of contracts that would fail in every run, or silently give a wrong result."""
+    """Yield the uses of contracts that would fail in every run, and the filters that can never match."""
     checker = _Checker(names)
     for node in ast.walk(function):
         if isinstance(node, ast.Call | ast.Attribute | ast.Subscript):
@@ -40,11 +32,6 @@ def find_contract_misuse(function: ast.AST, names: NameResolver) -> Iterator[Vio
                 yield node, replace(NEVER_MATCHES, explanation=f"can never match, because {error}")
             except ValueError as error:
                 yield node, replace(INVALID_CALL, explanation=f"always fails ({error})")
-        if isinstance(node, ast.Await) and checker.called_function(node.value) is not None:
-            yield node, NOT_READ
-        for value in _tested_values(node):
-            if (rule := checker.check_tested_value(value)) is not None:
-                yield value, rule
 
 
 def chain_method(node: ast.AST, names: NameResolver) -> str:
@@ -113,43 +100,6 @@ class _Checker:
             if doubt:
                 raise _FilterError(doubt)
 
-    def check_tested_value(self, node: ast.expr) -> CodeRule | None:
-        """Return the rule that an expression violates as a truth value, or in a comparison with a number."""
-        node = self.names.follow_assignments(node)
-        match node:
-            case ast.Call(func=ast.Name(id="bytes"), args=[inner]) | ast.NamedExpr(value=inner):
-                return self.check_tested_value(inner)
-            case ast.Await(value=read):
-                function = self._read_function(read)
-                if function is None:
-                    return None
-                if function.output_types is None:
-                    return UNDECODED
-                is_tuple = len(function.output_types) > 1 or "".join(function.output_types).endswith(")")
-                return TUPLE_AS_TRUTH if is_tuple else None
-        is_unread = isinstance(self._value(node), ContractFunction) or self.called_function(node) is not None
-        return NOT_READ if is_unread else None
-
-    def called_function(self, node: ast.expr) -> FunctionSignature | None:
-        """Return the function of a contract object that an expression calls. Of overloads, the first is returned."""
-        node = self.names.follow_assignments(node)
-        if isinstance(node, ast.Call) and isinstance(member := self._value(node.func), ContractFunction):
-            return min(
-                member.functions, key=lambda each: len(each.input_types) != len(node.args + node.keywords)
-            )
-        return call.function if isinstance(call := self._value(node), Call) else None
-
-    def _read_function(self, read: ast.expr) -> FunctionSignature | None:
-        match chain_method(read, self.names), read:
-            case "read" | "simulate", ast.Call(args=[call]):
-                return self.called_function(call)
-            case "call", ast.Call(args=[_, signature, *_]):
-                try:
-                    return parse_function_signature(self._value(signature))
-                except ValueError:
-                    pass  # The signature is unknown, or `check_use` reports it.
-        return None
-
     def _value(self, node: ast.expr) -> Any:
         node = self.names.follow_assignments(node)
         try:
@@ -176,9 +126,9 @@ def _check_call(functions: Sequence[FunctionSignature], values: list[Any], named
     for function in functions:
         try:
             arguments = bind_call(function, tuple(values), named)
-            for parameter, value in zip(function.declaration.inputs, arguments, strict=True):
-                if value is not NOTHING:
-                    encode([parameter.type], to_abi_tuple([parameter], [value]))
+            for position, parameter in enumerate(function.declaration.inputs):
+                if arguments[position] is not NOTHING:
+                    check_argument(parameter, arguments[position], position)
         except ValueError as error:
             problems.append(str(error))
     if len(problems) == len(functions):
@@ -194,27 +144,3 @@ def _check_filters(event: EventSignature, values: list[Any], named: dict[str, An
 
 def _or_any(value: Any) -> Any:
     return None if value is NOTHING else value
-
-
-def _tested_values(node: ast.AST) -> Sequence[ast.expr]:
-    """Return the operands that a node uses as truth values, or compares with a number or a bool."""
-    match node:
-        case ast.If(test=value) | ast.While(test=value) | ast.IfExp(test=value) | ast.Assert(test=value):
-            return _decisive_operands(value)
-        case ast.UnaryOp(op=ast.Not(), operand=value) | ast.Call(func=ast.Name(id="bool"), args=[value]):
-            return _decisive_operands(value)
-        case ast.comprehension(ifs=values):
-            return [operand for value in values for operand in _decisive_operands(value)]
-        case ast.BoolOp(values=values):
-            # The last operand is only passed on, as in `is_due and target.performUpkeep(data)`.
-            return values[:-1]
-        case (
-            ast.Compare(left=value, comparators=[ast.Constant(value=int())])
-            | ast.Compare(left=ast.Constant(value=int()), comparators=[value])
-        ):
-            return [value]
-    return []
-
-
-def _decisive_operands(test: ast.expr) -> Sequence[ast.expr]:
-    return _decisive_operands(test.values[-1]) if isinstance(test, ast.BoolOp) else [test]

@@ -8,6 +8,8 @@ import ast
 import inspect
 from collections.abc import Iterator, Mapping
 
+from hourglass.workflow.handler.chain_reads import ChainReader
+from hourglass.workflow.review.code_review.contract_uses import chain_method
 from hourglass.workflow.review.code_review.names import NameResolver, ResolvedName
 
 AWAITING_PARENT_NODES = (
@@ -48,20 +50,23 @@ def find_unawaited_calls(function: ast.AST, names: NameResolver) -> Iterator[ast
     """Yield the calls in `function` whose coroutine is never awaited."""
     parents = {child: node for node in ast.walk(function) for child in ast.iter_child_nodes(node)}
     for node in ast.walk(function):
-        if not isinstance(node, ast.Call) or not _is_coroutine(names.resolve(node.func)):
+        if not isinstance(node, ast.Call) or not _is_coroutine(node, names):
             continue
         if _is_never_awaited(node, parents, names):
             yield node
 
 
-def _is_coroutine(called: ResolvedName) -> bool:
-    return inspect.iscoroutinefunction(called.value) or called.qualified_name == "asyncio.gather"
+def _is_coroutine(call: ast.Call, names: NameResolver) -> bool:
+    called = names.resolve(call.func)
+    # A helper's `ctx` often has no annotation.
+    function = getattr(ChainReader, chain_method(call, names), called.value)
+    return inspect.iscoroutinefunction(function) or called.qualified_name == "asyncio.gather"
 
 
 def _is_never_awaited(node: ast.expr, parents: Parents, names: NameResolver) -> bool:
     match parents.get(node):
         case ast.Assign(targets=[ast.Name(id=name)]):
-            return all(_is_never_awaited(use, parents, names) for use in _variable_reads(name, parents))
+            return all(_is_never_awaited(use, parents, names) for use in find_variable_reads(name, parents))
         case ast.Return() as returned:
             return isinstance(_enclosing_function(returned, parents), ast.AsyncFunctionDef)
         case ast.Call(func=called) if called is not node:
@@ -85,7 +90,8 @@ def _is_collection_never_awaited(collection: ast.expr, parents: Parents, names: 
             return True
         case ast.Assign(targets=[ast.Name(id=name)]):
             return all(
-                _is_collection_never_awaited(use, parents, names) for use in _variable_reads(name, parents)
+                _is_collection_never_awaited(use, parents, names)
+                for use in find_variable_reads(name, parents)
             )
         case ast.Call(func=called) as call if names.resolve(called).qualified_names & PASS_THROUGH_BUILTINS:
             return _is_collection_never_awaited(call, parents, names)
@@ -102,7 +108,8 @@ def _expects_plain_values(called: ResolvedName) -> bool:
     )
 
 
-def _variable_reads(name: str, parents: Parents) -> Iterator[ast.Name]:
+def find_variable_reads(name: str, parents: Parents) -> Iterator[ast.Name]:
+    """Yield the nodes that read a variable."""
     return (
         node
         for node in parents

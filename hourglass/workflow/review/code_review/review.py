@@ -8,13 +8,14 @@ suppresses all findings on a line, and `# hourglass: ignore[clock]` suppresses o
 import ast
 import inspect
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from types import FunctionType
 from typing import Any
 
 from hourglass.workflow.authoring.authored_phase import Phase, event_filters_of
 from hourglass.workflow.authoring.workflow import Workflow
+from hourglass.workflow.encoding.abi_declarations import Declaration
 from hourglass.workflow.encoding.abi_signatures import parse_event_signature
 from hourglass.workflow.handler.permissions import covers
 from hourglass.workflow.identifiers import PhaseIndex
@@ -26,7 +27,6 @@ from hourglass.workflow.review.code_review.dispatch import find_dispatched_funct
 from hourglass.workflow.review.code_review.expressions import find_order_dependent_sets, find_unawaited_calls
 from hourglass.workflow.review.code_review.names import NameResolver, ResolvedName
 from hourglass.workflow.review.code_review.rules import (
-    ADDRESS_KEY,
     CONTEXT_TYPES,
     ENVIRONMENT,
     FAILS_IN_SANDBOX,
@@ -45,6 +45,7 @@ from hourglass.workflow.review.code_review.rules import (
     find_nondeterminism_rule,
     find_sandbox_rule,
 )
+from hourglass.workflow.review.code_review.unused_calls import KnownFunctions, find_unused_calls
 from hourglass.workflow.streams.actions import ACTION
 
 IGNORE_COMMENT_PATTERN = re.compile(r"#\s*hourglass:\s*ignore(?:\[([\w, ]+)\])?")
@@ -105,18 +106,22 @@ class _FunctionVisit:
 
 
 def review_code(
-    workflow: Workflow, read: ReadSource, hosts: Sequence[str] | None = None
+    workflow: Workflow,
+    read: ReadSource,
+    hosts: Sequence[str] | None = None,
+    declarations: Iterable[Declaration] = (),
 ) -> tuple[CodeFinding, ...]:
     """Lint all handlers of a workflow. Return the findings by phase, each phase's sorted by file and line.
 
-    If `hosts` is given, a request to any other host is a finding.
+    If `hosts` is given, a request to any other host is a finding. `declarations` are those of the workflow's ABIs.
     """
+    known = {each.name: each.is_view for each in declarations if each.kind in ("function", None)}
     sources, findings = SourceCache(read), []
     for phase in workflow.phases:
         unreadable = _unreadable_phases(workflow, phase)
-        findings += _review_function(entry_points_of(phase), sources, hosts, phase.index, unreadable)
+        findings += _review_function(entry_points_of(phase), sources, hosts, known, phase.index, unreadable)
     if workflow.task_handler is not None:
-        findings += _review_function([(workflow.task_handler, True, True)], sources, hosts, None)
+        findings += _review_function([(workflow.task_handler, True, True)], sources, hosts, known, None)
     return tuple(findings)
 
 
@@ -147,6 +152,7 @@ def _review_function(
     starts: list[_EntryPoint],
     sources: "SourceCache",
     hosts: Sequence[str] | None,
+    known: KnownFunctions,
     phase: PhaseIndex | None,
     unreadable_phases: frozenset[Phase[Any]] = frozenset(),
 ) -> list[CodeFinding]:
@@ -172,6 +178,10 @@ def _review_function(
         reader.check()
         pending += reader.callees
         file = visit.function.__code__.co_filename
+        reported = {violation for violation, _ in reader.violations}
+        reader.violations += [
+            each for each in find_unused_calls(node, names, known) if each[0] not in reported
+        ]
         if hosts is not None:
             reader.violations += find_undeclared_hosts(node, names, hosts)
         for violation, rule in reader.violations:
@@ -275,9 +285,7 @@ class _FunctionChecker:
             ]
         self.violations += [(child, NOT_AWAITED) for child in find_unawaited_calls(self.node, self.names)]
         self.violations += find_contract_misuse(self.node, self.names)
-        self.violations += [
-            (child, ADDRESS_KEY) for child in find_mixed_address_lookups(self.node, self.names)
-        ]
+        self.violations += find_mixed_address_lookups(self.node, self.names)
 
     def _check_node(self, node: ast.AST, is_on_loop: bool) -> None:
         match node:

@@ -79,7 +79,7 @@ INDEXED = CodeRule(
     "assumes that the event's first parameters are indexed, because none is marked",
     'write `indexed` after their types, as in "Paid(uint256,address indexed)"; if none is indexed, ignore this rule',
 )
-INVALID_CALL = CodeRule("abi", "always fails", "compare it with the contract's ABI", always_fails=True)
+INVALID_CALL = CodeRule("abi", "always fails", "correct the call, or the contract's ABI", always_fails=True)
 UNDECLARED_HOST = CodeRule(
     "host",
     "always fails, because its host is not declared",
@@ -101,13 +101,21 @@ NEVER_MATCHES = CodeRule(
     "can never match",
     "give one filter per indexed argument, or filter by name: `token.Transfer(to=vault)`",
 )
-UNDECODED = CodeRule(
+NOT_READ = CodeRule(
     "truth_value",
-    "has no return type, so it gives raw bytes that are true even for `false` and equal no number",
-    'add the return type, as in "paused()(bool)"',
+    "only describes a call",
+    "write `await ctx.chain.read(…)` around the call for its result, or return the call to have it sent",
 )
-TUPLE_AS_TRUTH = CodeRule("truth_value", "gives a tuple, which is always true", "test one of its values")
-NOT_READ = CodeRule("truth_value", "only describes a call", "write `await ctx.chain.read(…)` around the call")
+DISCARDED_CALL = CodeRule(
+    "discarded_call",
+    "only describes a call, and nothing uses it",
+    "return the call from the handler to have it sent",
+)
+HEX_KEY = CodeRule(
+    "address_key",
+    "never finds bytes from the chain, because bytes and hexadecimal text have different hashes",
+    "use a list, or `bytes.fromhex(…)` for the keys",
+)
 ADDRESS_KEY = CodeRule(
     "address_key",
     "can miss an equal address, because bytes and strings in each letter case have different hashes",
@@ -122,7 +130,8 @@ RULE_NAMES = frozenset(
     for rule in (
         *(CLOCK, TIME_ZONE, RANDOMNESS, NETWORK, FILES, ENVIRONMENT, HASH, SET_ORDER, OPERATOR),
         *(UNDEFINED, NOT_AWAITED, BLOCKING, INDEXED, NOT_IN_AFTER, *FAILS_IN_SANDBOX),
-        *(INVALID_CALL, NEVER_MATCHES, UNDECODED, ADDRESS_KEY, UNDECLARED_HOST, LOOP_VARIABLE),
+        *(INVALID_CALL, NEVER_MATCHES, NOT_READ, DISCARDED_CALL, ADDRESS_KEY),
+        *(UNDECLARED_HOST, LOOP_VARIABLE),
     )
 )
 """The names of all rules."""

@@ -1,0 +1,117 @@
+"""The bytes that handlers read from a chain, which compare by value with hexadecimal text, numbers and addresses.
+
+Arguments, filters and mocks accept all these forms, so authors write their constants in any of them. Each type keeps
+the hash and the text of its base class, on which earlier programs rely.
+"""
+
+import re
+from dataclasses import fields, replace
+from typing import Any, TypeVar
+
+from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, HasAddress
+
+HEX_DIGITS = re.compile(r"(?P<prefix>0[xX])?(?P<digits>[0-9a-fA-F]*)")
+Record = TypeVar("Record", bound=Any)
+
+
+def number_in(value: object) -> int | None:
+    """Return the value of an int, an address or text such as "0x0", or None for anything else."""
+    if isinstance(value, str):
+        written = HEX_DIGITS.fullmatch(value)
+        return int(value, 16) if written and written["prefix"] and written["digits"] else None
+    if isinstance(value, Address | HasAddress):
+        return int.from_bytes(bytes(value))
+    return value if isinstance(value, int) else None
+
+
+class NegatesEquality:
+    """A mixin that derives `!=` from `==`. A subclass of a built-in type would inherit that type's `!=`."""
+
+    __slots__ = ()
+
+    def __ne__(self, other: object) -> Any:
+        is_equal = self.__eq__(other)
+        return is_equal if is_equal is NotImplemented else not is_equal
+
+
+class HexText(NegatesEquality, str):
+    """The result of `hex()`. It equals the same digits with `0x`, which hexbytes before 1.0 and ethers include."""
+
+    __slots__ = ()
+    __hash__ = str.__hash__
+
+    def __eq__(self, other: object) -> Any:
+        if isinstance(other, str) and (written := HEX_DIGITS.fullmatch(other)):
+            return str.__eq__(self, written["digits"].lower())
+        return str.__eq__(self, other)
+
+
+class ComparableBytes(NegatesEquality, bytes):
+    """Bytes that equal their hexadecimal text and their number. A word also equals the address that it holds."""
+
+    __slots__ = ()
+    __hash__ = bytes.__hash__
+
+    def __eq__(self, other: object) -> Any:
+        if isinstance(other, str):
+            return self._equals_text(other)
+        if isinstance(other, int):
+            return int.from_bytes(self, signed=other < 0) == other
+        if isinstance(other, Address | HasAddress):
+            return len(self) in (ADDRESS_BYTES, WORD_BYTES) and int.from_bytes(self) == number_in(other)
+        return bytes.__eq__(self, other)
+
+    def __getitem__(self, key: Any) -> Any:
+        part = super().__getitem__(key)
+        return ComparableBytes(part) if isinstance(key, slice) else part
+
+    def hex(self, *arguments: Any, **named: Any) -> str:
+        """Return the hexadecimal digits, without `0x`."""
+        digits = super().hex(*arguments, **named)
+        return digits if arguments or named else HexText(digits)
+
+    def _equals_text(self, text: str) -> bool:
+        written = HEX_DIGITS.fullmatch(text)
+        if written and len(written["digits"]) == 2 * len(self):
+            return bytes.hex(self) == written["digits"].lower()
+        if written and (written["prefix"] or not text):
+            return len(self) == WORD_BYTES and int.from_bytes(self) == number_in(text)
+        # The text is not quoted, because the error is published and the text may be a secret.
+        raise TypeError(
+            'bytes from the chain never equal text, unless it is hexadecimal such as "0x12ab". For a `bytes32` name, '
+            'compare with `text.encode().ljust(32, b"\\0")`. For a role or an indexed string, which are hashes, '
+            "compare with `key_id(text)`"
+        )
+
+
+class UndecodedBytes(ComparableBytes):
+    """The data that a function without declared return types returned. Its first word may be a bool or a number.
+
+    Python treats the 32 zero bytes of `false` as true, so the uses that would silently be wrong raise TypeError.
+    """
+
+    __slots__ = ()
+    __hash__ = bytes.__hash__
+    REMEDY = 'add the return type to the signature, as in "paused()(bool)"'
+
+    def __bool__(self) -> bool:
+        if self.startswith(bytes(WORD_BYTES)):
+            raise TypeError(
+                f"the call returned 32 undecoded zero bytes, which would count as true: {self.REMEDY}"
+            )
+        return len(self) > 0
+
+    def __eq__(self, other: object) -> Any:
+        if isinstance(other, int):
+            raise TypeError(f"the call returned undecoded bytes, which never equal {other!r}: {self.REMEDY}")
+        return super().__eq__(other)
+
+
+def with_comparable_bytes(record: Record, **changes: Any) -> Record:
+    """Copy a log, a transaction or a header for a handler. Nodes keep plain bytes, which compare faster."""
+    for field in fields(record):
+        if type(value := getattr(record, field.name)) is bytes:
+            changes[field.name] = ComparableBytes(value)
+        elif field.name == "topics":
+            changes[field.name] = tuple(map(ComparableBytes, value))
+    return replace(record, **changes)

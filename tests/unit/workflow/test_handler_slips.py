@@ -1,0 +1,336 @@
+"""The habits of Ape, web3.py and ethers in a handler: each works as meant, raises, or is a finding of `validate`."""
+
+import pickle
+from types import ModuleType
+
+import pytest
+
+from hourglass import Address, Transaction
+from hourglass.project.contract_objects import loaded_declarations
+from hourglass.testing.handlers import context_for, logged
+from hourglass.workflow.encoding.value_codecs import encode_by_runtime_type
+from hourglass.workflow.review.code_review.review import review_code
+
+ADMIN, ROOT, ZERO = str(Address.parse("0x" + "a1" * 20)), "0x" + "ab" * 32, "0x" + "00" * 20
+FILE = "/author/workflow.py"
+HEAD = f'''
+import asyncio, hashlib, json
+from dataclasses import dataclass
+from decimal import Decimal
+from hourglass import *
+
+ABI = """
+    struct Order {{ address to; uint128[] amounts; }}
+    struct Status {{ uint256 since; bool paused; }}
+    function owner() view returns (address);
+    function pending() view returns (address);
+    function stage() view returns (uint8);
+    function paused() view returns (bool);
+    function root() view returns (bytes32);
+    function selector() view returns (bytes4);
+    function reserves() view returns (uint112, uint112);
+    function status() view returns (Status);
+    function isDue() returns (bool);
+    function tidy();
+    function checkUpkeep(bytes) returns (bool upkeepNeeded, bytes performData);
+    function pause();
+    function update();
+    function transfer(address to, uint256 amount) returns (bool);
+    function set(bytes32 key, bool flag, string note, int8 step);
+    function fill(Order[] orders);
+    event Granted(bytes32 indexed role, address indexed account, string indexed name, bool flag);
+"""
+V, ADMIN, ROOT = "0x" + "70" * 20, "{ADMIN}", "{ROOT}"
+vault = contract(V, ABI)
+VAULTS, ROOTS, STAGES = [vault], {{ROOT}}, {{1, 2}}
+wf = Workflow("slips", operator_set=1, threshold="66.67%")
+
+def pause_of(target) -> Call:
+    return target.pause()
+
+def stop(target):
+    target.pause()
+
+async def is_paused(ctx):
+    return bool(ctx.chain.read(vault.paused()))
+
+@dataclass(frozen=True)
+class Root:
+    value: Bytes32
+
+    def tidy(self):
+        pass
+
+@wf.immediate(timeout=60)
+async def root(ctx: Context) -> bytes:
+    return b""
+
+@wf.immediate(timeout=60, after=[root])
+async def handler(ctx: Context) -> int:
+    return await body(ctx)
+
+async def body(ctx: Context):
+    read = ctx.chain.read
+    '''
+STATE = {
+    "owner": ADMIN,
+    "pending": ZERO,
+    "stage": 1,
+    "paused": False,
+    "root": ROOT,
+    "selector": "0xa9059cbb",
+    "reserves": (5, 7),
+    "status": (9, False),
+    "isDue": False,
+    "checkUpkeep": (False, b""),
+    "Granted": [(ROOT, ADMIN, "ETH", False)],
+    "storage": {0: int(ADMIN, 16)},
+    "transactions": [Transaction(hash=bytes.fromhex(ROOT[2:]), data=bytes.fromhex("a9059cbb00"))],
+}
+LOG = "(await ctx.chain.events(vault, vault.Granted, since=1))[0]"
+
+
+def load(body):
+    source, module = HEAD + body.replace("\n", "\n    "), ModuleType("workflow_of_author")
+    exec(compile(source, FILE, "exec"), vars(module))
+    return module, source
+
+
+async def evaluate(expression):
+    module, _ = load(expression if "return " in expression else f"return {expression}")
+    log = logged(module.vault, module.vault.Granted, *STATE["Granted"][0])
+    results = {module.root: bytes.fromhex(ROOT[2:])}
+    return await module.body(
+        context_for(module.handler, results=results, chain={module.vault: STATE}, event=log, awaited=log)
+    )
+
+
+def rules(body):
+    module, source = load(body)
+    findings = review_code(module.wf, {FILE: source}.get, None, loaded_declarations.values())
+    return [finding.rule.name for finding in findings]
+
+
+@pytest.mark.parametrize(
+    "expression",
+    [
+        "vault.owner() != ADMIN",
+        "ADMIN == vault.owner()",
+        "vault.owner() == Address.parse(ADMIN)",
+        "vault.owner() != vault",
+        "await read(vault.owner()) != vault.pending()",
+        "vault.owner() != vault.pending()",
+        "vault.owner() not in [ADMIN]",
+        "vault.owner != ADMIN",
+        "vault.isDue() == True",
+        "vault.checkUpkeep(b'') == (False, b'')",
+        "[each.stage() for each in VAULTS] == [1]",
+        "any(each.paused() for each in VAULTS)",
+        "vault.stage() < 2",
+        "1 >= vault.stage()",
+        "vault.stage() * 2",
+        "sum(each.stage() for each in VAULTS)",
+        "int(vault.stage())",
+        "vault.checkUpkeep(b'')[0]",
+        "due, data = vault.checkUpkeep(b'')\nreturn due",
+        "match vault.stage():\n    case 1: return 1",
+    ],
+)
+async def test_an_unread_call_used_as_its_result_raises_with_the_right_spelling(expression):
+    with pytest.raises(
+        TypeError, match=r"has not been read yet: write `await ctx\.chain\.read\(target\.\w+\("
+    ):
+        await evaluate(expression)
+
+
+@pytest.mark.parametrize(
+    ("expression", "remedy"),
+    [
+        ("vault.paused().call()", "ctx.chain.read"),
+        ("vault.owner().lower()", "ctx.chain.read"),
+        ("vault.status().paused", "ctx.chain.read"),
+        ("vault.pause().transact()", "return it from the handler"),
+        ("vault.transfer(ADMIN, 1).wait()", "return it from the handler"),
+    ],
+)
+async def test_a_method_of_another_library_raises_with_the_right_spelling(expression, remedy):
+    with pytest.raises(AttributeError, match=remedy):
+        await evaluate(expression)
+
+
+@pytest.mark.parametrize(
+    ("expression", "remedy"),
+    [
+        ("[1 for each in VAULTS if await read(each.checkUpkeep(b''))]", "result.upkeepNeeded"),
+        ("any(await asyncio.gather(*(read(each.checkUpkeep(b'')) for each in VAULTS)))", "upkeepNeeded"),
+        ("not await read(vault.status())", "since"),
+        ("not await ctx.chain.call(V, 'checkUpkeep(bytes)(bool,bytes)', b'')", r"result\[0\]"),
+        ("not await ctx.chain.call(V, 'paused()((uint256))')", r"result\[0\]"),
+        ("await read(vault.checkUpkeep(b'')) == True", "upkeepNeeded, performData = "),
+        ("await read(vault.reserves()) != 5", r"result\[0\]"),
+        (f"{LOG}.args() != ADMIN", "result.role"),
+        ("not await ctx.chain.call(V, 'paused()')", "add the return type"),
+        ("bool(await ctx.chain.call(V, 'checkUpkeep(bytes)', b''))", "add the return type"),
+        ("await ctx.chain.call(V, 'stage()') == 0", "add the return type"),
+        ("await read(vault.root()) != 'ADMIN_ROLE'", "key_id"),
+        (f"{LOG}.args().name == 'ETH'", "key_id"),
+        ("await read(vault.owner()) != 'admin.eth'", "write its address"),
+    ],
+)
+async def test_a_result_used_as_another_type_raises_with_the_right_spelling(expression, remedy):
+    with pytest.raises(TypeError, match=remedy):
+        await evaluate(expression)
+
+
+@pytest.mark.parametrize(
+    ("value", "same", "other"),
+    [
+        ("await read(vault.root())", "ROOT", "'0x' + 'cd' * 32"),
+        ("await read(vault.root())", "ROOT[2:].upper()", "'0x'"),
+        ("await read(vault.root())", "int(ROOT, 16)", "0"),
+        ("await read(vault.root())", "bytes.fromhex(ROOT[2:])", "None"),
+        ("(await read(vault.root())).hex()", "ROOT", "ADMIN"),
+        ("await read(vault.selector())", "0xA9059CBB", "'0xa9059cbb00'"),
+        ("(await read(vault.checkUpkeep(b''))).performData", "'0x'", "'0x00'"),
+        ("await read(vault.checkUpkeep(b''))", "[False, '0x']", "[True, '0x']"),
+        ("await read(vault.status())", "{'since': 9, 'paused': False}", "{'since': 9}"),
+        ("await ctx.chain.call(V, 'root()')", "ROOT", "ADMIN"),
+        ("await ctx.chain.storage(V, 0)", "ADMIN", "V"),
+        ("await ctx.chain.storage(V, 0)", "Address.parse(ADMIN)", "vault"),
+        ("await ctx.chain.storage(V, 0)", "await read(vault.owner())", "await read(vault.pending())"),
+        ("await ctx.chain.storage(V, 1)", "'0x0'", "1"),
+        ("await ctx.chain.code(ADMIN)", "'0x'", "'0x00'"),
+        (f"{LOG}.args().role", "ROOT", "ADMIN"),
+        (f"{LOG}.args().name", "key_id('ETH')", "ROOT"),
+        (f"{LOG}.topics[2]", "ADMIN", "ROOT"),
+        ("(await ctx.chain.transaction(ROOT)).data[:4]", "'0xa9059cbb'", "'0x095ea7b3'"),
+        ("(await ctx.chain.header()).hash", "'0x' + (await ctx.chain.header()).hash.hex()", "ROOT"),
+        ("decode_struct(Root, bytes.fromhex(ROOT[2:])).value", "ROOT", "ADMIN"),
+        ("ctx.result(root)", "ROOT", "ADMIN"),
+        ("ctx.event.topics[1]", "ROOT", "ADMIN"),
+        ("ctx.awaited.topics[2]", "ADMIN", "V"),
+        ("(await read(vault.owner())).lower()", "ADMIN", "V"),
+        ("await read(vault.pending())", "0", "1"),
+        ("await read(vault.pending())", "'0x0'", "'none'"),
+    ],
+)
+async def test_a_result_compares_by_value_with_every_spelling(value, same, other):
+    found, equal, different = await evaluate(f"return {value}, {same}, {other}")
+    assert [found == equal, equal == found, found in [different, equal], found != different] == [True] * 4
+    assert [found != equal, equal != found, found == different, different == found] == [False] * 4
+
+
+@pytest.mark.parametrize(
+    "expression",
+    [
+        "vault.pause() not in (None, 'skip', False, [], vault.update())",
+        "vault.transfer(ADMIN, 1) not in (None, [], [vault.pause()]) and bool(vault.transfer(ADMIN, 1))",
+        "vault.transfer(ADMIN, 1) != vault.transfer(ADMIN, 2)",
+        "vault.owner() in [vault.pending(), vault.owner()] and not vault.owner() != vault.owner()",
+        "{vault.owner(): 1, vault.owner: 2}[vault.owner()] == 1",
+        "not isinstance(vault.pause(), __import__('collections.abc').abc.Iterable)",
+        "not hasattr(vault.pause(), 'items') and '%s' % vault.owner() == repr(vault.owner())",
+        "bool(await read(vault.reserves())) and await read(vault.reserves()) == (5, 7)",
+        "await read(vault.status()) is not None and await read(vault.status()) != None",
+        f"bool({LOG}.args())",
+        "not (await read(vault.checkUpkeep(b''))).performData",
+        "bool(await ctx.chain.storage(V, 1))",
+        "{bytes.fromhex(ROOT[2:]): True}[await read(vault.root())]",
+        "{ROOT[2:]: True}[(await read(vault.root())).hex()]",
+        "{ADMIN.lower(): True}[(await read(vault.owner())).lower()]",
+        "str(await read(vault.selector())) == str(bytes.fromhex('a9059cbb'))",
+        "json.dumps((await read(vault.selector())).hex()) == '\"a9059cbb\"'",
+        "(await read(vault.selector())).hex(' ') == 'a9 05 9c bb' and (await read(vault.selector()))[0] == 0xA9",
+        "vault.set(await read(vault.root()), True, '', 1) == vault.set(ROOT, True, '', 1)",
+    ],
+)
+async def test_a_right_use_keeps_its_result(expression):
+    assert await evaluate(expression) is True
+
+
+async def test_guarded_values_are_signed_as_plain_ones_and_keep_their_guards_in_another_process():
+    root, upkeep = await evaluate("await read(vault.root()), await read(vault.checkUpkeep(b''))")
+    for guarded, plain in ((root, bytes(root)), ([root], [bytes(root)]), (root.hex(), ROOT[2:])):
+        assert encode_by_runtime_type(guarded) == encode_by_runtime_type(plain)
+    root, upkeep = pickle.loads(pickle.dumps((root, upkeep)))
+    assert root == ROOT
+    with pytest.raises(TypeError, match="upkeepNeeded"):
+        bool(upkeep)
+
+
+@pytest.mark.parametrize(
+    ("body", "rule"),
+    [
+        ("vault.pause()", "discarded_call"),
+        ("for each in VAULTS:\n    each.pause()", "discarded_call"),
+        ("VAULTS[0]['pause()']()", "discarded_call"),
+        ("[each.pause() for each in VAULTS]", "discarded_call"),
+        ("receipt = vault.transfer(ADMIN, 1)", "discarded_call"),
+        ("ctx.tick and vault.pause()", "discarded_call"),
+        ("vault.pause() if ctx.tick else None", "discarded_call"),
+        ("stop(vault)", "discarded_call"),
+        ("pause_of(vault)", "discarded_call"),
+        ("Call(vault, ctx.payload)", "discarded_call"),
+        ("contract(ctx.payload, 'skim()').skim()", "discarded_call"),
+        (
+            "pools = [contract(each, 'skim()') for each in (V,)]\nfor pool in pools:\n    pool.skim()",
+            "discarded_call",
+        ),
+        ("await vault.pause()", "truth_value"),
+        ("return await asyncio.gather(vault.paused())", "truth_value"),
+        ("return [each for each in VAULTS if each.isDue()]", "truth_value"),
+        ("for each in VAULTS:\n    due = each.isDue()\n    if ctx.tick and due: return 1", "truth_value"),
+        ("return vault.paused() is False", "truth_value"),
+        ("return vault.stage() in STAGES", "truth_value"),
+        ("return vault.owner() == vault.pending()", "truth_value"),
+        ("return str(vault.owner()).lower() != ADMIN.lower()", "truth_value"),
+        ("return await is_paused(ctx)", "not_awaited"),
+        ("return await ctx.chain.read(vault.root()) in ROOTS", "address_key"),
+        ("return {ROOT: 1}.get(ctx.event.args(vault.Granted).role)", "address_key"),
+    ],
+)
+def test_a_slip_that_no_value_can_notice_is_a_finding(body, rule):
+    assert set(rules(body)) == {rule}
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        "calls = []\nfor each in VAULTS:\n    if each.pause() not in calls:\n        calls.append(each.pause())",
+        "call = vault.pause() if ctx.tick else None\nif call:\n    return call",
+        "call = vault.pause()\nawait ctx.chain.simulate(call)\nreturn call",
+        "def merge(seen):\n    seen.update()\nfor each in [Root(b'')]:\n    each.tidy()",
+        "return await ctx.chain.read(vault.root()) in [ROOT], ctx.payload.decode() in ROOTS",
+    ],
+)
+def test_a_call_that_is_used_is_no_finding(body):
+    assert rules(body) == []
+
+
+@pytest.mark.parametrize(
+    ("call", "message"),
+    [
+        ("transfer(ADMIN, 1e18)", r"`amount`: 1e\+18 .*: pass an int in the smallest unit.*//"),
+        ("transfer(ADMIN, Decimal(1))", "`amount`: .*pass an int"),
+        ("transfer(ADMIN, amount='1 ether')", "`amount`: .*pass an int"),
+        ("transfer(ADMIN, -1)", r"`amount`: .*from 0 to 2\*\*256 - 1"),
+        ("transfer(ADMIN, vault.stage())", r"`amount`: stage\(\) has not been read"),
+        ("transfer(ADMIN, asyncio.Future())", "`amount`: .*write `await`"),
+        ("transfer(5, 1)", "`to`: .*pass an address"),
+        ("transfer('admin.eth', 1)", "`to`: .*expected 0x and 40"),
+        ("set(b'ETH', True, '', 1)", "`key`: .*pass 32 bytes"),
+        ("set(ROOT, 1, '', 1)", "`flag`: .*True or False"),
+        ("set(ROOT, True, b'', 1)", "`note`: .*pass a str"),
+        ("set(ROOT, True, '', 128)", r"`step`: .*from -2\*\*7 to 2\*\*7 - 1"),
+        ("checkUpkeep('')", "argument 1: .*pass bytes"),
+        ("fill([{'to': ADMIN, 'amounts': [1, 0.5]}])", "item 1 of `amounts` of item 0 of `orders`: 0.5 "),
+        ("fill([(ADMIN,)])", "item 0 of `orders`: .*with all members"),
+        ("fill([{'too': ADMIN, 'amounts': []}])", "item 0 of `orders`: .*the names are to, amounts"),
+        ("Granted(account=5)", "`account`: .*pass an address"),
+        ("pause(sender=ADMIN)", "takes no options"),
+        ("transfer(ADMIN, 1, {'gasLimit': 1})", "takes no options"),
+    ],
+)
+async def test_a_wrong_argument_is_named_with_its_remedy(call, message):
+    with pytest.raises(ValueError, match=message):
+        await evaluate(f"vault.{call}")
