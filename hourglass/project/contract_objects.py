@@ -8,9 +8,9 @@ from hourglass.errors import DefinitionError
 from hourglass.project.contract_addresses import find_caller_project, look_up_address
 from hourglass.secrets.files import decode_text
 from hourglass.workflow.encoding.abi_declarations import Declaration, Kind
-from hourglass.workflow.encoding.abi_json import AbiSource, read_declarations
+from hourglass.workflow.encoding.abi_json import AbiSource, read_abi
 from hourglass.workflow.encoding.calls import Contract, chain_of
-from hourglass.workflow.encoding.contract_abi import ContractAbi, kind_of
+from hourglass.workflow.encoding.contract_abi import ContractAbi
 from hourglass.workflow.identifiers import Address, strip_chain_prefix, to_address
 
 MAX_ABI_FILE_BYTES = 16 * 2**20
@@ -19,8 +19,8 @@ requested_abi_files: set[Path] = set()
 """The files that the most recently loaded workflow read. A build checks that the bundle has them."""
 loaded_declarations: dict[tuple[Kind, str], Declaration] = {}
 """Each declaration that `contract` has read, by kind and signature. Commands decode messages with them."""
-loaded_abis: dict[tuple[str, int, str], tuple[Address, int | None, object]] = {}
-"""The address, chain and ABI of each contract, by the file and line that declared it and its name or address."""
+loaded_abis: dict[tuple[str, int, str], tuple[Address, int | None, object, ContractAbi]] = {}
+"""The address, chain, ABI and members of each contract, by its file, its line, and its name or address."""
 
 
 def contract(
@@ -30,8 +30,8 @@ def contract(
 
     Args:
         name_or_address: A name in `addresses.json`, as for `contract_address`, an address or a contract object.
-        abi: The path of a file, relative to the project, or the ABI itself. The ABI may be JSON, an artefact of Foundry
-            or Hardhat, Etherscan's response, or Solidity declarations in a string or a list.
+        abi: The path of a file, relative to the project, or the ABI itself. The ABI may be JSON, a compiler's output,
+            Etherscan's response, or Solidity declarations in a string or a list.
         chain_id: The ID of the contract's chain. Defaults to that of a contract object, or else to the source chain.
 
     Returns:
@@ -60,19 +60,20 @@ def contract(
         except ValueError as error:
             raise DefinitionError(f"contract(): {error}.") from error
     try:
+        names = [name]
         if isinstance(abi, Path) or (isinstance(abi, str) and is_abi_path(abi)):
             label = f"{label}, file {str(abi)!r}"
+            names.append(Path(abi).name.partition(".")[0])
             abi = _read_abi_file(find_caller_project(caller_file), Path(abi))
-        declarations = read_declarations(abi)
+        members = ContractAbi.of(read_abi(abi, names), name)
     except ValueError as error:
         raise DefinitionError(f"{label}: {error}.") from error
-    if not declarations:
-        raise DefinitionError(f"{label}: the ABI has no function, event or error.")
-    loaded_declarations.update(((kind_of(each), each.signature), each) for each in declarations)
+    loaded_declarations.update((key, group[-1]) for key, group in members.declarations.items())
     # A handler may create objects for any number of addresses.
     if (caller := sys._getframe(1)).f_code.co_name == "<module>" or name:
-        loaded_abis[caller_file or "", caller.f_lineno, name or str(address)] = address, chain_id, abi
-    return Contract(address, ContractAbi.of(declarations, name), chain_id)
+        key = caller_file or "", caller.f_lineno, name or str(address)
+        loaded_abis[key] = address, chain_id, abi, members
+    return Contract(address, members, chain_id)
 
 
 def is_abi_path(text: str) -> bool:

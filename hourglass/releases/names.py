@@ -19,7 +19,7 @@ from hourglass.project.contract_objects import ABI_FILE_SUFFIXES
 from hourglass.releases.bundle import digest_of, open_bundle
 from hourglass.secrets.files import decode_text
 from hourglass.workflow.encoding.abi_declarations import Declaration, Parameter
-from hourglass.workflow.encoding.abi_json import read_declarations
+from hourglass.workflow.encoding.abi_json import read_abi
 from hourglass.workflow.encoding.contract_abi import kind_of
 
 MAX_ADDRESSES_BYTES, MAX_ABI_BYTES = 16 * 1024, 64 * 1024
@@ -44,9 +44,10 @@ def extract_names(files: Mapping[str, bytes]) -> dict[str, Any]:
             for source in _find_sources(path, files[path]):
                 with suppress(*UNREADABLE):
                     # A view function appears in no payload, result or error.
-                    for each in (each for each in read_declarations(source) if not each.is_view):
-                        key = kind_of(each), each.signature
-                        found[key] = max(found.get(key, each), each, key=_count_details)
+                    for each in list(read_abi(source, [Path(path).name.partition(".")[0]])):
+                        if isinstance(each, Declaration) and not (each.is_view or each.unknown):
+                            key = kind_of(each), each.signature
+                            found[key] = max(found.get(key, each), each, key=_count_details)
     abi, room = [], MAX_ABI_BYTES
     for (kind, _), each in found.items():
         entry = {"type": kind, "name": each.name, "inputs": list(map(_encode_parameter, each.inputs))}

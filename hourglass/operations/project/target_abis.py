@@ -4,15 +4,16 @@ import re
 from collections.abc import Iterator
 from contextlib import suppress
 from difflib import SequenceMatcher, get_close_matches
+from itertools import chain
 from pathlib import Path
 
-from hourglass.errors import ConfigError
 from hourglass.operations.project.allowed_calls import CALLS_KEY, parse_allowed_calls
 from hourglass.operations.project.artifacts import compiled_contract
 from hourglass.operations.project.settings import ProjectConfig, contract_name, is_forwarder
 from hourglass.project.contract_addresses import read_all_addresses, requested_names
 from hourglass.project.contract_objects import loaded_abis
-from hourglass.workflow.encoding.abi_json import read_declarations
+from hourglass.workflow.encoding.abi_json import read_abi
+from hourglass.workflow.encoding.contract_abi import ContractAbi
 
 TOKEN_CALLS = "transfer(address,uint256)", "approve(address,uint256)", "transferFrom(address,address,uint256)"
 """Authors list these to move a forwarder's tokens, and rarely declare or mock them."""
@@ -23,8 +24,8 @@ def explain_mismatch(entry: object, folder: Path, project: ProjectConfig, *, is_
     """Return why a valid entry of `calls` probably cannot act, as a sentence without its subject, or ""."""
     ((target, (signature, *_)),) = parse_allowed_calls([entry], CALLS_KEY)
     views, is_complete = dict[str, bool](), False
-    for abi, is_mock in _find_abis(target, folder, project, is_source):
-        functions = {each.signature: each.is_view for each in read_declarations(abi) if each.kind != "event"}
+    for abi, members, is_mock in _find_abis(target, folder, project, is_source):
+        functions = {each.signature: each.declaration.is_view for each in chain(*members.functions.values())}
         if is_mock and not views.keys() <= functions.keys():
             continue  # It lacks a declared function, so it is a template's leftover.
         # Solidity declarations usually cover only what the handlers use, and a fallback function may accept any call.
@@ -46,22 +47,23 @@ def explain_mismatch(entry: object, folder: Path, project: ProjectConfig, *, is_
 
 def _find_abis(
     name: str, folder: Path, project: ProjectConfig, is_source: bool
-) -> Iterator[tuple[object, bool]]:
+) -> Iterator[tuple[object, ContractAbi, bool]]:
     """Yield the ABIs that `contract` has loaded for a target and then its compiled one, each with True for a mock's."""
     pairs = [
-        (f"${key}", str(at).lower()) for chain in read_all_addresses(folder) for key, at in chain.items()
+        (f"${key}", str(at).lower()) for named in read_all_addresses(folder) for key, at in named.items()
     ]
     spellings = {name, name.lower()}.union(*(pair for pair in pairs if name in pair or name.lower() in pair))
     names = [each[1:] for each in spellings if each.startswith("$")]
-    for (file, *_), (address, chain_id, abi) in loaded_abis.items():
+    for (file, *_), (address, chain_id, abi, members) in loaded_abis.items():
         if Path(file).resolve().is_relative_to(folder.resolve()) and (
             str(address).lower() in spellings or requested_names(folder, address, chain_id, names)
         ):
-            yield abi, False
+            yield abi, members, False
     for key, spec in (project.all_contracts if is_source else project.destination_contracts).items():
         if key in names and not is_forwarder(spec):
-            with suppress(ConfigError):  # The deployment reports a contract that is not compiled.
-                yield compiled_contract(folder, contract_name(spec)).contract.abi, key in project.stand_ins
+            with suppress(ValueError):  # It has no members, or is not compiled, which the deployment reports.
+                abi = compiled_contract(folder, contract_name(spec)).contract.abi
+                yield abi, ContractAbi.of(read_abi(abi)), key in project.stand_ins
 
 
 def _is_slip(listed: str, known: str) -> bool:

@@ -33,6 +33,8 @@ class Parameter:
     """The length of a fixed-size array."""
     depth: int = 0
     """The number of tuples and arrays that the type nests."""
+    unknown: frozenset[str] = frozenset()
+    """The parts that the text does not define, such as "type IERC20". With any, `type` is not canonical."""
 
     def __post_init__(self) -> None:
         if self.depth > MAX_NESTING or len(self.type) > MAX_TYPE_LENGTH:
@@ -58,9 +60,24 @@ class Declaration:
     is_anonymous: bool = False
 
     @property
+    def unknown(self) -> set[str]:
+        """The unknown parts of its types. With any, the declaration must never encode or decode."""
+        return {part for each in (*self.inputs, *(self.outputs or ())) for part in each.unknown}
+
+    @property
     def signature(self) -> str:
         """The canonical signature, whose hash gives the selector or the first topic."""
         return f"{self.name}({','.join(parameter.type for parameter in self.inputs)})"
+
+
+def require_known_types(items: Iterable[Parameter | Declaration], subject: str = "") -> None:
+    """Raise ValueError with all unknown types. A guess such as `address` gives the wrong selector for a struct."""
+    if unknown := sorted({part for item in items for part in item.unknown}):
+        raise ValueError(
+            f"{subject}unknown {', '.join(unknown)}. Imports are not followed: use the compiled ABI, or add "
+            "`interface NAME {}` for a contract, and the `struct`, `enum` or `type` declaration of any other type, "
+            "inside its library or interface if it has one. Write an array length as a decimal number"
+        )
 
 
 def elementary_type(name: str) -> Parameter | None:
@@ -83,11 +100,14 @@ def tuple_of(members: Iterable[Parameter]) -> Parameter:
     if not components:
         raise ValueError("a tuple type must have at least one component, got ()")
     name = f"({','.join(component.type for component in components)})"
-    return Parameter(name, components=components, depth=1 + max(component.depth for component in components))
+    unknown = frozenset[str]().union(*(component.unknown for component in components))
+    depth = 1 + max(component.depth for component in components)
+    return Parameter(name, components=components, depth=depth, unknown=unknown)
 
 
 def array_of(item: Parameter, length: int | None) -> Parameter:
     """Return the type of an array. Raises ValueError if it is empty or too deeply nested."""
     if length == 0:
         raise ValueError("a fixed-size array type must have at least one item, got length 0")
-    return Parameter(f"{item.type}[{length or ''}]", item=item, length=length, depth=1 + item.depth)
+    name = f"{item.type}[{length or ''}]"
+    return Parameter(name, item=item, length=length, depth=1 + item.depth, unknown=item.unknown)

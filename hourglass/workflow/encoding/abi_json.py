@@ -11,40 +11,68 @@ from hourglass.workflow.encoding.abi_declarations import (
     Declaration,
     Parameter,
     array_of,
+    require_known_types,
     tuple_of,
 )
-from hourglass.workflow.encoding.solidity_parser import parse_declarations, parse_type_name
+from hourglass.workflow.encoding.artifact_formats import Artifact, find_artifacts
+from hourglass.workflow.encoding.solidity_parser import parse_solidity, parse_type_name
 from hourglass.workflow.encoding.solidity_tokens import EXCERPT_LENGTH, IDENTIFIER
 
 AbiSource = str | Mapping[str, Any] | Sequence[str | Mapping[str, Any]]
-WRAPPER_KEYS = ("abi", "ABI", "result", "output")
-"""The keys that hold the ABI in artefacts of Foundry and Hardhat, Etherscan's responses and solc's metadata."""
+MAX_LISTED_NAMES = 12
 TUPLE_TYPE = re.compile(r"tuple((?:\[[0-9]{0,20}\])*)")
 
 
-def read_declarations(source: object, depth: int = 0) -> tuple[Declaration, ...]:
-    """Return the functions, events and errors of an ABI in any supported form. Raises ValueError."""
+def read_declarations(source: object) -> tuple[Declaration, ...]:
+    """Return the functions, events and errors of an ABI in any form. Raises ValueError, also for an unknown type."""
+    require_known_types(found := tuple(each for each in read_abi(source) if isinstance(each, Declaration)))
+    return found
+
+
+def read_abi(source: object, names: Sequence[str] = (), depth: int = 0) -> Iterator[Declaration | str]:
+    """Yield an ABI's declarations, and what it omits: the name of each missing base, "import" and "fallback".
+
+    If a compiler's output has several contracts, the first of `names` that it has selects one. Raises ValueError.
+    """
     if depth > MAX_NESTING:
         raise ValueError(f"the JSON nests more than {MAX_NESTING} levels")
     if isinstance(source, str):
-        text = source.strip().removeprefix("\ufeff")
-        if not text.startswith(("[", "{", '"')):
-            return parse_declarations(source)
-        return read_declarations(_load_json(text), depth + 1)
-    if isinstance(source, Mapping):
-        if wrapper := next((key for key in WRAPPER_KEYS if key in source), None):
-            if source.get("status") == "0":
-                raise ValueError(
-                    f"the explorer returned an error instead of an ABI: {_quote(source[wrapper])}"
-                )
-            return read_declarations(source[wrapper], depth + 1)
-        return tuple(read_entry(source))
-    if isinstance(source, list | tuple):
+        is_json = (text := source.strip().removeprefix("\ufeff")).startswith(("[", "{", '"'))
+        yield from read_abi(_load_json(text), names, depth + 1) if is_json else parse_solidity(source)
+    elif isinstance(source, list | tuple):
         # The lines are parsed together, because one may declare a struct that another uses.
-        lines = "\n".join(entry for entry in source if isinstance(entry, str))
-        entries = (read_declarations(entry, depth + 1) for entry in source if not isinstance(entry, str))
-        return (*parse_declarations(lines), *(each for found in entries for each in found))
-    raise ValueError(f"expected Solidity declarations or ABI JSON, got {_quote(source)}")
+        yield from parse_solidity("\n".join(entry for entry in source if isinstance(entry, str)))
+        for number, entry in enumerate(source, 1):
+            try:
+                yield from () if isinstance(entry, str) else read_abi(entry, names, depth + 1)
+            except ValueError as error:
+                raise ValueError(f"entry {number}: {error}") from error
+    elif not isinstance(source, Mapping):
+        raise ValueError(f"expected Solidity declarations or ABI JSON, got {_quote(source)}")
+    elif "abi" not in source and (key := next((key for key in ("ABI", "result") if key in source), None)):
+        if source.get("status") == "0":
+            raise ValueError(f"the explorer returned an error instead of an ABI: {_quote(source[key])}")
+        yield from read_abi(source[key], names, depth + 1)
+    elif artifacts := list(find_artifacts(source)):
+        yield from read_abi(_choose(artifacts, names).abi, names, depth + 1)
+    else:
+        yield from ["fallback"] if source.get("type") == "fallback" else read_entry(source)
+
+
+def _choose(artifacts: Sequence[Artifact], names: Sequence[str]) -> Artifact:
+    named = ([each for each in artifacts if each.name == name] for name in names)
+    first, *others = next(filter(None, named), artifacts)
+    if any(each.abi != first.abi for each in others):
+        raise ValueError(
+            f"the compiler's output has several contracts ({list_names([str(each) for each in (first, *others)])}): "
+            "keep one, or use its name for the file or for the contract in addresses.json"
+        )
+    return first
+
+
+def list_names(names: Sequence[str]) -> str:
+    """Join the first few names for a message."""
+    return ", ".join(names[:MAX_LISTED_NAMES]) + ", …" * (len(names) > MAX_LISTED_NAMES)
 
 
 def _load_json(text: str) -> object:
@@ -62,10 +90,12 @@ def read_entry(entry: Mapping[str, Any]) -> Iterator[Declaration]:
     kind, name = entry.get("type", "function" if "inputs" in entry else None), entry.get("name")
     if kind in ("constructor", "fallback", "receive"):
         return
-    if kind not in ("function", "event", "error") or not IDENTIFIER.fullmatch(str(name or "")):
+    if kind not in ("function", "event", "error") or not name:
         raise ValueError(
             f"expected an ABI entry with a type and a name, or the key 'abi', got {_quote(entry)}"
         )
+    if not IDENTIFIER.fullmatch(str(name)):
+        raise ValueError(f"the {kind}'s name {_quote(str(name))} must be a Solidity identifier")
     yield Declaration(
         kind,
         str(name),

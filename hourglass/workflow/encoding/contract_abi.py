@@ -2,88 +2,114 @@
 
 import difflib
 import keyword
+import re
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field
 
-from hourglass.workflow.encoding.abi_declarations import Declaration, Kind, Parameter
+from hourglass.workflow.encoding.abi_declarations import Declaration, Kind, Parameter, require_known_types
+from hourglass.workflow.encoding.abi_json import list_names, read_declarations
 from hourglass.workflow.encoding.abi_signatures import (
     EventSignature,
     FunctionSignature,
     Overloads,
     ambiguity_error,
 )
-from hourglass.workflow.encoding.solidity_parser import parse_declarations
 
-MAX_LISTED_NAMES = 12
+PROXY_FUNCTION = re.compile(
+    r"(?i)proxy|implementation|upgrade|admin|owner|beacon|facet|diamond|masterCopy|initialize|supportsInterface"
+    r"|kernel|appId|isDepositable"
+)
+"""Matches the functions that ERC-1967, EIP-897, Aragon and Safe proxies and diamonds have beside their fallback."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class ContractAbi:
     """A contract's declarations. Each name maps to its overloads."""
 
-    functions: dict[str, tuple[FunctionSignature, ...]]
-    events: dict[str, tuple[EventSignature, ...]]
-    errors: tuple[FunctionSignature, ...]
-    conflicts: dict[tuple[Kind, str], str]
-    """For a signature whose declarations contradict each other, the difference. Only using it is an error."""
     contract_name: str = ""
     """The contract's name in `addresses.json`, for messages."""
+    functions: dict[str, tuple[FunctionSignature, ...]] = field(default_factory=dict)
+    events: dict[str, tuple[EventSignature, ...]] = field(default_factory=dict)
+    errors: tuple[FunctionSignature, ...] = ()
+    declarations: dict[tuple[Kind, str], list[Declaration]] = field(default_factory=dict)
+    """The declarations of each kind and signature. If they contradict each other, only a use is an error."""
+    unresolved: list[Declaration] = field(default_factory=list)
+    """The declarations with an unknown type, which no other field has. Only a use is an error."""
+    omitted: list[str] = field(default_factory=list)
+    """What the ABI omits: the name of each missing base contract, "import" and "fallback"."""
 
     @classmethod
-    def of(cls, declarations: Iterable[Declaration], contract_name: str = "") -> "ContractAbi":
-        """Group declarations. Of two with one signature, the later wins, as an override does."""
-        abi, errors = cls({}, {}, (), {}, contract_name), []
-        groups: dict[tuple[Kind, str], list[Declaration]] = {}
-        for each in declarations:
-            groups.setdefault((kind_of(each), each.signature), []).append(each)
-        for (kind, signature), group in groups.items():
-            each = group[-1]
-            if len(group) > 1 and (difference := _find_conflict(group)):
-                abi.conflicts[kind, signature] = difference
+    def of(cls, items: Iterable[Declaration | str], contract_name: str = "") -> "ContractAbi":
+        """Group declarations. Of two with one signature, the later wins. Raises ValueError if there are none."""
+        abi = cls(contract_name)
+        for item in items:
+            if isinstance(item, str):
+                abi.omitted.append(item)
+            elif item.unknown:
+                abi.unresolved.append(item)
+            else:
+                abi.declarations.setdefault((kind_of(item), item.signature), []).append(item)
+        if not (abi.declarations or (abi.unresolved and "import" in abi.omitted)):
+            require_known_types(abi.unresolved)
+            raise ValueError(f"the ABI has no function, event or error{abi._explain_omission()}")
+        for (kind, _), (*_, each) in abi.declarations.items():
             if kind == "function":
                 abi.functions[each.name] = (*abi.functions.get(each.name, ()), FunctionSignature(each))
             elif kind == "event":
                 abi.events[each.name] = (*abi.events.get(each.name, ()), EventSignature(each))
-            else:
-                errors.append(FunctionSignature(each))
-        return replace(abi, errors=tuple(errors))
+        errors = (group[-1] for (kind, _), group in abi.declarations.items() if kind == "error")
+        abi.errors = tuple(map(FunctionSignature, errors))
+        return abi
 
     def find(self, key: str) -> Overloads | EventSignature:
-        """Return the functions or the event with a name or a signature. Raises ValueError if none or a conflict."""
+        """Return the functions or the event with a name or a signature. Raises ValueError if none is usable."""
         name, signature = key, None
-        if "(" in key and len(parsed := parse_declarations(key)) == 1:
+        if "(" in key and len(parsed := read_declarations(key)) == 1:
             name, signature = parsed[0].name, parsed[0].signature
         elif keyword.iskeyword(key.removesuffix("_")) and key not in (*self.functions, *self.events):
             name = key.removesuffix("_")
-        if functions := [
-            each for each in self.functions.get(name, ()) if signature in (None, each.signature)
-        ]:
+        functions = [each for each in self.functions.get(name, ()) if signature in (None, each.signature)]
+        events = [each for each in self.events.get(name, ()) if signature in (None, each.signature)]
+        usable = [each.signature for each in functions or events]
+        # A call by name could mean an overload whose types are unknown, so it must not select another.
+        for each in (each for each in self.unresolved if each.name == name and each.kind != "error"):
+            if signature in (None, each.signature) or not usable:
+                other = f'target["{usable[0]}"] is usable, but ' if usable and not signature else ""
+                require_known_types([each], f"{other}{each.signature} has the ")
+        if functions:
             self._check_conflicts("function", functions)
             return Overloads(tuple(functions))
-        events = [each for each in self.events.get(name, ()) if signature in (None, each.signature)]
         if len(events) > 1:
             raise ambiguity_error([event.signature for event in events])
         if not events:
-            raise ValueError(f"the ABI has no function or event {key!r}: {self._suggest(name)}")
+            problem = f"the ABI has no function or event {key!r}{self._explain_omission()}"
+            raise ValueError(f"{problem}: {self._suggest(name)}")
         self._check_conflicts("event", events)
         return events[0]
 
     def _check_conflicts(self, kind: Kind, found: Iterable[FunctionSignature | EventSignature]) -> None:
         for each in found:
-            if difference := self.conflicts.get((kind, each.signature)):
+            group = self.declarations[kind, each.signature]
+            if len(group) > 1 and (difference := _find_conflict(group)):
                 raise ValueError(
-                    f"the ABI declares {each.signature} several times, with {difference}: keep only this contract's "
-                    "declaration, or use its compiled ABI"
+                    f"the ABI declares {each.signature} several times, with {difference}: delete all but one of "
+                    "these declarations, or use the compiled ABI"
                 )
+
+    def _explain_omission(self) -> str:
+        if bases := list_names([name for name in self.omitted if name not in ("import", "fallback")]):
+            return f", but omits what it inherits from {bases} (paste that code, or use the compiled ABI)"
+        names = (*self.functions, *(each.name for each in self.unresolved if each.kind == "function"))
+        if "fallback" in self.omitted and all(map(PROXY_FUNCTION.search, names)):
+            return ", and looks like a proxy's (keep the address, but use the ABI of the implementation or facet)"
+        return ""
 
     def _suggest(self, name: str) -> str:
         names = [*self.functions, *self.events]
         if similar := difflib.get_close_matches(name, names, 1):
             overloads = self.functions.get(similar[0]) or self.events[similar[0]]
             return f"did you mean {' or '.join(each.signature for each in overloads)}?"
-        return f"it has {', '.join(names[:MAX_LISTED_NAMES]) or 'none'}" + ", …" * (
-            len(names) > MAX_LISTED_NAMES
-        )
+        return f"it has {list_names(names) or 'none'}"
 
 
 def _find_conflict(group: Sequence[Declaration]) -> str:

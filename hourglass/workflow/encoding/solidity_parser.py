@@ -4,8 +4,11 @@ It reads Solidity declarations, from one function to a whole file, and Foundry's
 "balanceOf(address)(uint256)". Bodies, imports and other code without an ABI are skipped.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from functools import partial
+from graphlib import CycleError, TopologicalSorter
 
 from hourglass.workflow.encoding.abi_declarations import (
     MAX_NESTING,
@@ -14,6 +17,7 @@ from hourglass.workflow.encoding.abi_declarations import (
     Parameter,
     array_of,
     elementary_type,
+    require_known_types,
     tuple_of,
 )
 from hourglass.workflow.encoding.solidity_tokens import Tokens
@@ -27,6 +31,7 @@ FUNCTION_ATTRIBUTES = (
 VARIABLE_ATTRIBUTES = ("public", "internal", "private", "constant", "immutable", "transient", "override")
 PARAMETER_ATTRIBUTES = ("indexed", "calldata", "memory", "storage", "payable")
 SPECIAL_FUNCTIONS = ("constructor", "fallback", "receive")
+MAX_SEARCHED_BASES = 100_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,11 +63,32 @@ class TypeTable:
     """The contracts from which each contract inherits."""
     _types: dict[tuple[str, str], TypeName] = field(default_factory=dict)
     _resolved: dict[tuple[str, str], Parameter] = field(default_factory=dict)
+    _owners: list[str] = field(default_factory=list)
+    """The contracts that declare types. A set of contracts is an integer, in which each has the bit of its index."""
+    _declarers: dict[str, int] = field(default_factory=dict)
+    """The set of contracts that declare each name."""
+    _lineages: dict[str, int] = field(default_factory=dict)
+    """The set of each contract and its ancestors. Empty if the inheritance has a cycle."""
+    _searched_bases: int = 0
 
     def define(self, scope: str, name: str, definition: TypeName) -> None:
         """Add a type. Raises ValueError if the scope has another type with this name."""
         if self._types.setdefault((scope, name), definition) != definition:
             raise ValueError(f"the type {name} is declared twice: remove one declaration")
+
+    def index_inheritance(self) -> None:
+        """Prepare for lookups whose cost does not depend on the depth of the inheritance."""
+        own: dict[str, int] = {}
+        for scope, name in self._types:
+            if scope and scope not in own:
+                own[scope] = 1 << len(self._owners)
+                self._owners.append(scope)
+            self._declarers[name] = self._declarers.get(name, 0) | own.get(scope, 0)
+        with suppress(CycleError):
+            for scope in TopologicalSorter(self.bases).static_order():
+                self._lineages[scope] = own.get(scope, 0)
+                for base in self.bases.get(scope, ()):
+                    self._lineages[scope] |= self._lineages[base]
 
     def resolve(self, variables: Iterable[Variable], scope: str, depth: int = 0) -> tuple[Parameter, ...]:
         """Return the variables with their ABI types. Raises ValueError for a type that has none."""
@@ -71,19 +97,24 @@ class TypeTable:
             for each in variables
         )
 
-    def resolve_getter(
-        self, variable: Variable, scope: str
-    ) -> tuple[tuple[Parameter, ...], tuple[Parameter, ...]]:
-        """Return the parameters and return values of the getter that Solidity generates for a public variable."""
+    def resolve_callable(
+        self, bare: Declaration, inputs: Iterable[Variable], outputs: Iterable[Variable] | None, scope: str
+    ) -> Declaration:
+        """Return a declaration with these parameters and return values."""
+        returned = None if outputs is None else self.resolve(outputs, scope)
+        return replace(bare, inputs=self.resolve(inputs, scope), outputs=returned)
+
+    def resolve_getter(self, variable: Variable, scope: str) -> Declaration:
+        """Return the getter that Solidity generates for a public variable."""
         written = variable.type
         indices = [Variable(TypeName("uint256"))] * len(written.lengths)
         inputs, values = self.resolve([*written.keys, *indices], scope), [Variable(TypeName(written.base))]
         if isinstance(written.base, str) and elementary_type(written.base) is None:
             key = self._find(written.base, scope)
-            if isinstance(members := self._types[key].base, tuple):
+            if key in self._types and isinstance(members := self._types[key].base, tuple):
                 # A getter returns a struct's members one by one, and omits arrays and mappings.
                 scope, values = key[0], [each for each in members if not each.type.lengths + each.type.keys]
-        return inputs, self.resolve(values, scope)
+        return Declaration("function", variable.name, inputs, self.resolve(values, scope), is_view=True)
 
     def _resolve(self, written: TypeName, scope: str, depth: int) -> Parameter:
         if depth > 2 * MAX_NESTING:
@@ -96,37 +127,50 @@ class TypeTable:
             resolved = elementary_type(written.base) or self._resolve_name(written.base, scope, depth)
         for length in written.lengths:
             if length and not (length.isascii() and length.isdigit()):
-                raise ValueError(f"write the array length {length} as a decimal number")
-            resolved = array_of(resolved, int(length) if length else None)
+                unknown = resolved.unknown | {f"array length {length}"}
+                resolved = Parameter(f"{resolved.type}[{length}]", unknown=unknown)
+            else:
+                resolved = array_of(resolved, int(length) if length else None)
         return resolved
 
     def _resolve_name(self, name: str, scope: str, depth: int) -> Parameter:
-        key = self._find(name, scope)
+        if (key := self._find(name, scope)) not in self._types:
+            return Parameter(name, unknown=frozenset({f"type {name}"}))
         if key not in self._resolved:
             self._resolved[key] = self._resolve(self._types[key], key[0], depth + 1)
         return self._resolved[key]
 
     def _find(self, name: str, scope: str) -> tuple[str, str]:
+        """Return the key of the nearest declaration in the scope or its ancestors, or else the key at file level."""
         owner, _, short = name.rpartition(".")
-        scopes = [owner or scope]
+        scope = owner or scope
+        if not (visible := self._declarers.get(short, 0) & self._lineages.get(scope, -1)):
+            return "", short
+        if scope in self._lineages and visible.bit_count() == 1:
+            return self._owners[visible.bit_length() - 1], short
+        # Only a cycle or a redeclared type, which no compiler accepts, makes this search visit any base.
+        scopes, seen = [scope], {scope}
         for each in scopes:
-            scopes += [base for base in self.bases.get(each, ()) if base not in scopes]
-        for each in (*scopes, ""):
             if (each, short) in self._types:
                 return each, short
-        # A guess such as `address` would give the wrong selector if the type is a struct or an enum.
-        raise ValueError(
-            f"unknown type {name}: add its `struct`, `enum` or `type` declaration, or write `address` if it is a "
-            "contract"
-        )
+            bases = self.bases.get(each, ())
+            scopes += [base for base in bases if base not in seen]
+            seen.update(bases)
+            self._searched_bases += len(bases)
+            if self._searched_bases > MAX_SEARCHED_BASES:
+                raise ValueError(f"{scope} inherits {short} twice, or `is` forms a cycle: remove that")
+        return "", short
 
 
-def parse_declarations(text: str) -> tuple[Declaration, ...]:
-    """Parse the external functions, public variables, events and errors of a text. Raises ValueError."""
+def parse_solidity(text: str) -> list[Declaration | str]:
+    """Parse a text's external members, and what it omits, as `read_abi` does. Raises ValueError."""
     parser = _Parser(Tokens(text))
     while parser.tokens.peek():
         parser.parse_item("")
-    return tuple(item.resolve(parser.types) for item in parser.items)
+    parser.types.index_inheritance()
+    omitted = {base for bases in parser.types.bases.values() for base in bases} - parser.types.bases.keys()
+    omitted |= parser.leading_words & {"import", "fallback"}
+    return [*(resolve() for resolve in parser.items), *sorted(omitted)]
 
 
 def parse_type_name(text: str) -> Parameter:
@@ -135,48 +179,24 @@ def parse_type_name(text: str) -> Parameter:
     written = parser.parse_type(0)
     if parser.tokens.peek():
         raise parser.tokens.error("unexpected text after the type")
-    return parser.types.resolve([Variable(written)], "")[0]
-
-
-@dataclass(frozen=True, slots=True)
-class _Callable:
-    scope: str
-    kind: Kind | None
-    name: str
-    inputs: tuple[Variable, ...]
-    outputs: tuple[Variable, ...] | None
-    attributes: frozenset[str]
-
-    def resolve(self, types: TypeTable) -> Declaration:
-        return Declaration(
-            self.kind,
-            self.name,
-            types.resolve(self.inputs, self.scope),
-            None if self.outputs is None else types.resolve(self.outputs, self.scope),
-            is_view=not self.attributes.isdisjoint(("view", "pure", "constant")),
-            is_anonymous="anonymous" in self.attributes,
-        )
-
-
-@dataclass(frozen=True, slots=True)
-class _Getter:
-    scope: str
-    variable: Variable
-
-    def resolve(self, types: TypeTable) -> Declaration:
-        inputs, outputs = types.resolve_getter(self.variable, self.scope)
-        return Declaration("function", self.variable.name, inputs, outputs, is_view=True)
+    require_known_types(resolved := parser.types.resolve([Variable(written)], ""))
+    return resolved[0]
 
 
 @dataclass(slots=True)
 class _Parser:
     tokens: Tokens
     types: TypeTable = field(default_factory=TypeTable)
-    items: list[_Callable | _Getter] = field(default_factory=list)
+    items: list[Callable[[], Declaration]] = field(default_factory=list)
+    """A function for each item, which resolves its types once all are declared."""
+    leading_words: set[str] = field(default_factory=set)
+    library: str | None = None
+    """The latest library. Its events and errors appear in the contracts that use it, but its functions do not."""
 
     def parse_item(self, scope: str) -> None:
         tokens = self.tokens
         word, is_call = tokens.peek(), tokens.peek(1) == "("
+        self.leading_words.add(word)
         if tokens.accept(";"):
             return
         if is_call and word in SPECIAL_FUNCTIONS and (scope or self._is_special_function()):
@@ -193,7 +213,7 @@ class _Parser:
         elif word in ("struct", "enum", "type"):
             self._parse_type_definition(scope)
         elif not is_call and tokens.accept("function"):
-            self._parse_callable(scope, "function")
+            self._parse_callable(scope, "function", is_kept=scope != self.library)
         elif tokens.accept("event", "error"):
             self._parse_callable(scope, "event" if word == "event" else "error")
         else:
@@ -209,23 +229,20 @@ class _Parser:
         return is_special
 
     def _parse_contract(self) -> None:
-        tokens, first = self.tokens, len(self.items)
+        tokens = self.tokens
         tokens.accept("abstract")
         keyword, name = tokens.take(), tokens.name()
+        self.library = name if keyword == "library" else None
         self.types.define("", name, TypeName("address"))
+        bases = self.types.bases.setdefault(name, [])
         while tokens.accept("is", ","):
-            self.types.bases.setdefault(name, []).append(tokens.name())
+            bases.append(tokens.name())
             tokens.skip_to(",", "{", "")
         tokens.expect("{")
         while not tokens.accept("}"):
             if not tokens.peek():
                 raise tokens.error("expected '}'")
             self.parse_item(name)
-        if keyword == "library":
-            # A library's events and errors appear in the contracts that use it, but its functions do not.
-            self.items[first:] = [
-                item for item in self.items[first:] if isinstance(item, _Callable) and item.kind != "function"
-            ]
 
     def _parse_type_definition(self, scope: str) -> None:
         tokens = self.tokens
@@ -272,7 +289,9 @@ class _Parser:
                 f"unexpected text after the {'parameters' if outputs is None else 'return types'}"
             )
         if is_kept and attributes.isdisjoint(("internal", "private")):
-            self.items.append(_Callable(scope, kind, name, inputs, outputs, frozenset(attributes)))
+            is_view = not attributes.isdisjoint(("view", "pure", "constant"))
+            bare = Declaration(kind, name, (), is_view=is_view, is_anonymous="anonymous" in attributes)
+            self.items.append(partial(self.types.resolve_callable, bare, inputs, outputs, scope))
 
     def _is_at_attribute(self, scope: str, kind: Kind | None) -> bool:
         tokens = self.tokens
@@ -296,8 +315,8 @@ class _Parser:
         variable = Variable(written, tokens.take())
         if tokens.accept("="):
             tokens.skip_to(";", "")
-        if "public" in attributes:
-            self.items.append(_Getter(scope, variable))
+        if "public" in attributes and scope != self.library:
+            self.items.append(partial(self.types.resolve_getter, variable, scope))
 
     def _parse_parameters(self, depth: int) -> tuple[Variable, ...]:
         tokens = self.tokens

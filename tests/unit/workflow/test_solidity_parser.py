@@ -8,7 +8,6 @@ from typing import Any
 import pytest
 
 from hourglass.workflow.encoding.abi_json import read_declarations
-from hourglass.workflow.encoding.solidity_parser import parse_declarations
 
 ROOT = Path(__file__).parents[3]
 SOURCE = """
@@ -55,12 +54,12 @@ def test_a_whole_file_gives_its_external_members_with_types_resolved_by_scope() 
 def test_a_real_contract_parses_to_what_the_compiler_reports() -> None:
     (path,) = (ROOT / "contracts/src").glob("**/Releases.sol")
     compiled = json.loads((ROOT / "hourglass/chain/abi/Releases.json").read_text())
-    assert set(parse_declarations(path.read_text())) == set(read_declarations(compiled))
+    assert set(read_declarations(path.read_text())) == set(read_declarations(compiled))
 
 
 def test_a_keyword_is_an_ordinary_name_in_foundrys_notation() -> None:
     names = [
-        each.name for each in parse_declarations("receive(uint)\nerror()(bool)\ntype()(uint8)\nfallback()")
+        each.name for each in read_declarations("receive(uint)\nerror()(bool)\ntype()(uint8)\nfallback()")
     ]
     assert names == ["receive", "error", "type", "fallback"]
 
@@ -128,17 +127,15 @@ def test_random_declarations_equal_their_json_and_damaged_ones_raise_only_value_
         words = chance.choice(("%s", "interface I { %s }")).replace("%s", " ".join(items)).split()
         entry = {"inputs": [each for _, each in inputs], "outputs": [each for _, each in outputs]}
         expected = read_declarations({"type": "function", "name": "f", "stateMutability": "view", **entry})
-        assert parse_declarations("".join(word + chance.choice(GAPS) for word in words)) == expected
+        assert read_declarations("".join(word + chance.choice(GAPS) for word in words)) == expected
         for _ in range(5):
             damaged = list(chance.choice((words, SOURCE.split())))
             start = chance.randrange(len(damaged))
             damaged[start : start + chance.randrange(4)] = chance.choices([*damaged, *"(){}[];\"'é\0"], k=2)
             try:
-                found = parse_declarations(" ".join(damaged))
+                found = read_declarations(" ".join(damaged))
             except ValueError as error:
                 assert str(error)
             else:
                 # Whatever is accepted has a canonical signature that means the same.
-                assert all(
-                    parse_declarations(each.signature)[0].signature == each.signature for each in found
-                )
+                assert all(read_declarations(each.signature)[0].signature == each.signature for each in found)
