@@ -13,6 +13,7 @@ from agent.sandbox.config import SandboxLimits
 from hourglass.errors import ConfigError
 from hourglass.runtime.address_guard import parse_private_host
 from hourglass.settings.types import ChecksummedAddress, FilePath, StrictModel, expand_home, normalize_address
+from hourglass.settings.urls import INDEX_URL
 
 MAX_CREATORS = 256
 DIGEST_PATTERN = "0x[0-9a-fA-F]{64}"
@@ -135,7 +136,7 @@ class ReleasesConfig(StrictModel):
     @field_validator("index")
     @classmethod
     def _expand_folder(cls, value: str | None) -> str | None:
-        return value and expand_home(value)
+        return value and INDEX_URL(expand_home(value))
 
     @field_validator("creators")
     @classmethod

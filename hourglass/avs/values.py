@@ -2,17 +2,24 @@
 
 from decimal import Decimal
 from typing import Annotated, Literal
-from urllib.parse import urlsplit
 
 from pydantic import AfterValidator, BeforeValidator, Field
 
 from hourglass.common.amounts import ETHER_DECIMALS, format_units
 from hourglass.settings.types import ChecksummedAddress
+from hourglass.settings.urls import UrlRule
 from hourglass.workflow.identifiers import ZERO_ADDRESS, strip_chain_prefix
 
 Curve = Literal["bn254", "ecdsa"]
 CURVE_TYPES: dict[Curve, int] = {"ecdsa": 1, "bn254": 2}
 """The values of EigenLayer's `CurveType`. Zero means that an operator set has no curve yet."""
+PUBLISHED = "the invitation publishes it"
+BUS_SERVER = UrlRule(
+    ("nats", "tls", "ws", "wss"),
+    "a URL like tls://nats.example.org:4222",
+    if_several="separate them by commas",
+    if_credentials=PUBLISHED,
+)
 
 
 def _accept_prefix(value: object) -> object:
@@ -37,26 +44,13 @@ def _reject_duplicates(addresses: tuple[str, ...]) -> tuple[str, ...]:
 
 def _check_bus_url(value: str) -> str:
     for url in value.split(","):
-        parts = urlsplit(url.strip())
-        if parts.scheme not in ("nats", "tls", "ws", "wss") or not parts.hostname:
-            raise ValueError("expected a URL like tls://nats.example.org:4222")
-        if parts.username or parts.password or parts.query:
-            raise ValueError("the URL must not contain credentials, because the invitation publishes it")
-    return value
-
-
-def _check_api_url(value: str) -> str:
-    parts = urlsplit(value)
-    if parts.scheme not in ("http", "https") or not parts.hostname or parts.port == 0:
-        raise ValueError("expected a URL like https://aggregator.example.org")
-    if parts.username or parts.password or parts.query:
-        raise ValueError("the URL must not contain credentials, because the invitation publishes it")
+        BUS_SERVER(url.strip())
     return value
 
 
 NonZeroAddress = Annotated[ChecksummedAddress, BeforeValidator(_accept_prefix), AfterValidator(_reject_zero)]
 AddressList = Annotated[tuple[NonZeroAddress, ...], AfterValidator(_reject_duplicates)]
-ApiUrl = Annotated[str, AfterValidator(_check_api_url)]
+ApiUrl = Annotated[str, AfterValidator(UrlRule(if_credentials=PUBLISHED))]
 BusUrl = Annotated[str, AfterValidator(_check_bus_url)]
 Name = Annotated[str, Field(pattern=r"^[a-z0-9][a-z0-9-]{0,62}$")]
 

@@ -7,6 +7,7 @@ from pydantic import Field, field_validator, model_validator
 
 from hourglass.secrets.files import build_client_tls_context
 from hourglass.settings.types import FilePath, StrictModel
+from hourglass.settings.urls import UrlRule
 
 
 class BusTlsConfig(StrictModel):
@@ -61,7 +62,8 @@ class BusConfig(StrictModel):
     @field_validator("url")
     @classmethod
     def _check_credentials(cls, url: str) -> str:
-        if "@" in url and not all(map(_has_whole_credentials, url.split(","))):
+        servers = list(map(UrlRule((), if_several="separate them by commas"), url.split(",")))
+        if "@" in url and not all(map(_has_whole_credentials, servers)):
             raise ValueError("percent-encode each of # / ? , [ ] in the URL's password, such as %23 for #")
         return url
 

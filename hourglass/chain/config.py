@@ -4,12 +4,12 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import zip_longest
-from typing import Self
+from typing import Annotated, Self
 
-from pydantic import Field, ValidationError, field_validator, model_validator
+from pydantic import AfterValidator, Field, ValidationError, model_validator
 
 from hourglass.chain.endpoints.lag_limit import LagLimit
-from hourglass.chain.endpoints.urls import is_endpoint, socket_path
+from hourglass.chain.endpoints.urls import RPC_URL, socket_path
 from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.reasons import Reason
 from hourglass.settings.quantities import Ether, Gwei
@@ -24,6 +24,7 @@ DESTINATION_ADVICE = {
 
 Other reason codes use the source chain's advice with the setting names replaced.
 """
+RpcUrl = Annotated[str, AfterValidator(lambda url: RPC_URL(expand_home(url)))]
 
 
 class HeadersConfig(StrictModel):
@@ -54,13 +55,13 @@ class EndpointConfig:
 class EigenLayerConfig(StrictModel):
     """Access to EigenLayer's core contracts, from which nodes rebuild operator tables."""
 
-    rpc_url: str | None = None
+    rpc_url: RpcUrl | None = None
     """RPC endpoint of the chain that holds the stake (Ethereum). A node needs 14 days of its state. If the state
     machine is on that chain too, the state that `chain.rpc_url` has pruned is also read here. Default: `chain.rpc_url`.
     """
     rpc_headers: HeadersConfig | None = None
     """HTTP headers that this endpoint requires."""
-    fallback_rpc_urls: tuple[str, ...] = ()
+    fallback_rpc_urls: tuple[RpcUrl, ...] = ()
     """Additional archive endpoints of the chain that holds the stake, used for failover and for `quorum`."""
     fallback_rpc_headers: tuple[HeadersConfig | None, ...] = ()
     """HTTP headers for each fallback endpoint, in the same order. Use null for an endpoint that needs none."""
@@ -72,11 +73,6 @@ class EigenLayerConfig(StrictModel):
     """Address of EigenLayer's `KeyRegistrar`. Required only on chains other than Ethereum mainnet and Sepolia."""
     cross_chain_registry: ChecksummedAddress | None = None
     """Address of EigenLayer's `CrossChainRegistry`. Required only on chains other than Ethereum mainnet and Sepolia."""
-
-    @field_validator("rpc_url")
-    @classmethod
-    def _validate_url_field(cls, value: str | None) -> str | None:
-        return None if value is None else _validate_url(value)
 
     @model_validator(mode="after")
     def _validate_endpoints(self) -> Self:
@@ -103,13 +99,13 @@ class EigenLayerConfig(StrictModel):
 class ConnectionConfig(StrictModel):
     """RPC endpoint settings for one chain."""
 
-    rpc_url: str
+    rpc_url: RpcUrl
     """An http, https, ws or wss URL, or the path of an IPC socket. WebSocket and IPC endpoints push notifications of
     new blocks, and require web3.py.
     """
     rpc_headers: HeadersConfig | None = None
     """HTTP headers that the endpoint requires, such as an API key."""
-    fallback_rpc_urls: tuple[str, ...] = ()
+    fallback_rpc_urls: tuple[RpcUrl, ...] = ()
     """Other endpoints of the same chain, used when the current one fails, stalls or lags, and for `quorum`."""
     fallback_rpc_headers: tuple[HeadersConfig | None, ...] = ()
     """HTTP headers for each fallback endpoint, in the same order. Use null for an endpoint that needs none."""
@@ -129,16 +125,6 @@ class ConnectionConfig(StrictModel):
     """The expected chain ID. It is checked against the endpoint before anything is signed or sent."""
     request_timeout_s: float = Field(default=10.0, gt=0)
     """Timeout for a single RPC request, in seconds."""
-
-    @field_validator("rpc_url")
-    @classmethod
-    def _validate_url_field(cls, value: str) -> str:
-        return _validate_url(value)
-
-    @field_validator("fallback_rpc_urls")
-    @classmethod
-    def _validate_url_list(cls, values: tuple[str, ...]) -> tuple[str, ...]:
-        return tuple(map(_validate_url, values))
 
     @property
     def endpoints(self) -> tuple[EndpointConfig, ...]:
@@ -269,16 +255,6 @@ class ChainConfig(TransactionsConfig, ConnectionConfig):
         return self.eigenlayer.to_connection_config(self.chain_id, self.request_timeout_s)
 
 
-def _validate_url(url: str) -> str:
-    if url.startswith("~"):
-        url = expand_home(url)
-    if not is_endpoint(url):
-        raise ValueError(
-            "expected a URL like https://rpc.example.org or wss://rpc.example.org, or the path of an IPC socket"
-        )
-    return url
-
-
 def _check_headers(url: str | None, headers: HeadersConfig | None) -> None:
     if headers is not None and (url is None or socket_path(url) is not None):
         raise ValueError(
@@ -296,8 +272,8 @@ def destination_advice(chain_id: int, reason: Reason) -> str:
     return re.sub(rf"`chain\.({shared})`", rf"`\1` {entry}", reason.advice)
 
 
-class DestinationSettings(ChainConfig):
-    """A destination chain's settings as a `ChainConfig`, with `state_machine` set to the `RemoteDeliveries` address."""
+class _ChainsEntry(ConnectionConfig):
+    """A connection whose errors refer to its entry in `chains`."""
 
     def format_setting_name(self, name: str) -> str:
         """Format a setting's name for use in an error message."""
@@ -306,6 +282,10 @@ class DestinationSettings(ChainConfig):
     def advice_for(self, reason: Reason) -> str:
         """Return the remedy for an error, referring to this chain's entry in `chains`."""
         return destination_advice(self.chain_id, reason)
+
+
+class DestinationSettings(ChainConfig, _ChainsEntry):
+    """A destination chain's settings as a `ChainConfig`, with `state_machine` set to the `RemoteDeliveries` address."""
 
 
 class WatchedChainConfig(ConnectionConfig):
@@ -322,7 +302,7 @@ class WatchedChainConfig(ConnectionConfig):
         return DestinationSettings(state_machine=self.deliveries, **shared)
 
 
-class AgentChainConfig(ConnectionConfig):
+class AgentChainConfig(_ChainsEntry):
     """A chain other than the source chain that an agent reads."""
 
     deliveries: ChecksummedAddress | None = None
@@ -331,14 +311,6 @@ class AgentChainConfig(ConnectionConfig):
     """Number of blocks that must follow the block that a deterministic handler reads. A higher value protects against
     deeper reorgs and delays the handler. It does not change which block is read.
     """
-
-    def format_setting_name(self, name: str) -> str:
-        """Format a setting's name for use in an error message."""
-        return f"`{name}` of chain {self.chain_id} in `chains`"
-
-    def advice_for(self, reason: Reason) -> str:
-        """Return the remedy for an error, referring to this chain's entry in `chains`."""
-        return destination_advice(self.chain_id, reason)
 
 
 class OtherChainConfig(TransactionsConfig, WatchedChainConfig):

@@ -12,6 +12,7 @@ import structlog
 
 from hourglass.certificate.digests import definition_hash, workflow_id
 from hourglass.chain.client import EvmChain
+from hourglass.chain.endpoints.urls import RPC_URL
 from hourglass.chain.transactions.spending import SpendingLimits
 from hourglass.client.accounts import resolve_account
 from hourglass.client.execution import Execution, resolve_phase_index
@@ -38,6 +39,7 @@ from hourglass.operations.streaming import Streamed, chosen_keys, decode_streame
 from hourglass.reasons import Reason
 from hourglass.records.sources import Sources
 from hourglass.releases.bundle import parse_digest
+from hourglass.settings.urls import UrlRule
 from hourglass.workflow.authoring.authored_phase import Phase
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
@@ -125,7 +127,7 @@ class Client(ReleaseMethods, ServiceMethods):
                 Reason.INVALID_CONFIG,
                 "The poll interval and the timeouts must be positive, and `confirmations` must be at least 0.",
             )
-        self._rpc = rpc
+        self._rpc = RPC_URL.require(rpc, "`rpc` is not a valid endpoint") if isinstance(rpc, str) else rpc
         self._state_machine = Address.parse(state_machine)
         self._account = account
         self._confirmations = confirmations
@@ -133,7 +135,8 @@ class Client(ReleaseMethods, ServiceMethods):
         self._request_timeout_s = request_timeout_s
         self._transaction_timeout_s = transaction_timeout_s
         self._max_fee_gwei = max_fee_gwei
-        urls = tuple(url.rstrip("/") for url in aggregators)
+        rule = UrlRule((), if_several="list each as its own entry")
+        urls = tuple(rule.require(url, "`aggregators`").rstrip("/") for url in aggregators)
         self._sources = Sources(urls, token, dict(names or {}))
         self._deliveries = None if deliveries is None else Address.parse(deliveries)
         self._reports = None if reports is None else Address.parse(reports)

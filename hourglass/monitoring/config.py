@@ -1,13 +1,14 @@
 """Settings of a node's status API, traces and alerts."""
 
+from typing import Annotated
 from urllib.parse import urlsplit
 
-from pydantic import Field, field_validator
+from pydantic import AfterValidator, Field, field_validator
 
-from hourglass.chain.endpoints.urls import is_http
 from hourglass.monitoring.alerts.rules import RULES
 from hourglass.settings.quantities import Ratio
 from hourglass.settings.types import FilePath, StrictModel
+from hourglass.settings.urls import UrlRule
 
 
 class ApiConfig(StrictModel):
@@ -22,7 +23,7 @@ class ApiConfig(StrictModel):
 class TracingConfig(StrictModel):
     """Export of execution traces to an OpenTelemetry collector, using OTLP over HTTP."""
 
-    endpoint: str
+    endpoint: Annotated[str, AfterValidator(UrlRule(if_credentials="put credentials in headers_file"))]
     """The collector's URL without `/v1/traces`, like http://127.0.0.1:4318."""
     headers_file: FilePath | None = None
     """A file with HTTP headers for the collector, one per line, like `Authorization: Bearer …`."""
@@ -30,18 +31,6 @@ class TracingConfig(StrictModel):
     """The fraction of executions to trace. Nodes with the same ratio sample the same executions."""
     service_name: str | None = None
     """This node's name in traces. Default: hourglass-agent or hourglass-aggregator."""
-
-    @field_validator("endpoint")
-    @classmethod
-    def _validate_endpoint(cls, value: str) -> str:
-        if not is_http(value):
-            raise ValueError("expected an HTTP or HTTPS URL, such as http://127.0.0.1:4318")
-        url = urlsplit(value)
-        if url.username or url.password or url.query:
-            raise ValueError(
-                "the URL must not contain credentials or a query; put credentials in headers_file"
-            )
-        return value
 
 
 ALERT_NAMES = frozenset(rule.name for rule in RULES)
@@ -62,9 +51,7 @@ class AlertsConfig(StrictModel):
     @field_validator("url")
     @classmethod
     def _validate_url(cls, value: str) -> str:
-        if not is_http(value):
-            raise ValueError("expected an HTTP or HTTPS URL, such as https://alerts.example.org/hook")
-        parts = urlsplit(value)
+        parts = urlsplit(UrlRule(expected="an HTTP or HTTPS URL like https://alerts.example.org/hook")(value))
         if parts.username or parts.password:
             raise ValueError("the URL must not contain credentials; put the bearer token in token_file")
         return value

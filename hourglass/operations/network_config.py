@@ -2,7 +2,6 @@
 
 from contextlib import AbstractAsyncContextManager
 from typing import TYPE_CHECKING, ClassVar
-from urllib.parse import urlsplit
 
 from pydantic import Field, field_validator, model_validator
 
@@ -11,6 +10,7 @@ from hourglass.chain.config import ChainConfig, OtherChainConfig, check_destinat
 from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.secrets.files import read_plaintext_secret
 from hourglass.settings.types import ChecksummedAddress, FilePath, StrictModel
+from hourglass.settings.urls import UrlRule
 from hourglass.workflow.identifiers import Address
 
 if TYPE_CHECKING:
@@ -44,11 +44,7 @@ class NetworkConfig(StrictModel):
     @classmethod
     def _validate_urls(cls, values: tuple[str, ...]) -> tuple[str, ...]:
         """Validate the URLs early, because an invalid URL would later look like an aggregator with no data."""
-        for value in values:
-            parts = urlsplit(value)
-            if parts.scheme not in ("http", "https") or not parts.hostname:
-                raise ValueError("expected an HTTP or HTTPS URL like http://127.0.0.1:9000")
-        return tuple(value.rstrip("/") for value in values)
+        return tuple(UrlRule(if_several="list each as its own entry")(value).rstrip("/") for value in values)
 
     @model_validator(mode="after")
     def _validate_destination_chains(self) -> "NetworkConfig":

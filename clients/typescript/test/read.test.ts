@@ -211,6 +211,23 @@ test("all keys are checked against the root, and a past value against the time a
   await assert.rejects(fetchValue({ aggregators: [honest], verifier, time: good.time - 1 }), because("bad_time"));
 });
 
+test("two URLs in one entry are refused before any request, and a comma alone is not", async (context) => {
+  let requests = 0;
+  const url = await aggregator(context, (_, response) => {
+    requests += 1;
+    response.end(json(good.proof));
+  });
+  const options = { verifier: verifierWith(), keys: ["BTC/USD"], time: good.time };
+  for (const rest of [",", ";", " ", "\n", "|", ""].map((mark) => `${mark}${url}`).concat(`,${url.slice(7)}`)) {
+    const aggregators = [`${url}/KeyOne${rest}/KeyTwo`];
+    const isSafe = (error: Error) => error instanceof RangeError && !error.message.includes("Key");
+    await assert.rejects(fetchValue({ ...options, aggregators }), isSafe);
+  }
+  assert.equal(requests, 0);
+  await fetchValue({ ...options, aggregators: [`${url}/eth,base`] });
+  assert.equal(requests, 1);
+});
+
 test("a time between two ticks names the interval, and an impossible time sends no request", async (context) => {
   let requests = 0;
   const url = await aggregator(context, (_, response) => {

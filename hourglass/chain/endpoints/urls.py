@@ -7,6 +7,7 @@ from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
 from hourglass.secrets.oblivious import replace_secret
+from hourglass.settings.urls import UrlRule, has_host
 
 MIN_SECRET_LENGTH = 8
 """Minimum length of a URL segment that is treated as a secret. Shorter segments are versions and network names."""
@@ -32,24 +33,17 @@ def socket_path(endpoint: str) -> Path | None:
     return Path(path) if is_path and not path.startswith("//") and "://" not in path else None
 
 
-def is_endpoint(url: str) -> bool:
-    """Return True if `url` is a valid HTTP or WebSocket URL, or an IPC socket path."""
-    return is_http(url) or _has_host(url, ("ws", "wss")) or socket_path(url) is not None
+RPC_URL = UrlRule(
+    ("http", "https", "ws", "wss"),
+    "a URL like https://rpc.example.org or wss://rpc.example.org, or the path of an IPC socket",
+    socket_path,
+    "keep one, and list the others as entries of `fallback_rpc_urls` in the settings",
+)
 
 
 def is_http(url: str) -> bool:
     """Return True if `url` is a valid http or https URL."""
-    return _has_host(url, ("http", "https"))
-
-
-def _has_host(url: str, schemes: tuple[str, ...]) -> bool:
-    try:
-        parts = urlsplit(url)
-        # IDNA encoding, which DNS lookups also apply, fails if a label is empty or too long.
-        host = (parts.hostname or "").encode("idna")
-        return parts.scheme in schemes and bool(host) and parts.port != 0
-    except ValueError:
-        return False
+    return has_host(url, ("http", "https"))
 
 
 def redact_secrets(url: str, message: object, headers: Iterable[str] = ()) -> str:

@@ -1,10 +1,9 @@
 """Settings for a secp256k1 key: an account that pays for transactions, or an operator's signing key."""
 
-from urllib.parse import urlsplit
-
 from pydantic import Field, field_validator, model_validator
 
 from hourglass.settings.types import ChecksummedAddress, FilePath, StrictModel
+from hourglass.settings.urls import UrlRule
 
 
 class Web3SignerConfig(StrictModel):
@@ -26,14 +25,7 @@ class Web3SignerConfig(StrictModel):
     @field_validator("url")
     @classmethod
     def _validate_url(cls, value: str) -> str:
-        parts = urlsplit(value)
-        if parts.scheme not in ("http", "https") or not parts.hostname:
-            raise ValueError("expected an http or https URL")
-        if parts.username or parts.password or parts.query:
-            raise ValueError(
-                "the URL must not contain credentials or a query; use a client certificate instead"
-            )
-        return value.rstrip("/")
+        return UrlRule(if_credentials="use a client certificate instead")(value).rstrip("/")
 
     @model_validator(mode="after")
     def _validate_tls_files(self) -> "Web3SignerConfig":

@@ -7,7 +7,7 @@ import typer
 from hourglass.chain.config import EndpointConfig, OtherChainConfig
 from hourglass.chain.endpoints.advice import with_error_advice
 from hourglass.chain.endpoints.opening import chain_id_of, open_endpoint
-from hourglass.chain.endpoints.urls import is_endpoint
+from hourglass.chain.endpoints.urls import RPC_URL
 from hourglass.chain.quorum_limits import DAY_S, DEFAULT_TABLE_AGE_S
 from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.context import AccountContext, Context
@@ -115,11 +115,7 @@ async def remote_deliveries(
 
 async def _connect_payer(context: Context, rpc_url: str) -> Payer:
     """Connect the command's account to an RPC endpoint, which may serve any chain."""
-    if not is_endpoint(rpc_url):
-        raise invalid_config_error(
-            "URL is not a valid RPC endpoint: expected a URL such as https://base.example.org, or the path of an "
-            "IPC socket."
-        )
+    RPC_URL.require(rpc_url, "URL is not a valid RPC endpoint")
     with with_error_advice(lambda _: "Check the URL argument, and that the endpoint is up."):
         async with open_endpoint(EndpointConfig(rpc_url), RPC_TIMEOUT_S) as rpc:
             chain_id = await chain_id_of(rpc)

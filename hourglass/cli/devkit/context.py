@@ -2,14 +2,15 @@
 
 import json
 from pathlib import Path
-from typing import Any, Literal
+from typing import Annotated, Any, Literal
 
 import yaml
-from pydantic import BaseModel, ConfigDict, Field, SecretStr, ValidationError, model_validator
+from pydantic import AfterValidator, BaseModel, ConfigDict, Field, SecretStr, ValidationError, model_validator
 
 from hourglass.project.trusted_files import require_trusted_owner
 from hourglass.settings.loading import load_settings
 from hourglass.settings.types import ChecksummedAddress, StrictModel
+from hourglass.settings.urls import UrlRule
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
 
@@ -48,7 +49,7 @@ class DevkitChain(_DevkitModel):
     """The chain ID and RPC endpoint of a chain in DevKit's context."""
 
     chain_id: int = Field(gt=0)
-    rpc_url: str = Field(min_length=1)
+    rpc_url: Annotated[str, AfterValidator(UrlRule(()))] = Field(min_length=1)
 
 
 class DevkitChains(_DevkitModel):

@@ -17,7 +17,7 @@ from agent.reading.other_endpoints import connect_other_chains
 from hourglass.bls.signatures import default_backend
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import AgentChainConfig, ConnectionConfig
-from hourglass.chain.endpoints.urls import is_endpoint
+from hourglass.chain.endpoints.urls import RPC_URL
 from hourglass.cli.common.arguments import EXECUTION_PREFIX_PATTERN, resolve_execution_id
 from hourglass.cli.common.completion import complete_execution_or_file, complete_workflows
 from hourglass.cli.common.context import Context
@@ -95,10 +95,10 @@ async def replay(
 def _parse_chain_urls(texts: Sequence[str]) -> list[AgentChainConfig]:
     chains = []
     for chain_id, _, url in (text.partition("=") for text in texts):
-        if not (chain_id.isdecimal() and int(chain_id) and is_endpoint(url)):
+        if not (chain_id.isdecimal() and int(chain_id)):
             # The value is not quoted, because a URL may contain an API key.
             raise invalid_config_error("--chain-url: expected ID=URL, such as 8453=https://base.example.org.")
-        chains.append(AgentChainConfig(chain_id=int(chain_id), rpc_url=url))
+        chains.append(AgentChainConfig(chain_id=int(chain_id), rpc_url=RPC_URL.require(url, "--chain-url")))
     return chains
 
 

@@ -45,6 +45,7 @@ from hourglass.localnet.forked_nodes import preload
 from hourglass.project.contract_addresses import FORK_CHAIN
 from hourglass.project.workflow_files import load_workflow
 from hourglass.runtime.library_imports import import_aiohttp
+from hourglass.settings.urls import INDEX_URL
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.streams.actions import ACTION
 
@@ -255,7 +256,7 @@ def dev(
     given, stakes = parse_assignments(environment or ()), parse_stakes(stake or (), operators)
     settings = DevConfig() if folder is None else load_project(folder).dev
     secrets, mocks = parse_secrets(secret or ()), parse_assignments(mock or ())
-    index = index or find_index(folder)
+    index = INDEX_URL.require(index, "--index") if index else find_index(folder)
 
     def read_declarations() -> "tuple[tuple[OperatorSetRef, ...], list[Permissions], int, Outlines | None]":
         loaded = [load_workflow(spec) for spec in served]

@@ -7,7 +7,6 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from hourglass.chain.endpoints.urls import is_http
 from hourglass.project.contract_addresses import (
     ADDRESSES,
     CHAIN,
@@ -20,6 +19,7 @@ from hourglass.project.contract_addresses import (
 )
 from hourglass.secrets.known import KNOWN
 from hourglass.secrets.settings import secrets_in_urls
+from hourglass.settings.urls import UrlRule
 from hourglass.settings.usage_errors import invalid_config_error
 
 if TYPE_CHECKING:
@@ -49,10 +49,7 @@ def choose_fork(url: str | None, block: int | None) -> ForkOptions | None:
         return None
     url = url.strip()
     KNOWN.register("--fork-url", secrets_in_urls(url))
-    if not is_http(url):
-        raise invalid_config_error(
-            "--fork-url is not a valid http:// or https:// URL: use the provider's HTTP endpoint."
-        )
+    UrlRule(expected="the provider's http:// or https:// URL").require(url, "--fork-url")
     os.environ[CHAIN] = str(FORK_CHAIN)
     return ForkOptions(url, block)
 

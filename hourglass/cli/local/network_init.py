@@ -14,6 +14,7 @@ from hourglass.cli.common.arguments import parse_assignments
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import out
 from hourglass.cli.local.plan import WEIGHTS, operator_sets_of
+from hourglass.settings.urls import UrlRule
 
 if TYPE_CHECKING:
     from hourglass.localnet.remote_network import RemoteNetworkPlan
@@ -93,7 +94,7 @@ def init(
         aggregators=aggregators,
         workflows=tuple(workflows),
         operator_sets=operator_sets_of(workflows),
-        rpc_url=chain_url,
+        rpc_url=UrlRule().require(chain_url, "--chain-url"),
         bus=tuple(Server((host,), name=host, monitor_port=MONITOR_PORT) for host in servers or ())
         or (Server(DEFAULT_HOSTS, listens_on=LOOPBACK),),
         environment=parse_assignments(environment or ()),

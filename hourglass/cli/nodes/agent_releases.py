@@ -34,6 +34,7 @@ from hourglass.releases.bundle import Bundle, open_bundle, parse_digest
 from hourglass.releases.text import escaped
 from hourglass.runtime.http_fetch import Request, fetch
 from hourglass.settings.loading import load_node_settings
+from hourglass.settings.urls import UrlRule
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address, ChainTime
 from messages.releases import ReleaseState, ReleaseStatus
@@ -73,6 +74,9 @@ class RemoteAgent:
     """A client for one agent's status API. All methods block."""
 
     url: str
+
+    def __post_init__(self) -> None:
+        UrlRule(()).require(self.url, "--url")
 
     def releases(self) -> list[ReleaseReport]:
         """Return the agent's releases, each creator's oldest first. Raises ConfigError."""

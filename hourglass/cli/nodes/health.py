@@ -7,6 +7,7 @@ import typer
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.screen import out, print_note
 from hourglass.monitoring.probe import DEFAULT_URL, examine_node
+from hourglass.settings.urls import UrlRule
 
 
 def health(
@@ -22,7 +23,7 @@ def health(
 
     For a container health check, run hourglass/monitoring/probe.py instead, which starts faster.
     """
-    problem, warnings = examine_node(url)
+    problem, warnings = examine_node(UrlRule(()).require(url, "URL"))
     for warning in warnings:
         print_note(f"Warning: {warning}")
     if problem is not None:

@@ -11,6 +11,7 @@ from pathlib import Path
 from hourglass.errors import ReleaseError
 from hourglass.releases.lock_files import LOCK_FILES
 from hourglass.releases.selection import read_lock
+from hourglass.settings.urls import INDEX_URL
 
 VARIABLES = ("PIP_INDEX_URL", "UV_DEFAULT_INDEX", "UV_INDEX_URL")
 PIP_TIMEOUT_S = 30.0
@@ -23,7 +24,7 @@ def find_index(folder: Path | None) -> str | None:
     """
     for name in VARIABLES:
         if value := os.environ.get(name):
-            return re.sub(r"^[\w-]+=", "", value)  # uv allows NAME=URL
+            return INDEX_URL.require(re.sub(r"^[\w-]+=", "", value), name)  # uv allows NAME=URL
     if folder is None:
         return None
     has_dependencies = False

@@ -9,7 +9,6 @@ from dataclasses import replace
 from functools import partial
 from itertools import takewhile
 from pathlib import Path
-from urllib.parse import urlsplit
 
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.nats_store import NatsStore
@@ -62,6 +61,7 @@ from hourglass.reasons import Reason
 from hourglass.releases.bundle import Bundle
 from hourglass.releases.sandbox_waiver import find_waiver
 from hourglass.releases.text import quoted
+from hourglass.settings.urls import UrlRule
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import WorkflowDefinition
@@ -321,11 +321,8 @@ def check_mirrors(mirrors: Sequence[str]) -> None:
     if len(mirrors) > MAX_MIRRORS:
         raise invalid_config_error(f"There are {len(mirrors)} mirrors, and the limit is {MAX_MIRRORS}.")
     for number, url in enumerate(mirrors, 1):
-        try:
-            parts = urlsplit(url)
-            is_valid = parts.scheme == "https" and bool(parts.hostname) and "@" not in parts.netloc
-        except ValueError:
-            is_valid = False
+        UrlRule((), if_several="give each its own --mirror").require(url, f"Mirror {number}")
+        is_valid = re.match(r"(?i)https://(?:[^/?#@:\[\]]+|\[[0-9a-f:.]+\])(?::[0-9]*)?(?:[/?#]|$)", url)
         if not is_valid or not re.fullmatch(rf"[!-~]{{1,{MAX_MIRROR_BYTES}}}", url):
             # The URL is not quoted, because it may contain a password.
             raise invalid_config_error(
