@@ -13,11 +13,11 @@ from types import ModuleType
 
 import hourglass
 from hourglass.project.contract_addresses import _returned_addresses, requested_contracts
-from hourglass.project.contract_objects import loaded_declarations, requested_abi_files
+from hourglass.project.contract_objects import loaded_abis, loaded_declarations, requested_abi_files
 from hourglass.project.workflow_files import executed_files
 
 REPOSITORY = Path(hourglass.__file__).parents[1]
-REGISTRIES = (_returned_addresses, requested_contracts, loaded_declarations, requested_abi_files)
+REGISTRIES = (_returned_addresses, requested_contracts, loaded_abis, loaded_declarations, requested_abi_files)
 STATEFUL_CACHES = (
     ("hourglass.chain.reverts.other_errors", "_project_contracts"),
     ("hourglass.chain.tables.copies", "_warn_once"),

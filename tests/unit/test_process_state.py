@@ -22,7 +22,13 @@ vault = contract("Vault", ["function leaked() view returns (uint256)"])
 EMPTY_GLOBAL = re.compile(
     r"^(\w+)(?:: [^=\n]+)? = (?:\{\}|\[\]|(?:set|dict|deque|Counter)\(\))$", re.MULTILINE
 )
-RESTORED = {"_returned_addresses", "requested_contracts", "loaded_declarations", "requested_abi_files"}
+RESTORED = {
+    "_returned_addresses",
+    "requested_contracts",
+    "loaded_abis",
+    "loaded_declarations",
+    "requested_abi_files",
+}
 HARMLESS = {
     "_setup_callbacks",  # The fixture `_reset_logging` clears it.
     *("_active_steps", "_GROUPS"),  # Whatever adds an entry also removes it.

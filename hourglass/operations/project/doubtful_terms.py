@@ -1,7 +1,4 @@
-"""Finds the terms in `hourglass.yaml` that are valid, but probably not what their author meant.
-
-Deployed addresses follow from these terms, so each keeps its meaning, and its warning shows how to state that meaning.
-"""
+"""Finds the valid but doubtful terms in `hourglass.yaml`. Each keeps its meaning, because addresses follow from it."""
 
 import re
 from collections.abc import Iterator

@@ -17,7 +17,7 @@ from hourglass.workflow.encoding.contract_abi import ContractAbi
 
 TOKEN_CALLS = "transfer(address,uint256)", "approve(address,uint256)", "transferFrom(address,address,uint256)"
 """Authors list these to move a forwarder's tokens, and rarely declare or mock them."""
-JSON_WORD = re.compile(r"""["'](inputs|fallback|constructor)\\*["']""")
+JSON_WORD = re.compile(r"""["'](inputs|constructor)\\*["']""")
 
 
 def explain_mismatch(entry: object, folder: Path, project: ProjectConfig, *, is_source: bool) -> str:
@@ -31,7 +31,9 @@ def explain_mismatch(entry: object, folder: Path, project: ProjectConfig, *, is_
         # Solidity declarations usually cover only what the handlers use, and a fallback function may accept any call.
         words, views = set(JSON_WORD.findall(str(abi))), functions | views
         is_proof = signature not in TOKEN_CALLS or ("constructor" in words and not is_mock)
-        is_complete |= is_proof and "inputs" in words and "fallback" not in words
+        is_complete |= is_proof and "inputs" in words and "fallback" not in members.omitted
+        if any(signature.startswith(f"{each.name}(") for each in members.unresolved):
+            return ""  # Its types are imported, so its signature is unknown.
     if views.get(signature):
         return f"lists the view function {signature}, whose call changes nothing: list the function that acts"
     acting = {each for each, is_view in views.items() if not is_view}
@@ -39,9 +41,9 @@ def explain_mismatch(entry: object, folder: Path, project: ProjectConfig, *, is_
     if signature in views or not (similar or is_complete):
         return ""
     hint = " or ".join(similar or get_close_matches(signature, acting, 1))
+    advice = "If the contract has this function, declare it in the `abi` of a `contract()`"
     return (
-        f"lists {signature}, which no known ABI of {target} has. {f'Did you mean {hint}? ' if hint else ''}If the "
-        "contract has this function, declare it in the `abi` of a `contract()`"
+        f"lists {signature}, which no known ABI of {target} has. {hint and f'Did you mean {hint}? '}{advice}"
     )
 
 
@@ -49,9 +51,7 @@ def _find_abis(
     name: str, folder: Path, project: ProjectConfig, is_source: bool
 ) -> Iterator[tuple[object, ContractAbi, bool]]:
     """Yield the ABIs that `contract` has loaded for a target and then its compiled one, each with True for a mock's."""
-    pairs = [
-        (f"${key}", str(at).lower()) for named in read_all_addresses(folder) for key, at in named.items()
-    ]
+    pairs = [(f"${key}", str(at).lower()) for each in read_all_addresses(folder) for key, at in each.items()]
     spellings = {name, name.lower()}.union(*(pair for pair in pairs if name in pair or name.lower() in pair))
     names = [each[1:] for each in spellings if each.startswith("$")]
     for (file, *_), (address, chain_id, abi, members) in loaded_abis.items():

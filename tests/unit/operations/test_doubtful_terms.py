@@ -193,9 +193,13 @@ def test_ordinary_entries_and_a_partial_abi_get_no_warning(tmp_path: Path) -> No
         "$Token.approve(address $Target, uint256): [$Target] # 1,500",
         "$Token.unpause():",
         "$Token.setFee((uint256 delay, bytes32 id)): [{delay: 5, id: keccak(ETH / USD)}]",
+        "$Token.pause(address)",
         "$Unknown.sweep()",
     )
-    declare(folder, '"Token", abi="function pause(); function getFee() view returns (uint256)"')
+    declare(
+        folder,
+        '"Token", abi="function pause(); function pause(IPool); function getFee() view returns (uint256)"',
+    )
     assert warnings_of(folder) == []
 
 
