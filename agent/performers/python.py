@@ -8,7 +8,6 @@ does not confirm the cancellation is killed. Everything that a worker sends is u
 
 import asyncio
 import re
-import time
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
@@ -124,8 +123,6 @@ class PythonPerformer:
     _draining: set[PythonProcess] = field(default_factory=set)
     """Workers with outdated code that are still finishing calls after a reload."""
     _starting: asyncio.Task[PythonProcess | ConfigError] | None = None
-    _active_requests: int = 0
-    _last_used: float = field(default_factory=time.monotonic)
     _ids: Iterator[int] = field(default_factory=count)
     _time_limits: SharedTimeouts = field(default_factory=SharedTimeouts)
 
@@ -177,26 +174,6 @@ class PythonPerformer:
     def has_task_handler(self) -> bool:
         """True if one of the workflows has a handler for TaskMailbox tasks."""
         return self._task_workflow_index is not None
-
-    @property
-    def is_running(self) -> bool:
-        """True if a worker process is running or starting."""
-        return self._starting is not None or (self._worker is not None and self._worker.alive)
-
-    async def stop_if_idle(self, idle_s: float = 0.0) -> bool:
-        """Stop the worker if it has had no request for `idle_s` seconds, and return True if it was stopped.
-
-        The loaded definitions stay known, and the next request starts a new worker.
-        """
-        worker = self._worker
-        is_busy = self._active_requests or self._starting is not None
-        if worker is None or is_busy or time.monotonic() - self._last_used < idle_s:
-            return False
-        self._worker = None
-        if not worker.alive:
-            return False
-        await worker.close()
-        return True
 
     async def perform(self, work: PerformerCall, timeout_s: float) -> bytes:
         """Run the handler of a phase or task and return its encoded value."""
@@ -320,21 +297,6 @@ class PythonPerformer:
         services: Mapping[str, Service],
         request: dict[str, Any],
         report_dropped: Callable[[str], None] | None = None,
-    ) -> Value:
-        self._active_requests += 1
-        try:
-            return await self._exchange(definition, timeout_s, services, request, report_dropped)
-        finally:
-            self._active_requests -= 1
-            self._last_used = time.monotonic()
-
-    async def _exchange(
-        self,
-        definition: bytes | None,
-        timeout_s: float,
-        services: Mapping[str, Service],
-        request: dict[str, Any],
-        report_dropped: Callable[[str], None] | None,
     ) -> Value:
         loop = asyncio.get_running_loop()
         deadline = loop.time() + timeout_s
@@ -507,7 +469,7 @@ class PythonPerformer:
                 await worker.close()
                 raise
             self._tasks.create_task(worker.dispatch_responses())
-            self._worker, self._last_used = worker, time.monotonic()
+            self._worker = worker
             return worker
         except ConfigError as error:
             return error

@@ -347,21 +347,6 @@ async def test_concurrent_chain_reads_are_bounded_per_author(start: Start) -> No
     assert 1 < chain.peak <= CHAIN_READ_SLOTS // 2
 
 
-async def test_idle_process_stops_and_restarts_on_demand(start: Start) -> None:
-    performer = await start("idle")
-    pid = await act(performer, "pid")
-    busy = asyncio.create_task(act(performer, "sleep", 0.1))
-    await asyncio.sleep(0)
-    assert not await performer.stop_if_idle()
-    await busy
-    assert not await performer.stop_if_idle(600)
-    assert await performer.stop_if_idle()
-    assert not performer.is_running
-    with pytest.raises(ProcessLookupError):
-        os.kill(pid, 0)
-    assert await act(performer, "pid") != pid
-
-
 async def test_code_does_not_run_if_confinement_fails(
     start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
