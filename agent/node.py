@@ -12,13 +12,14 @@ messages, and stops the heartbeat last. The caller owns the connections.
 
 import asyncio
 from collections import Counter, OrderedDict
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 
 import structlog
+from prometheus_client.metrics_core import Metric as Family
 from typing_extensions import TypedDict
 
 from agent.config import AgentConfig
@@ -32,12 +33,11 @@ from agent.reports import ReportSigner
 from agent.rules.checks import AggregatorMessage, Identity
 from agent.rules.expired_requests import is_expired
 from agent.rules.proposal_conflicts import EquivocatingAggregator, ProposalConflicts
-from agent.sandbox.quota import Quota
 from agent.self_check.membership import SetMembership
 from agent.self_check.missed_ticks import AgentStream
 from agent.self_check.other_agents import DuplicateAgentDetector
 from agent.slashing.notices import SlashingNotices
-from agent.telemetry.metrics import COMMON
+from agent.telemetry import metrics
 from hourglass.bus.connect_retries import wait_for_streams
 from hourglass.bus.port import Delivery, Listeners, MetadataProvider
 from hourglass.certificate.operator_table import CurveType
@@ -45,7 +45,7 @@ from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.endpoints.agreement import MAX_HEAD_AGE_S
 from hourglass.errors import DecodeError, HourglassError, SignerError
 from hourglass.monitoring.alerts.watch import send_alerts
-from hourglass.monitoring.metrics import MetricsExporter
+from hourglass.monitoring.metrics import MetricsExporter, count_by_reason
 from hourglass.monitoring.readiness import NodeDependencies, Readiness, ReadinessCheck
 from hourglass.monitoring.tracing import NOOP_TRACER, Tracer
 from hourglass.monitoring.tracing_setup import open_tracer
@@ -116,9 +116,7 @@ async def run(
                 *node.releases.warnings(),
             ],
         )
-        exposition = MetricsExporter(
-            COMMON, config, dependencies, readiness, partial(node.io.metrics.metric_families, node)
-        )
+        exposition = MetricsExporter(metrics.COMMON, config, dependencies, readiness, node.metric_families)
         alert_labels = {"job": "hourglass-agents", "instance": str(identity.operator)}
         async with (
             _serve_api(node, exposition, config) as port,
@@ -415,6 +413,23 @@ class AgentNode:
             "equivocating_aggregators": self.conflicts.status(),
         }
 
+    def metric_families(self) -> Iterator[Family]:
+        """Yield the current values of the agent-specific metrics."""
+        yield from self.io.metrics.event_families()
+        yield count_by_reason(metrics.REFUSALS, self.refusal_counts)
+        yield metrics.DUTIES.with_value(len(self.duties))
+        yield metrics.IN_FLIGHT.with_value(self.in_flight)
+        sets = self.membership.sets.items()
+        yield metrics.SET_MEMBERSHIP.with_samples(
+            {(str(operator_set),): float(rejection is None) for operator_set, rejection in sets}
+        )
+        yield from metrics.release_families(self.releases)
+        yield from metrics.sandbox_families(self.releases, self.connections.handlers.files.quotas)
+        yield from metrics.stream_families(self.streams)
+        named = self.conflicts.named_at.items()
+        yield metrics.EQUIVOCATIONS.with_samples({(str(aggregator),): at for aggregator, at in named})
+        yield from self.slashing.metric_families()
+
     @property
     def conflicts(self) -> ProposalConflicts:
         """The aggregators' conflicting proposals."""
@@ -433,11 +448,6 @@ class AgentNode:
     def releases(self) -> Releases:
         """The releases of the accepted creators."""
         return self.connections.handlers.releases
-
-    @property
-    def local_quotas(self) -> Sequence[Quota]:
-        """The quota of each confined folder of local workflows."""
-        return self.connections.handlers.files.quotas
 
     @property
     def refusal_counts(self) -> Mapping[Reason, int]:

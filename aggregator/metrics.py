@@ -2,12 +2,10 @@
 
 from collections import Counter
 from collections.abc import Iterator, Mapping
-from typing import Protocol
 
 from prometheus_client.metrics_core import Metric as Family
 
-from aggregator.attempt.session import PhaseSession
-from aggregator.attempt.timings import ResponseTimes, Step, StepTimes
+from aggregator.attempt.timings import Step, StepTimes
 from aggregator.operator_intake import OTHERS, OperatorTraffic
 from aggregator.sending.sending_order import SendFor
 from hourglass.chain.calls import Call, CheckPhaseTimeout, Receipt, SubmitPhaseResult, SubmitTaskResult
@@ -210,35 +208,6 @@ MINED = "mined"
 DECIDED, UNDECIDED = "decided", "undecided"
 
 
-class MonitoredAttempt(Protocol):
-    """The monitoring view of a phase attempt or task. Implemented by `SessionDriver`."""
-
-    @property
-    def session(self) -> PhaseSession:
-        """The attempt's session state."""
-        ...
-
-    @property
-    def steps(self) -> StepTimes:
-        """The time at which the attempt reached each step."""
-        ...
-
-    @property
-    def answers(self) -> ResponseTimes:
-        """The arrival time of each operator's responses."""
-        ...
-
-    @property
-    def open_duration_s(self) -> float:
-        """Seconds for which the session has been open, or was open before it closed."""
-        ...
-
-    @property
-    def inbox_size(self) -> int:
-        """The number of events in the session's inbox."""
-        ...
-
-
 class AggregatorMetrics:
     """The counters and histograms of one aggregator."""
 
@@ -265,10 +234,10 @@ class AggregatorMetrics:
         """Count a received message by its kind."""
         self._messages[KINDS.get(type(message), "other")] += 1
 
-    def record_closed_attempt(self, attempt: MonitoredAttempt) -> None:
+    def record_closed_attempt(self, steps: StepTimes, is_decided: bool) -> None:
         """Count a closed phase attempt or task, and record its step durations."""
-        self._phases[UNDECIDED if attempt.session.decision is None else DECIDED] += 1
-        at = attempt.steps.at
+        self._phases[DECIDED if is_decided else UNDECIDED] += 1
+        at = steps.at
         opened = at.get(Step.OPENED, 0.0)
         for step, seconds in self._timed.items():
             if step in at:

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Protocol
 
 from agent.host.client import Host
-from agent.performers.port import Performer
+from agent.performers.python import PythonPerformer
 from agent.releases.config import CreatorConfig
 from agent.releases.installer import Installation
 from agent.sandbox.confinement import Confinement
@@ -18,20 +18,6 @@ from hourglass.chain.config import AgentChainConfig
 from hourglass.chain.contracts.releases import Announcement, Announcements
 from hourglass.runtime.work_budget import Work
 from hourglass.secrets.known import KnownSecrets
-
-
-class LoadedCode(Performer, Protocol):
-    """A release's running process."""
-
-    @property
-    def definition_hashes(self) -> frozenset[bytes]:
-        """The definitions to which the release's workflows compile."""
-        ...
-
-    @property
-    def read_depths(self) -> frozenset[tuple[int, int]]:
-        """Each chain that a workflow may read at a fixed block, with that workflow's greatest `depth`."""
-        ...
 
 
 class Runtime(Protocol):
@@ -56,7 +42,7 @@ class Runtime(Protocol):
 
     def start(
         self, installation: Installation, protected: tuple[Path, ...]
-    ) -> AbstractAsyncContextManager[LoadedCode]:
+    ) -> AbstractAsyncContextManager[PythonPerformer]:
         """Load the release in a confined process that cannot read the `protected` paths. Raises HourglassError."""
         ...
 
@@ -107,7 +93,7 @@ class Job:
     """
     may_use_mirrors: bool = False
     """True during a download that can fall back to the release's mirrors."""
-    code: LoadedCode | None = None
+    code: PythonPerformer | None = None
     settled: asyncio.Event = field(default_factory=asyncio.Event)
     """Set when the code has loaded or the job has ended."""
     calls: int = 0

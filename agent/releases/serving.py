@@ -6,7 +6,8 @@ from collections import deque
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 
-from agent.releases.jobs import Job, LoadedCode
+from agent.performers.python import PythonPerformer
+from agent.releases.jobs import Job
 from agent.releases.preparing import Preparer
 from agent.releases.state import CreatorState
 from hourglass.errors import HandlerError
@@ -38,13 +39,13 @@ class ReleaseCalls:
         self._state, self._preparer = state, preparer
         self._waiting = deque[asyncio.Event]()
 
-    def running_code(self, digest: bytes) -> LoadedCode | None:
+    def running_code(self, digest: bytes) -> PythonPerformer | None:
         """Return the release's process if it is running."""
         job = self._state.active_job(digest)
         return None if job is None else job.code
 
     @asynccontextmanager
-    async def serving(self, digest: bytes, timeout_s: float) -> AsyncIterator[LoadedCode]:
+    async def serving(self, digest: bytes, timeout_s: float) -> AsyncIterator[PythonPerformer]:
         """Yield the release's process for one call, and start it if necessary. Raises HandlerError."""
         if self._is_full:
             self._require_servable(digest)

@@ -2,21 +2,17 @@
 
 import re
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence, Sized
-from typing import Protocol
+from collections.abc import Iterator, Mapping, Sequence
 
 from prometheus_client.metrics_core import Metric as Family
 
 from agent.releases.policy import WAITING
 from agent.releases.port import Releases
-from agent.rules.proposal_conflicts import ProposalConflicts
 from agent.sandbox.quota import MIB, Quota
-from agent.self_check.membership import SetMembership
 from agent.self_check.missed_ticks import MAX_WORKFLOW_LABELS, AgentStream, count_by_workflow
 from agent.slashing import notices
 from hourglass.chain.contracts.releases import MAX_ANNOUNCEMENTS
-from hourglass.monitoring.metrics import CommonMetrics, Metric, MetricType, count_by_reason
-from hourglass.reasons import Reason
+from hourglass.monitoring.metrics import CommonMetrics, Metric, MetricType
 from messages.types import (
     Attestation,
     Observation,
@@ -177,55 +173,6 @@ RESPONSE_KINDS = ("observation", "attestation", "refusal")
 STEP_NAMES = ("recall", "check", "condition", "ticks", "handler", "reduce", "sign", "publish")
 
 
-class MetricSources(Protocol):
-    """The node state from which metrics are read at scrape time."""
-
-    @property
-    def duties(self) -> Sized:
-        """The duties in memory, one per slot."""
-        ...
-
-    @property
-    def in_flight(self) -> int:
-        """The number of messages being handled."""
-        ...
-
-    @property
-    def refusal_counts(self) -> Mapping[Reason, int]:
-        """The number of rejections and failures, by reason."""
-        ...
-
-    @property
-    def membership(self) -> SetMembership:
-        """The operator's membership status in each of its operator sets."""
-        ...
-
-    @property
-    def releases(self) -> Releases:
-        """The releases of the accepted creators."""
-        ...
-
-    @property
-    def local_quotas(self) -> Sequence[Quota]:
-        """The quota of each confined folder of local workflows."""
-        ...
-
-    @property
-    def streams(self) -> Sequence[AgentStream]:
-        """The operator's part in each running stream."""
-        ...
-
-    @property
-    def slashing(self) -> notices.SlashingNotices:
-        """The threats to the operator's stake."""
-        ...
-
-    @property
-    def conflicts(self) -> ProposalConflicts:
-        """The aggregators' conflicting proposals."""
-        ...
-
-
 def release_families(releases: Releases) -> Iterator[Family]:
     """Yield the metrics of the accepted creators' releases."""
     states = [(report.announcement, report.state.status) for report in releases.reports()]
@@ -250,6 +197,16 @@ def release_families(releases: Releases) -> Iterator[Family]:
 def _project_label(project: str) -> str:
     """Replace punctuation, with which a creator could put a link or a mention into the operator's chat."""
     return re.sub(r"[^A-Za-z0-9_-]", "_", project)
+
+
+def stream_families(streams: Sequence[AgentStream]) -> Iterator[Family]:
+    """Yield the metrics of the operator's part in the running streams."""
+    yield STREAMS.with_value(len(streams))
+    missing = count_by_workflow(streams)
+    yield MISSING_TICKS.with_samples(missing)
+    yield STREAM_NAMES.with_names(
+        {stream["workflow"]: stream["name"] for stream in streams if (stream["workflow"],) in missing}
+    )
 
 
 def sandbox_families(releases: Releases, local: Sequence[Quota]) -> Iterator[Family]:
@@ -290,27 +247,8 @@ class AgentMetrics:
         """Count a published response."""
         self._messages[KINDS[type(response)]] += 1
 
-    def metric_families(self, node: MetricSources) -> Iterator[Family]:
-        """Yield the current values of the agent-specific metrics."""
+    def event_families(self) -> Iterator[Family]:
+        """Yield the metrics of the recorded messages and steps."""
         yield MESSAGES.with_samples({(kind,): self._messages[kind] for kind in RECEIVED_KINDS})
         yield RESPONSES.with_samples({(kind,): self._messages[kind] for kind in RESPONSE_KINDS})
-        yield count_by_reason(REFUSALS, node.refusal_counts)
         yield from self._steps.collect()
-        yield DUTIES.with_value(len(node.duties))
-        yield IN_FLIGHT.with_value(node.in_flight)
-        sets = node.membership.sets.items()
-        yield SET_MEMBERSHIP.with_samples(
-            {(str(operator_set),): float(rejection is None) for operator_set, rejection in sets}
-        )
-        yield from release_families(node.releases)
-        yield from sandbox_families(node.releases, node.local_quotas)
-        streams = node.streams
-        yield STREAMS.with_value(len(streams))
-        missing = count_by_workflow(streams)
-        yield MISSING_TICKS.with_samples(missing)
-        yield STREAM_NAMES.with_names(
-            {stream["workflow"]: stream["name"] for stream in streams if (stream["workflow"],) in missing}
-        )
-        named = node.conflicts.named_at.items()
-        yield EQUIVOCATIONS.with_samples({(str(aggregator),): at for aggregator, at in named})
-        yield from node.slashing.metric_families()

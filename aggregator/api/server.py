@@ -14,10 +14,9 @@ Extensions add their own routes.
 """
 
 import json
-from collections.abc import AsyncIterator, Collection, Sequence
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from http import HTTPStatus
-from typing import Any, Protocol
 
 from aiohttp import web
 
@@ -26,44 +25,24 @@ from aggregator.api.stream_routes import StreamRoutes
 from aggregator.api.table_routes import TableRoutes
 from aggregator.approvals import Approvals
 from aggregator.console.routes import Console
+from aggregator.status.status_report import NodeReport
 from hourglass.chain.tables.copies import ROUTE as TABLE_ROUTE
 from hourglass.errors import ChainError, ConfigError
 from hourglass.monitoring.config import ApiConfig
 from hourglass.monitoring.metrics import MetricsExporter
 from hourglass.monitoring.status_server import (
-    MonitoredNode,
     large_json_response,
     reject_dns_rebinding,
     serve_status_api,
 )
 from hourglass.reasons import Reason
-from hourglass.records.progress import MAX_PROGRESS_EXECUTIONS, Progress
+from hourglass.records.progress import MAX_PROGRESS_EXECUTIONS
 from hourglass.workflow.identifiers import WORD_BYTES, ExecutionId, PhaseIndex
-
-
-class StatusApiNode(MonitoredNode, Protocol):
-    """The read-only view of the node that the status API uses."""
-
-    def evidence(self) -> list[dict[str, Any]]:
-        """Return the stored equivocation evidence as JSON-compatible data."""
-        ...
-
-    def execution_status(self, execution_id: ExecutionId) -> dict[str, Any]:
-        """Return an execution's status as JSON-compatible data, with `phases` as an asynchronous iterator."""
-        ...
-
-    async def execution_names(self, execution_id: ExecutionId) -> object:
-        """Return the author's names for an execution as JSON-compatible data, or None if they are unknown."""
-        ...
-
-    async def progress(self, executions: Collection[ExecutionId]) -> Progress:
-        """Return the progress of these executions' open phases."""
-        ...
 
 
 @asynccontextmanager
 async def serve_status(
-    node: StatusApiNode,
+    node: NodeReport,
     approvals: Approvals,
     exposition: MetricsExporter,
     config: ApiConfig | None,

@@ -10,7 +10,7 @@ from typing import Any, Protocol
 from aggregator.approvals import Approvals
 from aggregator.change_signal import ChangeSignal
 from aggregator.console.delivery_notes import DeliveryNote
-from aggregator.metrics import MonitoredAttempt
+from aggregator.session_driver import SessionDriver
 from aggregator.sources.phases import PhaseSource
 from aggregator.status_types import StreamStatus
 from hourglass.chain.port import Block
@@ -77,11 +77,11 @@ class ConsoleNode(Protocol):
         """Return the reason code of each operator that did not sign, for the undecided attempts that have closed."""
         ...
 
-    def closed_attempts(self) -> Sequence[MonitoredAttempt]:
+    def closed_attempts(self) -> Sequence[SessionDriver]:
         """Return the closed phase attempts and tasks that are still in memory, oldest first."""
         ...
 
-    def mailbox_tasks(self) -> Sequence[MonitoredAttempt] | None:
+    def mailbox_tasks(self) -> Sequence[SessionDriver] | None:
         """Return the open and recent TaskMailbox tasks, oldest first, or None if the node serves no tasks."""
         ...
 

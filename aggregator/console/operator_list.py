@@ -8,7 +8,7 @@ from typing import Any
 from aggregator.attempt.session import WHOLE_PHASE
 from aggregator.attempt.timings import ResponseKind, Step
 from aggregator.console.formats import OperatorNames, format_seconds
-from aggregator.metrics import MonitoredAttempt
+from aggregator.session_driver import SessionDriver
 from hourglass.reasons import Reason
 from hourglass.records.scores import MEDIAN, P95, P99, percentile
 from hourglass.records.standings import ParticipationOutcome
@@ -60,7 +60,7 @@ class OperatorSummary:
 
 
 def summarize_operators(
-    closed: Sequence[MonitoredAttempt], evidence: Sequence[Mapping[str, Any]], names: OperatorNames
+    closed: Sequence[SessionDriver], evidence: Sequence[Mapping[str, Any]], names: OperatorNames
 ) -> Iterator[list[OperatorSummary]]:
     """Summarize each operator's participation in the closed phases that had at least one signature.
 
@@ -82,9 +82,9 @@ def summarize_operators(
     yield sorted(active_rows, key=lambda row: (row.signed / row.asked, row.name))
 
 
-def _recent_signed_attempts(closed: Sequence[MonitoredAttempt]) -> Sequence[MonitoredAttempt]:
+def _recent_signed_attempts(closed: Sequence[SessionDriver]) -> Sequence[SessionDriver]:
     """Return the most recent signed phases that fit within `MAX_RESPONSES_EVALUATED`, oldest first."""
-    kept: list[MonitoredAttempt] = []
+    kept: list[SessionDriver] = []
     budget = MAX_RESPONSES_EVALUATED
     for attempt in reversed(closed):
         budget -= len(attempt.session.terms.table.operators)
@@ -95,7 +95,7 @@ def _recent_signed_attempts(closed: Sequence[MonitoredAttempt]) -> Sequence[Moni
     return kept[::-1]
 
 
-def _add_attempt_to_summaries(attempt: MonitoredAttempt, rows: Mapping[Address, OperatorSummary]) -> None:
+def _add_attempt_to_summaries(attempt: SessionDriver, rows: Mapping[Address, OperatorSummary]) -> None:
     session, terms = attempt.session, attempt.session.terms
     latest, signers, asked_at = session.latest_collector, session.signers(), attempt.steps.at.get(Step.ASKED)
     # Measure only the first tick, since later ticks are not due at the time of the first request.

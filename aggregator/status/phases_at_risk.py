@@ -9,7 +9,8 @@ from prometheus_client.metrics_core import Metric as Family
 from aggregator.attempt.pacing import START_BLOCKS
 from aggregator.attempt.quorum_health import has_no_cause, lacks_waiting_quorum
 from aggregator.attempt.timings import Step
-from aggregator.metrics import AT_RISK, INBOX, MIN_PHASE_SAMPLES, OPEN, MonitoredAttempt
+from aggregator.metrics import AT_RISK, INBOX, MIN_PHASE_SAMPLES, OPEN
+from aggregator.session_driver import SessionDriver
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.workflow.definition import PhaseDefinition
@@ -57,7 +58,7 @@ def is_quorum_unlikely(
 
 
 def open_phase_metrics(
-    running: Iterable[MonitoredAttempt], closed: Sequence[MonitoredAttempt]
+    running: Iterable[SessionDriver], closed: Sequence[SessionDriver]
 ) -> Iterator[Family | None]:
     """Yield metrics for the open phases, the phases that may miss quorum, and the sessions' unprocessed events.
 
@@ -75,7 +76,7 @@ def open_phase_metrics(
     yield INBOX.with_value(sum(attempt.inbox_size for attempt in drivers))
 
 
-def _is_at_risk(attempt: MonitoredAttempt, longest: Callable[[PhaseDefinition], SigningTimes | None]) -> bool:
+def _is_at_risk(attempt: SessionDriver, longest: Callable[[PhaseDefinition], SigningTimes | None]) -> bool:
     session, terms = attempt.session, attempt.session.terms
     # A speculative phase is not at risk: if speculation fails, it is signed after its on-chain start.
     if terms.plan.ticks or terms.is_speculative or session.decision is not None:
@@ -95,9 +96,7 @@ def _is_at_risk(attempt: MonitoredAttempt, longest: Callable[[PhaseDefinition], 
     )
 
 
-def _slowest_times_for_phase(
-    closed: Sequence[MonitoredAttempt], phase: PhaseDefinition
-) -> SigningTimes | None:
+def _slowest_times_for_phase(closed: Sequence[SessionDriver], phase: PhaseDefinition) -> SigningTimes | None:
     alike = (attempt for attempt in reversed(closed) if attempt.session.terms.phase == phase)
     return slowest_signing_times(
         [

@@ -32,7 +32,6 @@ from aggregator.metrics import (
     TABLE,
     THRESHOLD,
     UNCOVERED,
-    MonitoredAttempt,
     operator_traffic_metrics,
 )
 from aggregator.responses import ResponseRouter
@@ -336,7 +335,7 @@ async def attempt_details(drivers: Iterable[SessionDriver]) -> AsyncIterator[dic
         yield details
 
 
-def participation_metrics(closed: Iterable[MonitoredAttempt]) -> Iterator[Family | None]:
+def participation_metrics(closed: Iterable[SessionDriver]) -> Iterator[Family | None]:
     """Yield metrics on how reliably operators signed the recent phases of each operator set.
 
     Phases without any signature are ignored. The generator also yields None at times, so that the caller can let other
@@ -379,7 +378,7 @@ def participation_metrics(closed: Iterable[MonitoredAttempt]) -> Iterator[Family
 
 
 def _recent_sessions_by_set(
-    closed: Iterable[MonitoredAttempt],
+    closed: Iterable[SessionDriver],
 ) -> Mapping[str, Sequence[tuple[PhaseSession, frozenset[Address]]]]:
     """Return each operator set's recent sessions with their signers. `closed` must be ordered oldest first."""
     found: dict[str, deque[tuple[PhaseSession, frozenset[Address]]]] = defaultdict(
@@ -392,7 +391,7 @@ def _recent_sessions_by_set(
     return {name: latest for name, latest in found.items() if len(latest) >= MIN_PHASE_SAMPLES}
 
 
-def operator_table_metrics(known: Iterable[MonitoredAttempt]) -> Iterator[Family]:
+def operator_table_metrics(known: Iterable[SessionDriver]) -> Iterator[Family]:
     """Yield the reference timestamp of the latest table that each operator set has used."""
     newest: dict[str, AnyTable] = {}
     for attempt in known:

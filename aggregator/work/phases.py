@@ -397,7 +397,7 @@ class PhaseWork(Work[OpenAttempt]):
             del self.drivers[slot]
             self.edges.running_streams.discard(slot)
             if is_kept:
-                self.edges.metrics.record_closed_attempt(driver)
+                self.edges.metrics.record_closed_attempt(driver.steps, driver.session.decision is not None)
                 self._retain_closed_session(slot, driver)
 
     def _retain_closed_session(self, slot: ObservationSlot, driver: SessionDriver) -> None:

@@ -177,7 +177,7 @@ def test_agents_report_an_equivocating_aggregator_with_its_signatures(
                     for proof in conflict["proposals"]
                 }
                 assert [recover_signer(*pair) for pair in signed] == [second.address] * 2
-            families = agents[0].io.metrics.metric_families(agents[0])
+            families = agents[0].metric_families()
             (samples,) = (family.samples for family in families if "equivocation" in family.name)
             assert [sample.labels for sample in samples] == [{"aggregator": str(second.address)}]
 

@@ -107,7 +107,7 @@ class Scene:
         for _ in range(int(seconds / EVALUATION_INTERVAL_S)):
             await asyncio.sleep(EVALUATION_INTERVAL_S)
             for agent, group, metrics in watched:
-                metrics.update(list(agent.io.metrics.metric_families(agent)), self.network.now)
+                metrics.update(list(agent.metric_families()), self.network.now)
                 group.evaluate(metrics, agent.alert_cause)
         return [
             agent for agent, group, _ in watched if any(alert.is_firing for alert in group.alerts.values())
@@ -220,7 +220,7 @@ def test_an_agent_reports_its_own_missed_ticks(
             else:
                 scene.fails = lambda operator: not operator and (fault == "fails" or next(calls) % 12 > 0)
             assert await scene.agents_alerting_after(25) == [agent]
-            families = {family.name: family for family in agent.io.metrics.metric_families(agent)}
+            families = {family.name: family for family in agent.metric_families()}
         status = await agent.status()
         assert [sample.labels for sample in families["hourglass_agent_stream_info"].samples] == [
             {"workflow": status["streams"][0]["workflow"], "name": scene.node.report.streams()[0]["name"]}
