@@ -11,7 +11,7 @@ from agent.reading.call_chains import CallChains
 from agent.reading.chain_reads import ChainReads
 from agent.reading.other_chains import OtherChains
 from agent.reading.read_point import ReadPoint
-from agent.releases.port import NoReleases, Releases
+from agent.releases.port import Releases
 from agent.rules.checks import ChainSnapshot
 from agent.ticks.keyed_ticks import KeyedTicks, check_vector
 from agent.ticks.stream_values import (
@@ -114,7 +114,7 @@ class Handlers:
     timeout_s: float
     files: CodeFiles = field(default_factory=CodeFiles)
     """Tracks the source files from which the handlers were loaded."""
-    releases: Releases = field(default_factory=NoReleases)
+    releases: Releases = field(default_factory=Releases)
     keyed_ticks: KeyedTicks = field(default_factory=KeyedTicks)
     _permanent_errors: BoundedCache[object, tuple[str, str]] = field(
         default_factory=lambda: BoundedCache(MAX_PERMANENT_ERRORS), init=False

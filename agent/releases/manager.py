@@ -16,7 +16,7 @@ from agent.releases.config import CreatorConfig, ReleasesConfig
 from agent.releases.creator import CreatorReleases
 from agent.releases.folder import locked_directory
 from agent.releases.jobs import Sources
-from agent.releases.port import CreatorSummary, NoReleases, ReleaseId, ReleaseReport
+from agent.releases.port import CreatorSummary, ReleaseId, ReleaseReport, Releases
 from agent.sandbox.confinement import protected_paths, require_not_exposed, runtime_paths
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.port import Chain
@@ -39,7 +39,7 @@ log = structlog.get_logger(__name__)
 T = TypeVar("T")
 
 
-class ReleaseManager:
+class ReleaseManager(Releases):
     """Manages the releases of all creators that the operator accepts. Create it with `open`."""
 
     def __init__(self, config: ReleasesConfig, sources: Sources, tasks: asyncio.TaskGroup) -> None:
@@ -70,9 +70,7 @@ class ReleaseManager:
     def performer(self, release: ReleaseId) -> Performer:
         """Return the release's performer. Raises HandlerError(CREATOR_NOT_ACCEPTED)."""
         creator = self._creators.get(release.creator)
-        return (
-            NoReleases().performer(release) if creator is None else ReleasePerformer(creator, release.digest)
-        )
+        return super().performer(release) if creator is None else ReleasePerformer(creator, release.digest)
 
     async def chain(self, creator: Address) -> Chain | None:
         """Return the creator's own chain connection, or None if the creator is not accepted."""
@@ -97,7 +95,7 @@ class ReleaseManager:
     def require_loaded(self, release: ReleaseId, definition_hash: bytes) -> None:
         """Raise HandlerError unless the release is accepted now, has loaded, and compiled to the definition."""
         if (creator := self._creators.get(release.creator)) is None:
-            NoReleases().require_loaded(release, definition_hash)
+            super().require_loaded(release, definition_hash)
         else:
             creator.calls.require_loaded(release.digest, definition_hash)
 

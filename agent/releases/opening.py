@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import structlog
 
 from agent.config import AgentConfig
-from agent.releases.port import NoReleases, Releases
+from agent.releases.port import Releases
 from agent.sandbox.confinement import protected_paths
 from agent.sandbox.quota import CHAIN_READ_SLOTS
 from agent.sandbox.shared_slots import SharedSlots
@@ -40,7 +40,7 @@ async def follow_releases(
         ChainError: `chain.releases` is not a `Releases` contract.
     """
     if config.releases is None or (contract := await open_releases(chain, config.chain)) is None:
-        yield NoReleases()
+        yield Releases()
         return
     # Only an agent that follows releases needs the installer and its libraries.
     from agent.releases.jobs import Sources

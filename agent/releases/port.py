@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import NamedTuple, Protocol
+from typing import NamedTuple
 
 from agent.performers.port import Performer
 from agent.reading.other_chains import OtherChains
@@ -46,27 +46,30 @@ class CreatorSummary(NamedTuple):
     host: Quota
 
 
-class Releases(Protocol):
-    """The releases of the creators that an operator accepts."""
+class Releases:
+    """The releases of the creators that an operator accepts.
+
+    This class accepts no creator. `ReleaseManager` overrides every method.
+    """
 
     def performer(self, release: ReleaseId) -> Performer:
         """Return the performer that runs the release.
 
         If the release may not run, HandlerError is raised either here or when the performer is called.
         """
-        ...
+        raise HandlerError(Reason.CREATOR_NOT_ACCEPTED, f"The creator is {release.creator}.")
 
     async def chain(self, creator: Address) -> Chain | None:
         """Return the creator's separate chain connection, or None if there is none. Raises ChainError."""
-        ...
+        return None
 
     def other_chains(self, creator: Address) -> OtherChains:
         """Return the creator's connections to the operator's other chains."""
-        ...
+        return {}
 
     def max_calls(self, creator: Address) -> int | None:
         """Return the creator's limit on concurrent calls, or None if the creator is not accepted."""
-        ...
+        return None
 
     def known_secrets(self, creator: Address) -> KnownSecrets:
         """Return the secrets that the creator's code may have seen.
@@ -74,92 +77,36 @@ class Releases(Protocol):
         Check the code's output only for these secrets. Checking for other secrets would tell the code whether it had
         guessed one.
         """
-        ...
-
-    def require_loaded(self, release: ReleaseId, definition_hash: bytes) -> None:
-        """Raise HandlerError unless the release is accepted now, has loaded, and compiled to the definition."""
-        ...
-
-    def is_barred(self, creator: Address, operator_set: OperatorSetId) -> bool:
-        """Return True if the operator accepts the creator only in other operator sets."""
-        ...
-
-    def warnings(self) -> list[HourglassError]:
-        """Return a warning while the settings file has changes that the agent cannot apply."""
-        ...
-
-    def reports(self) -> list[ReleaseReport]:
-        """Return a report on each announced release. Each creator's latest release comes first."""
-        ...
-
-    def bundle_file(self, release: ReleaseId) -> Path | None:
-        """Return the path of an announced release's bundle, or None if the agent does not have the bundle."""
-        ...
-
-    def process_counts(self) -> Mapping[Address, int]:
-        """Return the number of running processes for each accepted creator."""
-        ...
-
-    def summaries(self) -> Mapping[Address, CreatorSummary]:
-        """Return the name and resources of each accepted creator."""
-        ...
-
-    def bus_metadata(self) -> dict[str, str]:
-        """Return the consumer metadata for the releases. It is read for every batch of messages, so it is cached."""
-        ...
-
-
-class NoReleases:
-    """The `Releases` of an agent that accepts no creator."""
-
-    def performer(self, release: ReleaseId) -> Performer:
-        """Raise HandlerError(CREATOR_NOT_ACCEPTED)."""
-        raise HandlerError(Reason.CREATOR_NOT_ACCEPTED, f"The creator is {release.creator}.")
-
-    async def chain(self, creator: Address) -> Chain | None:
-        """Return no connection."""
-        return None
-
-    def other_chains(self, creator: Address) -> OtherChains:
-        """Return no chains."""
-        return {}
-
-    def max_calls(self, creator: Address) -> int | None:
-        """Return None, because no creator is accepted."""
-        return None
-
-    def known_secrets(self, creator: Address) -> KnownSecrets:
-        """Return no secrets."""
         return KnownSecrets()
 
     def require_loaded(self, release: ReleaseId, definition_hash: bytes) -> None:
-        """Raise HandlerError(CREATOR_NOT_ACCEPTED)."""
+        """Raise HandlerError unless the release is accepted now, has loaded, and compiled to the definition."""
         self.performer(release)
 
     def is_barred(self, creator: Address, operator_set: OperatorSetId) -> bool:
-        """Return False, because no creator is bound to operator sets."""
+        """Return True if the operator accepts the creator only in other operator sets."""
         return False
 
     def warnings(self) -> list[HourglassError]:
-        """Return no warnings."""
+        """Return a warning while the settings file has changes that the agent cannot apply."""
         return []
 
     def reports(self) -> list[ReleaseReport]:
-        """Return no reports."""
+        """Return a report on each announced release. Each creator's latest release comes first."""
         return []
 
     def bundle_file(self, release: ReleaseId) -> Path | None:
-        """Return no bundle."""
+        """Return the path of an announced release's bundle, or None if the agent does not have the bundle."""
         return None
 
     def process_counts(self) -> Mapping[Address, int]:
-        """Return no counts."""
+        """Return the number of running processes for each accepted creator."""
         return {}
 
     def summaries(self) -> Mapping[Address, CreatorSummary]:
-        """Return no summaries."""
+        """Return the name and resources of each accepted creator."""
         return {}
 
     def bus_metadata(self) -> dict[str, str]:
-        """Return no metadata."""
+        """Return the consumer metadata for the releases. It is read for every batch of messages, so it is cached."""
         return {}

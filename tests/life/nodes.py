@@ -6,7 +6,7 @@ from functools import partial
 from agent import node as agent_node
 from agent.handlers import Handlers
 from agent.node_io import Connections
-from agent.releases.port import NoReleases
+from agent.releases.port import Releases
 from agent.signer.signer import OperatorKeys, Signer
 from aggregator import node as aggregator_node
 from aggregator.extensions.fees.record_store import MemoryStore
@@ -33,7 +33,7 @@ OPERATOR_KEYS = [
 AGGREGATOR_ACCOUNTS = [derive_account(f"aggregator {number}") for number in range(AGGREGATORS)]
 
 
-class ApprovedReleases(NoReleases):
+class ApprovedReleases(Releases):
     """Every published release is installed, and runs in this process."""
 
     def __init__(self, performer):

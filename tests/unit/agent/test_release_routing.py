@@ -8,7 +8,8 @@ import pytest
 from support import samples
 
 from agent.handlers import Handlers, Invocation
-from agent.releases.port import NoReleases, ReleaseId
+from agent.releases.manager import ReleaseManager
+from agent.releases.port import ReleaseId, Releases
 from agent.rules.checks import ChainSnapshot
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
@@ -38,7 +39,7 @@ class Named:
         raise HandlerError(Reason.HANDLER_FAILED, f"{self.name} {method}")
 
 
-class OneRelease(NoReleases):
+class OneRelease(Releases):
     def performer(self, release: ReleaseId) -> Any:
         assert release == RELEASE
         return Named("release")
@@ -52,5 +53,9 @@ async def test_every_call_is_routed_by_the_on_chain_definition(method: str) -> N
     with pytest.raises(HandlerError, match=f"local {method}"):
         await CALLS[method](handlers, replace(CODE, snapshot=replace(SNAPSHOT, release=None)))
     with pytest.raises(HandlerError) as refusal:
-        await CALLS[method](replace(handlers, releases=NoReleases()), CODE)
+        await CALLS[method](replace(handlers, releases=Releases()), CODE)
     assert refusal.value.reason is Reason.CREATOR_NOT_ACCEPTED
+
+
+def test_the_manager_keeps_no_answer_of_an_agent_without_creators() -> None:
+    assert {name for name in vars(Releases) if not name.startswith("_")} <= vars(ReleaseManager).keys()
