@@ -28,7 +28,7 @@ from aggregator.console.routes import Console
 from aggregator.event_dispatcher import EventDispatcher
 from aggregator.evidence.equivocations import EvidenceStore
 from aggregator.evidence.round_conflicts import CommittedAt, RoundConflicts
-from aggregator.extension import Extension, ExtensionFactory, Job, NodeCore
+from aggregator.extension import ExtensionFactory, Job, NodeCore
 from aggregator.leader_rotation import LeaderRotation
 from aggregator.metrics import COMMON, AggregatorMetrics
 from aggregator.responses import ResponseHandler, ResponseRouter
@@ -41,7 +41,7 @@ from aggregator.session_driver import SessionDependencies
 from aggregator.signals import Signal
 from aggregator.sources.phases import PhaseSource
 from aggregator.sources.tasks import TaskResultSender, TaskSource
-from aggregator.status.status_report import NodeReport
+from aggregator.status.status_report import NodeParts, NodeReport
 from aggregator.status.workflow_names import WorkflowNames
 from aggregator.streams.history import RETENTION_S
 from aggregator.streams.latest import SequenceNumberReader, Streams
@@ -64,7 +64,7 @@ from hourglass.chain.calls import SigningAccount
 from hourglass.chain.endpoints.shared_reads import CachedRead
 from hourglass.chain.events.past_events import AllEvents, EventContract
 from hourglass.chain.fees.covers import Covers
-from hourglass.chain.port import Block, Chain
+from hourglass.chain.port import Chain
 from hourglass.chain.tables.acceptance import TableCheck
 from hourglass.chain.tasks.port import TaskMailbox
 from hourglass.chain.transactions.sender import TransactionSender
@@ -313,50 +313,23 @@ def _build_node(
 
 
 @dataclass(slots=True, kw_only=True)
-class AggregatorNode:
-    """The components of a running aggregator. Use them only from the event loop."""
+class AggregatorNode(NodeParts):
+    """A running aggregator. Use it only from the event loop."""
 
-    turns: LeaderRotation
-    edges: SessionDependencies
-    source: PhaseSource
-    names: WorkflowNames
-    streams: Streams
-    outlook: TableOutlook
-    phases: PhaseWork
-    tasks: PhaseWork | None
-    """The job for TaskMailbox tasks, or None if the node serves no tasks."""
-    answers: ResponseRouter
-    feed: EventDispatcher
-    accusations: EvidenceStore
     conflicts: RoundConflicts | None
     """The detector of equivocation across rounds, or None if no judge contract is configured."""
     jobs: Sequence[Job]
     """All background jobs: the built-in jobs, followed by the extensions' jobs."""
-    extensions: Sequence[Extension]
     stopping: asyncio.Event
-    cover: GasCover | None = None
-    readiness: Readiness | None = field(default=None, init=False)
     port: int | None = field(default=None, init=False)
     """The status API's port, while it is served."""
     streams_port: int | None = field(default=None, init=False)
     """The port of `public_streams`, while it is served."""
-    main_tasks: tuple[asyncio.Task[None], ...] = field(default=(), init=False)
-    """The node's long-running tasks. Empty before startup and after shutdown begins."""
 
     @property
     def report(self) -> NodeReport:
         """The node's read-only view for the status API, console and metrics."""
         return NodeReport(self)
-
-    @property
-    def head(self) -> Block | None:
-        """The latest block whose events have been read."""
-        return None if self.feed.head is None else self.feed.head.block
-
-    @property
-    def sessions(self) -> tuple[PhaseWork, ...]:
-        """The jobs that collect operators' signatures: phases, and tasks if configured."""
-        return (self.phases,) if self.tasks is None else (self.phases, self.tasks)
 
     async def run_tasks(
         self, group: asyncio.TaskGroup, port: int | None, ready: Callable[["AggregatorNode"], None] | None

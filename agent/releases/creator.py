@@ -17,10 +17,11 @@ from agent.reading.other_endpoints import other_chain
 from agent.releases import policy
 from agent.releases.acceptance import ACCEPTED_AUTOMATICALLY
 from agent.releases.config import CreatorConfig, ReleasesConfig
-from agent.releases.jobs import Runtime, Sources
+from agent.releases.jobs import Sources
 from agent.releases.policy import Decision, Record
 from agent.releases.port import CreatorSummary, ReleaseReport
 from agent.releases.preparing import Preparer
+from agent.releases.runtime import ConfinedRuntime
 from agent.releases.serving import ReleaseCalls
 from agent.releases.state import CreatorState, Retries
 from hourglass.chain.client import EvmChain
@@ -42,7 +43,7 @@ class CreatorReleases:
     """One accepted creator's releases. Must be used only from the event loop."""
 
     def __init__(
-        self, config: CreatorConfig, shared: ReleasesConfig, sources: Sources, runtime: Runtime
+        self, config: CreatorConfig, shared: ReleasesConfig, sources: Sources, runtime: ConfinedRuntime
     ) -> None:
         self._state = CreatorState(config, shared, sources, runtime)
         self._tasks = asyncio.TaskGroup()
@@ -60,7 +61,7 @@ class CreatorReleases:
             )
             for other in sources.other_chains
         }
-        self._retired: list[Runtime] = []
+        self._retired: list[ConfinedRuntime] = []
         """Runtimes with earlier settings, which are closed once their jobs have ended."""
         self.advertised: dict[bytes, ReleaseState] = {}
         """The release states that the agent publishes on the bus. This object is replaced only when a state changes."""
@@ -107,7 +108,9 @@ class CreatorReleases:
         while self._retired:
             await self._retired.pop().close()
 
-    def configure(self, config: CreatorConfig, shared: ReleasesConfig, runtime: Runtime | None) -> None:
+    def configure(
+        self, config: CreatorConfig, shared: ReleasesConfig, runtime: ConfinedRuntime | None
+    ) -> None:
         """Apply changed settings. If a new runtime is given, running processes finish their calls and are then
         replaced.
         """

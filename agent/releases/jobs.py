@@ -1,58 +1,15 @@
-"""The task that prepares and runs one release, and the interfaces that it uses."""
+"""The task that prepares and runs one release, and the sources that it uses."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
-from pathlib import Path
-from typing import Protocol
 
-from agent.host.client import Host
 from agent.performers.python import PythonPerformer
 from agent.releases.config import CreatorConfig
-from agent.releases.installer import Installation
-from agent.sandbox.confinement import Confinement
-from agent.sandbox.quota import Quota
+from agent.releases.runtime import ConfinedRuntime
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import AgentChainConfig
-from hourglass.chain.contracts.releases import Announcement, Announcements
-from hourglass.runtime.work_budget import Work
-from hourglass.secrets.known import KnownSecrets
-
-
-class Runtime(Protocol):
-    """Downloads and starts one creator's releases, using that creator's settings."""
-
-    async def download(self, announcement: Announcement, work: Work) -> bytes:
-        """Return the announced bundle, and charge `work` for it. Raises HourglassError."""
-        ...
-
-    host: Host
-    """Performs the creator's network requests."""
-    quota: Quota
-    """The limits that the creator's confined processes share."""
-    known_secrets: KnownSecrets
-    """The secrets that the creator's code may have seen."""
-    fingerprint: str
-    """A checksum of the software and settings that decide whether a release loads."""
-
-    def missing_secrets(self, hosts: tuple[str, ...], secrets: tuple[str, ...]) -> tuple[str, ...]:
-        """Return the declared secrets that the operator does not supply for these hosts."""
-        ...
-
-    def start(
-        self, installation: Installation, protected: tuple[Path, ...]
-    ) -> AbstractAsyncContextManager[PythonPerformer]:
-        """Load the release in a confined process that cannot read the `protected` paths. Raises HourglassError."""
-        ...
-
-    def confinement(self, protected: tuple[Path, ...]) -> Confinement:
-        """Return a sandbox with the creator's quota, for work on the creator's files."""
-        ...
-
-    async def close(self) -> None:
-        """Stop the host."""
-        ...
+from hourglass.chain.contracts.releases import Announcements
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +19,7 @@ class Sources:
     announcements: Announcements
     head_time: Callable[[], Awaitable[int]]
     """Returns the head block's timestamp. Raises ChainError."""
-    runtime: Callable[[CreatorConfig], Runtime]
+    runtime: Callable[[CreatorConfig], ConfinedRuntime]
     chain: EvmChain | None = None
     """The agent's chain client. Each creator gets a copy that sends its requests through the creator's host."""
     other_chains: tuple[AgentChainConfig, ...] = ()

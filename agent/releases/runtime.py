@@ -43,6 +43,12 @@ class ConfinedRuntime(Downloader):
         chain: The endpoints of the creator's RPC connection.
         other_chains: The endpoints of the other chains that releases may declare.
         waiver: The result of `find_local_waiver`.
+
+    Attributes:
+        host: Performs the creator's network requests.
+        quota: The limits that the creator's confined processes share.
+        known_secrets: The secrets that the creator's code may have seen.
+        fingerprint: A checksum of the software and settings that decide whether a release loads.
     """
 
     def __init__(

@@ -13,9 +13,10 @@ from agent.releases.acceptance import Acceptance
 from agent.releases.config import CreatorConfig, ReleasesConfig
 from agent.releases.folder import CreatorFolder
 from agent.releases.installer import Installer
-from agent.releases.jobs import Job, Runtime, Sources
+from agent.releases.jobs import Job, Sources
 from agent.releases.policy import Decision, Record
 from agent.releases.port import ReleaseReport
+from agent.releases.runtime import ConfinedRuntime
 from hourglass.chain.contracts.releases import Announcement
 from hourglass.chain.port import ChainState
 from hourglass.chain.reading.history_probes import keeps_state, pinned_read_age_s
@@ -85,7 +86,7 @@ class CreatorState:
     """One creator's settings, announcements, records and jobs. Must be used only from the event loop."""
 
     def __init__(
-        self, config: CreatorConfig, shared: ReleasesConfig, sources: Sources, runtime: Runtime
+        self, config: CreatorConfig, shared: ReleasesConfig, sources: Sources, runtime: ConfinedRuntime
     ) -> None:
         self.address = Address.parse(config.address)
         self.config, self.shared, self.sources, self.runtime = config, shared, sources, runtime

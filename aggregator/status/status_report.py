@@ -5,9 +5,9 @@ import json
 import time
 from collections import Counter, defaultdict, deque
 from collections.abc import AsyncIterator, Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import lru_cache
-from typing import Any, Protocol
+from typing import Any
 
 from prometheus_client.metrics_core import Metric as Family
 
@@ -17,6 +17,7 @@ from aggregator.attempt.snapshot import build_attempt_status, iter_tick_statuses
 from aggregator.attempt.timings import Step
 from aggregator.console.delivery_notes import DeliveryNote
 from aggregator.console.node_data import READ_TIMEOUT_S
+from aggregator.event_dispatcher import EventDispatcher
 from aggregator.evidence.equivocations import MAX_EVIDENCE_ENTRIES, EvidenceStore
 from aggregator.extension import Extension
 from aggregator.leader_rotation import LeaderRotation
@@ -72,33 +73,37 @@ MAX_OPERATORS = 4_096
 """Maximum operators reported individually, since each adds a Prometheus time series."""
 
 
-class NodeParts(Protocol):
-    """The parts of an `AggregatorNode` that a report reads."""
+@dataclass(slots=True, kw_only=True)
+class NodeParts:
+    """The components of an `AggregatorNode` that a report reads."""
 
-    names: WorkflowNames
-    streams: Streams
-    outlook: TableOutlook
     turns: LeaderRotation
     edges: SessionDependencies
     source: PhaseSource
+    names: WorkflowNames
+    streams: Streams
+    outlook: TableOutlook
     phases: PhaseWork
     tasks: PhaseWork | None
+    """The job for TaskMailbox tasks, or None if the node serves no tasks."""
     answers: ResponseRouter
+    feed: EventDispatcher
     accusations: EvidenceStore
-    cover: GasCover | None
-    readiness: Readiness | None
     extensions: Sequence[Extension]
-    main_tasks: tuple[asyncio.Task[None], ...]
+    cover: GasCover | None = None
+    readiness: Readiness | None = field(default=None, init=False)
+    main_tasks: tuple[asyncio.Task[None], ...] = field(default=(), init=False)
+    """The node's long-running tasks. Empty before startup and after shutdown begins."""
 
     @property
     def head(self) -> Block | None:
-        """The latest block whose events were read."""
-        ...
+        """The latest block whose events have been read."""
+        return None if self.feed.head is None else self.feed.head.block
 
     @property
     def sessions(self) -> tuple[PhaseWork, ...]:
-        """The jobs that collect operators' signatures."""
-        ...
+        """The jobs that collect operators' signatures: phases, and tasks if configured."""
+        return (self.phases,) if self.tasks is None else (self.phases, self.tasks)
 
 
 @dataclass(frozen=True, slots=True)
