@@ -7,7 +7,7 @@ The production list is in `aggregator/extensions/registry.py`. `tests/toy_extens
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Protocol
+from typing import Any, Protocol
 
 from aiohttp import web
 from prometheus_client.metrics_core import Metric as Family
@@ -29,8 +29,7 @@ from aggregator.work.speculation import SpeculativeExecutor
 from aggregator.work.ticking_streams import TickingStreams
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.calls import Call
-from hourglass.chain.events.past_events import EventContract
-from hourglass.chain.port import Chain
+from hourglass.chain.port import Chain, EventContract
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.workflow.definition import RegisteredWorkflow
@@ -88,7 +87,7 @@ class Extension(Protocol):
         """Return the jobs that the node runs."""
         return ()
 
-    def contracts(self) -> Sequence[EventContract]:
+    def contracts(self) -> Sequence[EventContract[Any]]:
         """Return the contracts whose events the jobs need, besides the state machine."""
         return ()
 

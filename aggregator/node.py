@@ -13,6 +13,7 @@ import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
+from typing import Any
 
 import structlog
 
@@ -62,9 +63,9 @@ from hourglass.certificate.evidence import Equivocation
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.calls import SigningAccount
 from hourglass.chain.endpoints.shared_reads import CachedRead
-from hourglass.chain.events.past_events import AllEvents, EventContract
+from hourglass.chain.events.past_events import AllEvents
 from hourglass.chain.fees.covers import Covers
-from hourglass.chain.port import Chain
+from hourglass.chain.port import Chain, EventContract
 from hourglass.chain.tables.acceptance import TableCheck
 from hourglass.chain.tasks.port import TaskMailbox
 from hourglass.chain.transactions.sender import TransactionSender
@@ -269,7 +270,7 @@ def _build_node(
         stopping=stopping,
     )
     extensions = [factory(core) for factory in factories]
-    followed: list[EventContract] = []
+    followed: list[EventContract[Any]] = []
     handlers: dict[ContractKind, ResponseHandler] = {}
     for extension in extensions:
         jobs += extension.jobs()

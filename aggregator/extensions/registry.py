@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from functools import partial
+from typing import Any
 
 from aggregator.extension import ExtensionFactory, NodeCore
 from aggregator.extensions.delivery.audit.metrics import METRICS as AUDIT_METRICS
@@ -15,7 +16,7 @@ from aggregator.extensions.schedules.metrics import METRICS as SCHEDULE_METRICS
 from aggregator.extensions.services.console_sources import OpenSources
 from aggregator.extensions.services.extension import ServicesExtension
 from aggregator.metrics import METRICS as CORE_METRICS
-from hourglass.chain.events.past_events import EventContract
+from hourglass.chain.port import EventContract
 from hourglass.extensions.delivery.contracts.port import Deliveries
 from hourglass.extensions.delivery.contracts.reports_port import Reports
 from hourglass.extensions.fees.earlier.meter import Meters
@@ -34,7 +35,7 @@ def aggregator_extensions(
     other_chains: Sequence[DestinationChain] = (),
     payers: DeliveryPayers | None = None,
     schedules: Schedules | None = None,
-    schedule_creations: EventContract | None = None,
+    schedule_creations: EventContract[Any] | None = None,
     renewals: RenewalAccounts | None = None,
     meters: Meters | None = None,
     fee_records: RecordStore | None = None,

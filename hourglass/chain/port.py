@@ -7,7 +7,7 @@ Failures raise `ChainError` with a reason code, and contract reverts raise `Reve
 
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.chain.encoding.view_batches import ViewCall
@@ -126,6 +126,33 @@ class ExecutionView:
     phase_count: int
     resolved: frozenset[PhaseIndex]
     """The phases that have ended and no longer block other phases."""
+
+
+Logged = TypeVar("Logged", covariant=True)
+
+
+class EventContract(Protocol[Logged]):
+    """A contract whose events are followed, such as `Deliveries` or a `TaskMailbox`. Methods may raise ChainError."""
+
+    async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[Logged, ...]:
+        """Return the contract's events from block `first` to block `last`, inclusive, in order."""
+        ...
+
+    async def events_in_block(self, block: Block) -> tuple[Logged, ...]:
+        """Return the events in the block with this exact hash. Raises ChainError if the endpoint lacks the block."""
+        ...
+
+
+class EventSource(EventContract[Logged], Protocol[Logged]):
+    """A source of blocks and events for `watch`, such as a `Chain` or a TaskMailbox."""
+
+    async def head(self) -> Block:
+        """Return the head block."""
+        ...
+
+    async def block(self, number: BlockNumber) -> Block | None:
+        """Return the block with this number, or None if the endpoint does not have it."""
+        ...
 
 
 class ChainState(Protocol):

@@ -37,8 +37,7 @@ from hourglass.certificate.slots import ContractKind
 from hourglass.chain.calls import Call
 from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import SELECTOR_BYTES
-from hourglass.chain.events.past_events import EventContract
-from hourglass.chain.port import Chain
+from hourglass.chain.port import Chain, EventContract
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.extensions.delivery.contracts.port import Deliveries, DeliverResult
@@ -146,7 +145,7 @@ class DeliveryExtension(Extension):
         local = () if self._local is None else (self._local,)
         return *local, *self._remote, *self._feeds, *self._checks, *self._audits
 
-    def contracts(self) -> Sequence[EventContract]:
+    def contracts(self) -> Sequence[EventContract[Any]]:
         """Return the contracts whose events the aggregator follows: `Deliveries` and `Reports`."""
         return self._contracts
 

@@ -1,6 +1,7 @@
 """The aggregator extension that starts scheduled executions and collects the payments for them."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Any
 
 from prometheus_client.metrics_core import Metric as Family
 
@@ -15,8 +16,8 @@ from aggregator.extensions.schedules.metrics import schedule_metric_families
 from aggregator.extensions.schedules.table_needs import ScheduleNeeds
 from aggregator.sending.sponsorship import read_bool_with_timeout
 from hourglass.chain.calls import Call
-from hourglass.chain.events.past_events import EventContract
 from hourglass.chain.executions.authorization import Authorization
+from hourglass.chain.port import EventContract
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, Schedules, StartOccurrence
 from hourglass.extensions.schedules.contracts.renewals import RenewalAccounts, RenewStream
@@ -35,7 +36,7 @@ class SchedulesExtension(Extension):
     def __init__(
         self,
         schedules: Schedules | None,
-        creations: EventContract | None,
+        creations: EventContract[Any] | None,
         core: NodeCore,
         renewals: RenewalAccounts | None = None,
     ) -> None:
@@ -61,7 +62,7 @@ class SchedulesExtension(Extension):
         """Return the payment job, the start job and the renewal job."""
         return () if self._starts is None else (self._starts.payments, self._starts, *self._renewals)
 
-    def contracts(self) -> Sequence[EventContract]:
+    def contracts(self) -> Sequence[EventContract[Any]]:
         """Return the contract whose schedule creation events the aggregator follows."""
         return () if self._creations is None else (self._creations,)
 

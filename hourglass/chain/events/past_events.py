@@ -8,13 +8,13 @@ import asyncio
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 from dataclasses import dataclass
-from typing import Any, Generic, Protocol
+from typing import Any, Generic
 
 from hourglass.chain.endpoints.block_ranges import FIRST_RANGE, RangeSize
 from hourglass.chain.endpoints.new_blocks import HeadNotifier
 from hourglass.chain.endpoints.shared_reads import gather_or_cancel
-from hourglass.chain.events.watcher import RETRY_CEILING_S, E, EventSource, HeadAdvanced, Reorged, watch
-from hourglass.chain.port import Block, Chain
+from hourglass.chain.events.watcher import RETRY_CEILING_S, E, HeadAdvanced, Reorged, watch
+from hourglass.chain.port import Block, Chain, EventContract, EventSource
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
@@ -23,26 +23,12 @@ from hourglass.workflow.identifiers import BlockNumber
 from hourglass.workflow.validation import MAX_TIMEOUT_S
 
 
-class EventContract(Protocol):
-    """Another contract whose events are followed, such as `Deliveries` or a `TaskMailbox`. Methods may raise
-    ChainError.
-    """
-
-    async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[Any, ...]:
-        """Return the contract's events from block `first` to block `last`, inclusive, in order."""
-        ...
-
-    async def events_in_block(self, block: Block) -> tuple[Any, ...]:
-        """Return the contract's events in the block with this exact hash."""
-        ...
-
-
 @dataclass(frozen=True, slots=True)
 class AllEvents:
     """Merges the events of the state machine and other contracts for a watcher. Implements `watcher.EventSource`."""
 
     chain: Chain
-    others: tuple[EventContract, ...] = ()
+    others: tuple[EventContract[Any], ...] = ()
     new_block: Callable[[Block], None] = lambda _: None
     """Called with each block near the head, before the block's events are read."""
 

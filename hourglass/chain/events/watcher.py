@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import AsyncGenerator
 from dataclasses import dataclass, field
 from itertools import pairwise, takewhile
-from typing import Any, Generic, NamedTuple, Protocol, TypeVar
+from typing import Any, Generic, NamedTuple, TypeVar
 
 from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.chain.endpoints.new_blocks import HeadNotifier
@@ -24,7 +24,7 @@ from hourglass.chain.events.followed_blocks import (
 )
 from hourglass.chain.events.poll_schedule import PollSchedule
 from hourglass.chain.loop_time import loop_time
-from hourglass.chain.port import Block
+from hourglass.chain.port import Block, EventSource
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
@@ -81,30 +81,9 @@ class HeadAdvanced:
 
 E = TypeVar("E")
 """An event of any contract, with its position in the chain."""
-Logged = TypeVar("Logged", covariant=True)
 
 WatchEvent = LoggedEvent | Reorged | HeadAdvanced
 """Anything that `watch` yields for a state machine."""
-
-
-class EventSource(Protocol[Logged]):
-    """A source of blocks and events for `watch`, such as a `port.Chain` or a TaskMailbox."""
-
-    async def head(self) -> Block:
-        """Return the head block."""
-        ...
-
-    async def block(self, number: BlockNumber) -> Block | None:
-        """Return the block with this number, or None if the endpoint does not have it."""
-        ...
-
-    async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[Logged, ...]:
-        """Return the events from block `first` to block `last`, inclusive."""
-        ...
-
-    async def events_in_block(self, block: Block) -> tuple[Logged, ...]:
-        """Return the events in the block with this exact hash."""
-        ...
 
 
 async def watch(

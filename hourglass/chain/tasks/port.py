@@ -5,7 +5,7 @@ from typing import Protocol
 
 from hourglass.certificate.certificates import Certificate
 from hourglass.chain.calls import CallContract
-from hourglass.chain.port import Block
+from hourglass.chain.port import EventSource
 from hourglass.chain.tasks.values import TaskEvent, TaskHash, TaskView
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainId, TxHash
 
@@ -26,7 +26,7 @@ class CacheNonSigners(CallContract):
     """A `verifyCertificate` call to the BN254 verifier, which makes the verifier cache a certificate's non-signers."""
 
 
-class TaskMailbox(Protocol):
+class TaskMailbox(EventSource[LoggedTaskEvent], Protocol):
     """Read access to one TaskMailbox. Transactions to the mailbox go through the regular transaction sender."""
 
     @property
@@ -41,22 +41,6 @@ class TaskMailbox(Protocol):
 
     async def start_block(self) -> BlockNumber:
         """Return the block from which to search for open tasks. All earlier tasks have expired. Raises ChainError."""
-        ...
-
-    async def head(self) -> Block:
-        """Return the head block. Raises ChainError."""
-        ...
-
-    async def block(self, number: BlockNumber) -> Block | None:
-        """Return the block with this number, or None if it is beyond the head. Raises ChainError."""
-        ...
-
-    async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[LoggedTaskEvent, ...]:
-        """Return the `TaskCreated` and `TaskVerified` events in an inclusive block range, in order."""
-        ...
-
-    async def events_in_block(self, block: Block) -> tuple[LoggedTaskEvent, ...]:
-        """Return the task events in the block with this hash. Raises ChainError if the endpoint lacks the block."""
         ...
 
     async def task(self, task_hash: TaskHash) -> TaskView | None:

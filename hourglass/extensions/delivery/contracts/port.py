@@ -5,7 +5,7 @@ from enum import Enum
 from typing import Protocol
 
 from hourglass.chain.calls import CallContract
-from hourglass.chain.port import Block
+from hourglass.chain.port import EventContract
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.identifiers import (
@@ -134,20 +134,12 @@ class DeliveryRefusal:
     """True if the consumer was called, and its error does not rule out that it ran out of gas."""
 
 
-class Deliveries(Protocol):
+class Deliveries(EventContract[LoggedDeliveryEvent], Protocol):
     """Interface to a `Deliveries` contract and its state machine. Every method may raise `ChainError`."""
 
     @property
     def address(self) -> Address:
         """The address of the `Deliveries` contract."""
-        ...
-
-    async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[LoggedDeliveryEvent, ...]:
-        """Return the `ConsumerSet` and `Delivered` events of blocks `first` to `last`, in order."""
-        ...
-
-    async def events_in_block(self, block: Block) -> tuple[LoggedDeliveryEvent, ...]:
-        """Return the `ConsumerSet` and `Delivered` events of a single block, queried by block hash."""
         ...
 
     async def get_consumer(self, workflow_id: WorkflowId, phase_index: PhaseIndex) -> Consumer | None:

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple, Protocol
 
 from hourglass.certificate.table_rule import TableFacts, TableLimits
-from hourglass.chain.port import Block
+from hourglass.chain.port import EventContract
 from hourglass.chain.tables.acceptance import TableId
 from hourglass.extensions.delivery.contracts.port import (
     ConsumerSet,
@@ -84,20 +84,12 @@ class RemoteDeliveriesConfig:
     """The guard of a `GuardedRemoteDeliveries`. Such a contract accepts only reports that carry the definition hash."""
 
 
-class Reports(Protocol):
+class Reports(EventContract[LoggedRemoteConsumerSet], Protocol):
     """Interface to the `Reports` contract on the source chain. Every method may raise `ChainError`."""
 
     @property
     def address(self) -> Address:
         """The address of the `Reports` contract."""
-        ...
-
-    async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[LoggedRemoteConsumerSet, ...]:
-        """Return the `ConsumerSet` events of blocks `first` to `last`, in order."""
-        ...
-
-    async def events_in_block(self, block: Block) -> tuple[LoggedRemoteConsumerSet, ...]:
-        """Return the `ConsumerSet` events of a single block, queried by block hash."""
         ...
 
     async def get_consumer(
