@@ -190,10 +190,8 @@ def build_task_event(name: str, fields: dict[str, Any]) -> TaskEvent | None:
 
 
 def _decode_task(head: Block, task_hash: TaskHash, task_info: Any) -> TaskView | None:
-    creator, created_at, avs, fee, collector, number, _, status, refunded, timestamp, config, *texts = (
-        task_info
-    )
-    hook, sla_s, fee_token, curve, _, consensus, _ = config
+    _, created_at, avs, _, _, number, _, status, _, timestamp, config, *texts = task_info
+    _, sla_s, _, curve, _, consensus, _ = config
     payload, _, result = texts
     stored_status = TaskStatus(status)
     if stored_status is TaskStatus.NONE:
@@ -206,7 +204,6 @@ def _decode_task(head: Block, task_hash: TaskHash, task_info: Any) -> TaskView |
         block=head.number,
         task_hash=task_hash,
         status=TaskStatus.EXPIRED if expired else stored_status,
-        creator=creator,
         created_at=ChainTime(created_at),
         deadline=deadline,
         operator_set=OperatorSetId(avs, number),
@@ -215,11 +212,6 @@ def _decode_task(head: Block, task_hash: TaskHash, task_info: Any) -> TaskView |
         result=result,
         curve=CurveType(curve),
         threshold=_decode_threshold(*consensus),
-        hook=hook,
-        fee_token=fee_token,
-        avs_fee=fee,
-        refund_collector=collector,
-        is_fee_refunded=refunded,
     )
 
 

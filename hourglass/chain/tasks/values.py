@@ -76,7 +76,6 @@ class TaskView:
     """Number of the block at which the state was read."""
     task_hash: TaskHash
     status: TaskStatus
-    creator: Address
     created_at: ChainTime
     deadline: ChainTime
     operator_set: OperatorSetId
@@ -87,8 +86,3 @@ class TaskView:
     threshold: BasisPoints | None
     """The required share of stake, or None if the operator set requires no consensus and any positive stake is enough.
     """
-    hook: Address
-    fee_token: Address
-    avs_fee: int
-    refund_collector: Address
-    is_fee_refunded: bool

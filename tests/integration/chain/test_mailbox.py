@@ -25,7 +25,7 @@ from hourglass.chain.encoding.submitted_certificate import decode_verified_certi
 from hourglass.chain.port import Block
 from hourglass.chain.tasks.mailbox import EvmTaskMailbox, open_mailbox
 from hourglass.chain.tasks.open_tasks import TaskIndex
-from hourglass.chain.tasks.values import TaskHash, TaskStatus, TaskVerified
+from hourglass.chain.tasks.values import TaskCreated, TaskHash, TaskStatus, TaskVerified
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import ChainError, RevertedError
 from hourglass.localnet.anvil import Anvil
@@ -71,11 +71,13 @@ async def test_tasks_are_read_as_they_were_created_and_expire_by_the_clock(anvil
         view = await mailbox.task(first)
         assert view is not None
         assert (view.status, view.payload, view.threshold) == (TaskStatus.CREATED, b"first", 6_667)
-        assert (view.operator_set, view.refund_collector) == (SET, operator(9))
+        assert view.operator_set == SET
         assert view.deadline == view.created_at + 60
         assert await mailbox.task(TaskHash(b"\x01" * 32)) is None
         head = await mailbox.head()
         logged = await mailbox.events(await mailbox.start_block(), head.number)
+        assert isinstance(logged[0].event, TaskCreated)
+        assert logged[0].event.refund_collector == operator(9)
         book = TaskIndex()
         for entry in logged:
             book.add(entry.block, entry.event)

@@ -15,7 +15,7 @@ from hourglass.chain.tasks.as_phase import (
     task_to_phase_view,
 )
 from hourglass.chain.tasks.values import TaskCreated, TaskHash, TaskStatus, TaskView
-from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, ChainTime, Round
+from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, Round
 from messages.types import PhaseRequest
 
 MAILBOX = Address(b"\x0a" * 20)
@@ -45,7 +45,6 @@ def task(**changes: Any) -> TaskView:
         block=BlockNumber(12),
         task_hash=TASK_HASH,
         status=TaskStatus.CREATED,
-        creator=CREATED.creator,
         created_at=samples.STARTED_AT,
         deadline=samples.DEADLINE,
         operator_set=samples.SET,
@@ -54,11 +53,6 @@ def task(**changes: Any) -> TaskView:
         result=b"",
         curve=CurveType.BN254,
         threshold=samples.THRESHOLD,
-        hook=ZERO_ADDRESS,
-        fee_token=ZERO_ADDRESS,
-        avs_fee=0,
-        refund_collector=CREATED.refund_collector,
-        is_fee_refunded=False,
     )
     return replace(made, **changes)
 

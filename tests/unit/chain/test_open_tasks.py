@@ -22,7 +22,7 @@ from hourglass.chain.tasks.values import TaskCreated, TaskEvent, TaskHash, TaskS
 from hourglass.workflow.execution.events import MAX_REWIND_BLOCKS
 from hourglass.workflow.execution.history import RewindError
 from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
-from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BasisPoints, BlockNumber, ChainTime, Round
+from hourglass.workflow.identifiers import Address, BasisPoints, BlockNumber, ChainTime, Round
 from hourglass.workflow.phases import PLANS, PhaseType
 
 DEADLINE = ChainTime(1_000)
@@ -139,9 +139,9 @@ def test_after_a_rewind_it_is_as_if_what_was_removed_had_never_happened(
 # ── As a phase ────────────────────────────────────────────────────────────────────────────────────────
 
 VIEW = TaskView(
-    ChainTime(500), BlockNumber(9), TaskHash(b"\x01" * 32), TaskStatus.CREATED, samples.OPERATORS[0],
+    ChainTime(500), BlockNumber(9), TaskHash(b"\x01" * 32), TaskStatus.CREATED,
     ChainTime(400), DEADLINE, samples.SET, samples.TIMESTAMP, b"payload 1", b"", CurveType.BN254,
-    BasisPoints(6_667), ZERO_ADDRESS, ZERO_ADDRESS, 0, samples.OPERATORS[0], False,
+    BasisPoints(6_667),
 )  # fmt: skip
 
 

@@ -20,7 +20,6 @@ from hourglass.testing.fakes.chain.rules import (
 )
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
-    ZERO_ADDRESS,
     Address,
     BasisPoints,
     ChainTime,
@@ -124,7 +123,6 @@ def task_view(state: ContractState, block: Block, task_hash: TaskHash) -> TaskVi
         block=block.number,
         task_hash=task_hash,
         status=record.status_at(block.timestamp),
-        creator=task.creator,
         created_at=record.created_at,
         deadline=task.deadline,
         operator_set=task.operator_set,
@@ -133,9 +131,4 @@ def task_view(state: ContractState, block: Block, task_hash: TaskHash) -> TaskVi
         result=b"" if record.verified is None else record.verified.result,
         curve=table.curve,
         threshold=record.threshold,
-        hook=ZERO_ADDRESS,
-        fee_token=ZERO_ADDRESS,
-        avs_fee=task.avs_fee,
-        refund_collector=task.refund_collector,
-        is_fee_refunded=False,
     )
