@@ -76,10 +76,6 @@ class CreatorReleases:
         """The secrets that the creator's code may have seen."""
         return self._state.known_secrets
 
-    def states(self) -> dict[bytes, ReleaseState]:
-        """Return the state of each announced release, latest first."""
-        return self._state.states()
-
     def reports(self) -> list[ReleaseReport]:
         """Return a report on each announced release, latest first."""
         return self._state.reports()

@@ -77,17 +77,12 @@ class ProvenStreamValue:
         """True if the value is the root of a keyed stream's tick. `proof.tree` then holds every key's value."""
         return self.proof.tree is not None
 
-    def proof_for(self, keys: Sequence[str]) -> StreamProof:
-        """Return the proof of the chosen keys, given as names or IDs. Keys that this tick lacks are left out.
-
-        Raises ValueError if the stream is not keyed, a key is invalid, or the number of keys is not 1 to 100.
-        """
-        return self.proof.with_keys(parse_chosen_keys(keys))
-
     def to_json(self, keys: Sequence[str] | None = None) -> dict[str, Any]:
-        """Return the value and its proof in the API's JSON format. Raises ValueError like `proof_for`.
+        """Return the value and its proof in the API's JSON format.
 
-        Without `keys`, a keyed stream lists all its values, and the proof covers only their root.
+        Without `keys`, a keyed stream lists all its values, and the proof covers only their root. Keys are
+        names or IDs, and those that this tick lacks are left out. Raises ValueError if the stream is not keyed, a key
+        is invalid, or the number of keys is not 1 to 100.
         """
         chosen = None if keys is None else parse_chosen_keys(keys)
         proof = self.proof if chosen is None else self.proof.with_keys(chosen)

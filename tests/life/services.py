@@ -29,6 +29,7 @@ from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.schedules.terms import occurrences_per_day
 from hourglass.workflow.starting_event import decode_event_payload
 from hourglass.workflow.streams.actions import decode_action
+from hourglass.workflow.streams.keyed.keys import parse_chosen_keys
 from life import oracle
 from life.author import ACCOUNT
 from life.chain import now
@@ -614,7 +615,7 @@ class Markets(PriceService):
     def on_block(self, block):
         price = signed_at = 0
         if self._latest is not None and self._latest.is_keyed:
-            proof = self._latest.proof_for(self.code.MARKETS)
+            proof = self._latest.proof.with_keys(parse_chosen_keys(self.code.MARKETS))
             prices = [each.price for each in prices_in(proof).values()]
             with suppress(RevertedError):
                 self.feed.verify(block.state, proof, block.header.timestamp)

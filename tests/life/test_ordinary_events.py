@@ -11,6 +11,7 @@ from hourglass.chain.transactions.pricing import refunded_tip
 from hourglass.extensions.services.health import ServiceState
 from hourglass.workflow.authoring.action_streams import RESTART_EVERY
 from hourglass.workflow.durations import whole_seconds
+from hourglass.workflow.streams.keyed.keys import parse_chosen_keys
 from life.author import ACCOUNT
 from life.events import crash, reboot
 from life.feed import UPDATE_GAS
@@ -105,7 +106,7 @@ def test_the_markets_survive_one_slow_source_of_three():
         await demand(world)
 
     world = run("markets", script, 2 * BLOCK_S)
-    values = world.latest_value.proof_for(world.service.code.MARKETS).keyed
+    values = world.latest_value.proof.with_keys(parse_chosen_keys(world.service.code.MARKETS)).keyed
     assert [each.value for each in values] == [world.service.dollars * 10**8] * 3
 
 

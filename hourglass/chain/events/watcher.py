@@ -28,7 +28,6 @@ from hourglass.chain.port import Block, EventSource
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.workflow.execution.events import LoggedEvent
 from hourglass.workflow.identifiers import BlockNumber, ChainTime
 
 RETRY_CEILING_S = 5.0
@@ -82,7 +81,6 @@ class HeadAdvanced:
 E = TypeVar("E")
 """An event of any contract, with its position in the chain."""
 
-WatchEvent = LoggedEvent | Reorged | HeadAdvanced
 """Anything that `watch` yields for a state machine."""
 
 

@@ -80,7 +80,7 @@ from hourglass.runtime import work_budget
 from hourglass.runtime.address_guard import AddressGuard
 from hourglass.secrets.known import KNOWN, Secret
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainId, ChainTime, OperatorSetId
-from messages.releases import ReleaseStatus, decode_release_state, is_creator_barred
+from messages.releases import ReleaseState, ReleaseStatus, decode_release_state, is_creator_barred
 from messages.subjects import serves_definition
 
 ALICE, BOB = Address(b"\x01" * 20), Address(b"\x02" * 20)
@@ -153,9 +153,13 @@ class World:
     def installed(self) -> set[str]:
         return {path.name for path in self.folder.installed.glob("[0-9a-f]*")}
 
+    def states(self, creator: Address) -> dict[bytes, ReleaseState]:
+        own = (report for report in self.manager.reports() if report.announcement.creator == creator)
+        return {report.announcement.digest: report.state for report in own}
+
     async def reaches(self, status: ReleaseStatus, bundle: Bundle, creator: Address = ALICE) -> str:
         def state() -> Any:
-            return self.manager.states()[creator].get(bundle.digest)
+            return self.states(creator).get(bundle.digest)
 
         await eventually(lambda: state() is not None and state().status is status, details=state)
         return state().detail
@@ -252,7 +256,7 @@ async def test_withheld_bundle_gets_the_full_delay(world: World, first_delay_s: 
         world.store.objects[ALICE, ONE.digest] = withheld
         await world.downloads(ONE)
         await world.polls()
-        assert world.manager.states()[ALICE][ONE.digest].until == world.now + 100
+        assert world.states(ALICE)[ONE.digest].until == world.now + 100
         assert await world.call(ONE) is Reason.RELEASE_DELAYED
 
 
@@ -424,9 +428,9 @@ async def test_no_settings_change_stops_the_other_creators(world: World) -> None
     )
     async with ReleaseManager.open(world.config(), sources, changed_settings) as manager:
         CreatorFolder(world.directory / "releases", BOB).installed.parent.write_text("not a folder")
-        await eventually(lambda: BOB in manager.states())
+        await eventually(lambda: BOB in manager.summaries())
         await world.polls()
-        assert set(manager.states()) == {ALICE, BOB}
+        assert set(manager.summaries()) == {ALICE, BOB}
 
 
 @pytest.mark.processes
@@ -603,7 +607,7 @@ async def test_changed_environment_rechecks_every_release(world: World) -> None:
     async with world.agent(environment={"MODE": "a"}):
         await world.reaches(ReleaseStatus.READY, older)
         await world.manager.configure(world.config())
-        assert world.manager.states()[ALICE][older.digest].status is not ReleaseStatus.READY
+        assert world.states(ALICE)[older.digest].status is not ReleaseStatus.READY
         await world.reaches(ReleaseStatus.FAILED, older)
         await world.reaches(ReleaseStatus.READY, ONE)
 
@@ -739,7 +743,7 @@ async def test_failures_are_retried_and_delay_no_other_release(world: World) -> 
         shutil.copy(wheel, world.directory / "wheels")
         await world.reaches(ReleaseStatus.READY, needs_wheel)
         assert await world.call(needs_wheel) == b"tiny"
-        statuses = [state.status for state in world.manager.states()[BOB].values()]
+        statuses = [state.status for state in world.states(BOB).values()]
         assert statuses == [ReleaseStatus.INSTALLING] * 2 + [ReleaseStatus.ANNOUNCED] * 62
 
 
@@ -840,9 +844,7 @@ async def test_flood_cannot_evict_a_bundle_that_awaits_review(world: World) -> N
         await eventually(world.folder.bundle_file(first.digest).exists)
         world.publish(second)
         await world.reaches(ReleaseStatus.WAITING_FOR_DELAY, second)
-        await eventually(
-            lambda: "release_storage_failed" in world.manager.states()[ALICE][second.digest].detail
-        )
+        await eventually(lambda: "release_storage_failed" in world.states(ALICE)[second.digest].detail)
         assert [file.stem for file in world.folder.bundles.iterdir()] == [first.digest.hex()]
 
 
@@ -987,9 +989,9 @@ async def test_failed_settings_change_removes_creators_and_is_retried(world: Wor
     changes = iter([world.config((BOB,), egress={"ca_file": str(ca_file)})])
     sources = Sources(world, world.head_time, ConfinedRuntimes(world.store, {}, (), SharedSlots(8)))
     async with ReleaseManager.open(world.config(), sources, lambda: next(changes, None)) as manager:
-        await eventually(lambda: not manager.states())
+        await eventually(lambda: not manager.summaries())
         shutil.copy(certifi.where(), ca_file)
-        await eventually(lambda: set(manager.states()) == {BOB})
+        await eventually(lambda: set(manager.summaries()) == {BOB})
 
 
 async def test_removed_creator_loses_its_connections_and_its_lane(world: World) -> None:
@@ -1019,7 +1021,7 @@ async def test_concurrent_installations_stay_within_disk_mib(world):
     async with world.agent(disk_mib=1):
         for bundle in bundles:
             world.publish(bundle)
-        await eventually(lambda: len(world.manager.states()[ALICE]) == len(bundles))
+        await eventually(lambda: len(world.states(ALICE)) == len(bundles))
         await asyncio.gather(*(world.call(bundle) for bundle in bundles))
         await eventually(lambda: len(list(world.folder.installed.glob("*/seal"))) == 1)
 
@@ -1346,7 +1348,7 @@ async def test_baseline_accepts_unchanged_permissions_until_a_rejection(world: W
 
         # The creator withdraws a release before the operator can reject it, and announces a variant.
         del world.announced[ALICE][0]
-        await eventually(lambda: wider.digest not in world.manager.states()[ALICE])
+        await eventually(lambda: wider.digest not in world.states(ALICE))
         world.folder.write_decision(wider.digest, Decision.REJECTED)
         world.publish(THREE)
         await world.downloads(THREE)

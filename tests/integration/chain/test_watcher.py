@@ -10,7 +10,7 @@ from hourglass.chain.calls import CallContract, ExecuteWorkflow, RegisterWorkflo
 from hourglass.chain.encoding.calldata import encode_calldata
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.encoding.log_bloom import may_have_events
-from hourglass.chain.events.watcher import HeadAdvanced, Reorged, WatchEvent, watch
+from hourglass.chain.events.watcher import HeadAdvanced, Reorged, watch
 from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, THIRD_PARTY
 from hourglass.workflow.execution.events import (
     LoggedEvent,
@@ -24,10 +24,12 @@ from hourglass.workflow.identifiers import BlockNumber
 POLL_S = 0.01
 
 
-async def until_caught_up(world: ChainUnderTest, first: BlockNumber) -> list[WatchEvent]:
+async def until_caught_up(
+    world: ChainUnderTest, first: BlockNumber
+) -> list[LoggedEvent | Reorged | HeadAdvanced]:
     """Everything up to the head of now."""
     head = await world.chain.head()
-    seen: list[WatchEvent] = []
+    seen: list[LoggedEvent | Reorged | HeadAdvanced] = []
     async with asyncio.timeout(TIMEOUT_S), aclosing(watch(world.chain, first, POLL_S)) as events:
         async for event in events:
             seen.append(event)

@@ -24,7 +24,7 @@ from hourglass.chain.events.followed_blocks import (
     ReadSettledRange,
     WaitForBlock,
 )
-from hourglass.chain.events.watcher import HeadAdvanced, Reorged, WatchEvent, watch
+from hourglass.chain.events.watcher import HeadAdvanced, Reorged, watch
 from hourglass.chain.port import Block
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.errors import ChainError
@@ -226,7 +226,7 @@ class Fold:
 
     events: list[LoggedEvent] = field(default_factory=list)
 
-    def take(self, seen: WatchEvent) -> None:
+    def take(self, seen: LoggedEvent | Reorged | HeadAdvanced) -> None:
         match seen:
             case LoggedEvent():
                 place = (seen.block, seen.log_index)
@@ -341,8 +341,8 @@ def test_watching_from_a_later_block_delivers_what_came_from_there_on() -> None:
         told.send(ExecuteWorkflow(told.workflow, b""))
     first = BlockNumber(told.ledger.head.number - 2)
 
-    async def watched() -> list[WatchEvent]:
-        seen: list[WatchEvent] = []
+    async def watched() -> list[LoggedEvent | Reorged | HeadAdvanced]:
+        seen: list[LoggedEvent | Reorged | HeadAdvanced] = []
         async with aclosing(watch(told.endpoint, first, POLL_S)) as events:
             async for event in events:
                 seen.append(event)
