@@ -12,7 +12,7 @@ from aggregator.attempt.session import PhaseSession
 from aggregator.extension import Extension, Job, NodeCore
 from aggregator.extensions.fees import calls
 from aggregator.extensions.fees.attendance import Attendance
-from aggregator.extensions.fees.earlier.calls import CloseBill, CorrectPeriod, MeterCall, SettlePeriod
+from aggregator.extensions.fees.earlier.calls import CloseBill, CorrectPeriod, SettlePeriod
 from aggregator.extensions.fees.earlier.refunds import RefundWork
 from aggregator.extensions.fees.earlier.settlements import SettlementWork
 from aggregator.extensions.fees.metrics import overdue_family
@@ -121,7 +121,7 @@ class FeesExtension(Extension):
 
         A pool pays for its own calls, whoever has filled it. No third party can use up the budget for them.
         """
-        if not isinstance(call, MeterCall | calls.VaultCall):
+        if not isinstance(call, calls.VaultCall):
             return None
         if call.execution is None:
             return TransactionCause.CREATOR

@@ -12,7 +12,7 @@ from random import Random
 
 from agent.rules.checks import observation_slot_of
 from aggregator.extensions.fees.calls import VaultCall
-from aggregator.extensions.fees.earlier.calls import MeterCall, SettlePeriod
+from aggregator.extensions.fees.earlier.calls import SettlePeriod
 from hourglass.certificate.digests import SignedObservation
 from hourglass.certificate.slots import ContractKind, ObservationSlot, Slot
 from hourglass.chain.calls import Account, Batch, Call, CallContract, SubmitPhaseResult, SubmitTaskResult
@@ -147,7 +147,6 @@ class ByzantineAggregator:
             | DeliverResult
             | ReimbursedFeedUpdate
             | StartOccurrence
-            | MeterCall
             | VaultCall,
         ):
             return call
@@ -164,7 +163,7 @@ class ByzantineAggregator:
                 return self._falsify_settlement(call)
             case (
                 "FALSIFY",
-                DeliverResult() | ReimbursedFeedUpdate() | StartOccurrence() | MeterCall() | VaultCall(),
+                DeliverResult() | ReimbursedFeedUpdate() | StartOccurrence() | VaultCall(),
             ):
                 return replace(call, data=corrupt_result(call.data))
             case _:

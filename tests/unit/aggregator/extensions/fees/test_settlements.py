@@ -11,7 +11,8 @@ import pytest
 from support.samples import INPUTS, SET, SLOT, TABLE, attestation
 
 from aggregator.attempt.events import Decision
-from aggregator.extensions.fees.earlier.calls import CloseBill, CorrectPeriod, MeterCall, SettlePeriod
+from aggregator.extensions.fees.calls import VaultCall
+from aggregator.extensions.fees.earlier.calls import CloseBill, CorrectPeriod, SettlePeriod
 from aggregator.extensions.fees.earlier.refunds import RefundWork
 from aggregator.extensions.fees.earlier.settlements import BILL_POLL_INTERVAL_S, FREE_STREAM_S, SettlementWork
 from aggregator.leader_rotation import LeaderRotation
@@ -200,7 +201,7 @@ def test_free_streams_that_start_at_different_times_share_their_searches_for_met
     assert 0 < count_searches(50) <= 3 * count_searches(1)
 
 
-def refusals(kind: type[MeterCall], spent_wei: int) -> dict[TransactionCause, Reason]:
+def refusals(kind: type[VaultCall], spent_wei: int) -> dict[TransactionCause, Reason]:
     """Return the causes for which a call is refused once third parties have spent part of both 1-ether limits."""
     refused = {}
 
@@ -220,12 +221,12 @@ def refusals(kind: type[MeterCall], spent_wei: int) -> dict[TransactionCause, Re
 
 
 @pytest.mark.parametrize("kind", [SettlePeriod, CorrectPeriod])
-def test_free_executions_do_not_block_a_settlement(kind: type[MeterCall]) -> None:
+def test_free_executions_do_not_block_a_settlement(kind: type[VaultCall]) -> None:
     assert refusals(kind, ETHER // 2) == {}
 
 
 @pytest.mark.parametrize("kind", [SettlePeriod, CorrectPeriod])
-def test_third_party_streams_leave_a_quarter_of_the_budget_for_creators(kind: type[MeterCall]) -> None:
+def test_third_party_streams_leave_a_quarter_of_the_budget_for_creators(kind: type[VaultCall]) -> None:
     assert refusals(kind, ETHER * 3 // 4 - COST) == {}
     for spent_wei in (ETHER * 3 // 4, ETHER - COST):
         assert refusals(kind, spent_wei) == {TransactionCause.PAYING_STRANGER: Reason.STRANGERS_CAPPED}
