@@ -50,7 +50,6 @@ from aggregator.streams.tables import StreamTables
 from aggregator.supervision import supervise
 from aggregator.tables.needs import list_running_needs
 from aggregator.tables.outlook import TableOutlook
-from aggregator.tracing import AggregatorSpans
 from aggregator.work.phases import PhaseWork
 from aggregator.work.speculation import SpeculativeExecutor
 from aggregator.work.ticking_streams import TickingStreams
@@ -217,7 +216,7 @@ def _build_node(
         default_backend(),
         accusations.add,
         metrics,
-        spans=AggregatorSpans(tracer),
+        tracer=tracer,
         proofs=NonSignerProofs(costs, chain.stored_non_signers),
         clock=chain.clock,
         streams=streams,

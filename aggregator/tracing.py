@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
-from typing import TypeVar
+from typing import Self, TypeVar
 
 from hourglass.certificate.slots import ContractKind, ObservationSlot, Slot
 from hourglass.chain.calls import Call, Receipt
@@ -31,22 +31,6 @@ Published = PhaseRequest | Proposal | SeriesProposal | TickCertificate
 
 
 @dataclass(slots=True)
-class AggregatorSpans:
-    """Creates the root span of each phase attempt or task."""
-
-    tracer: Tracer = NOOP_TRACER
-
-    def start_trace(self, slot: ObservationSlot) -> "AttemptSpans":
-        """Start the trace of a phase attempt or task. It records nothing if the execution is not sampled."""
-        if not self.tracer.is_sampled(slot.execution_id):
-            return AttemptSpans()
-        name = "task" if slot.kind is ContractKind.TASK else f"phase {slot.phase_index}"
-        return AttemptSpans(
-            self.tracer, Span(name, SpanContext.new(slot.execution_id), None, slot_attributes(slot))
-        )
-
-
-@dataclass(slots=True)
 class AttemptSpans:
     """The spans of one phase attempt or task."""
 
@@ -56,6 +40,14 @@ class AttemptSpans:
     _steps: int = 0
     _publish_spans: dict[tuple[type[Published], Tick, Round], Span] = field(default_factory=dict)
     """The span of each published message, by message type, tick and round. A resent message reuses the span."""
+
+    @classmethod
+    def start(cls, tracer: Tracer, slot: ObservationSlot) -> Self:
+        """Start the trace of a phase attempt or task. It records nothing if the execution is not sampled."""
+        if not tracer.is_sampled(slot.execution_id):
+            return cls()
+        name = "task" if slot.kind is ContractKind.TASK else f"phase {slot.phase_index}"
+        return cls(tracer, Span(name, SpanContext.new(slot.execution_id), None, slot_attributes(slot)))
 
     def end(self, is_decided: bool) -> None:
         """End and export the root span when the session closes."""

@@ -23,6 +23,7 @@ from aggregator.leader_rotation import SESSION_RETRY_POLICY, FailoverTracker, Re
 from aggregator.session_driver import ResponseEvent, SessionDependencies, SessionDriver
 from aggregator.sources.phases import PhaseSource
 from aggregator.sources.port import OpenWork, WorkSource
+from aggregator.tracing import AttemptSpans
 from aggregator.work.base import Work
 from aggregator.work.speculation import SpeculativeExecutor
 from hourglass.certificate.evidence import Equivocation
@@ -339,7 +340,7 @@ class PhaseWork(Work[OpenAttempt]):
             else 0.0
         )
         attempt.predecessors = ()
-        spans = self.edges.spans.start_trace(slot)
+        spans = AttemptSpans.start(self.edges.tracer, slot)
         attempt.driver, attempt.reading = None, asyncio.current_task()
         try:
             with spans.step_span("read chain"):
