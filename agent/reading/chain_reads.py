@@ -22,7 +22,7 @@ from agent.reading.read_limits import (
 from agent.reading.read_point import ReadPoint
 from hourglass.chain.block_time import first_block_since, require_block
 from hourglass.chain.encoding.call_batches import CallOutcome
-from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
+from hourglass.chain.endpoints.block_ranges import search_in_ranges
 from hourglass.chain.endpoints.provider_errors import RESPONSE_TOO_LONG
 from hourglass.chain.port import Block, ChainLog
 from hourglass.chain.reading.handler_values import to_seen_event
@@ -197,7 +197,7 @@ class ChainReads:
         read = partial(self.point.chain.logs_matching, emitters, topics)
         found: list[ChainLog] = []
         try:
-            async for _, logs in read_in_ranges(read, first, end, size=sparse_search_range_size()):
+            async for _, logs in search_in_ranges(read, first, end):
                 self.budget.count_logs(logs)
                 found += logs
             # Logs are fetched by block number, so confirm afterwards that the pinned block is still canonical.

@@ -7,6 +7,7 @@ trigger that it waited for, or with `reads_at` the block in which a dependency s
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
+from functools import partial
 
 from agent.rules.checks import ChainSnapshot
 from agent.rules.signing_times import DatedPart
@@ -112,10 +113,7 @@ async def _trigger_block(slot: ObservationSlot, chain: Chain) -> ReadBlock:
         slot.execution_id,
         slot.phase_index.to_bytes(WORD_BYTES, "big"),
     )
-
-    async def read(first: BlockNumber, last: BlockNumber) -> tuple[ChainLog, ...]:
-        return await chain.logs_matching(chain.state_machine, topics, first, last)
-
+    read = partial(chain.logs_matching, chain.state_machine, topics)
     async for _, logs in read_in_ranges(read, view.started_block, view.block, newest_first=True):
         if logs:
             return await _fetch_block(logs[-1].block, chain)

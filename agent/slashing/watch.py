@@ -42,7 +42,7 @@ from hourglass.chain.contracts.slashing import (
     view_slasher,
 )
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.chain.endpoints.block_ranges import FIRST_RANGE, read_in_ranges, sparse_search_range_size
+from hourglass.chain.endpoints.block_ranges import FIRST_RANGE, search_in_ranges
 from hourglass.chain.port import Block, ChainLog
 from hourglass.chain.reading.history_probes import require_logs_of
 from hourglass.errors import BusError, ChainError
@@ -294,8 +294,8 @@ class LogWindow(Generic[T]):
 
     async def _search(self, chain: EvmChain, first: int, last: int, is_backfill: bool = False) -> None:
         read = partial(chain.logs_matching, self.emitter, self.topics)
-        async for start, logs in read_in_ranges(
-            read, BlockNumber(first), BlockNumber(last), newest_first=True, size=sparse_search_range_size()
+        async for start, logs in search_in_ranges(
+            read, BlockNumber(first), BlockNumber(last), newest_first=True
         ):
             events = {at: event for at, event in self._events.items() if not start <= at[0] <= last}
             events |= {(log.block, log.log_index): event for log in logs if (event := self.decode(log))}

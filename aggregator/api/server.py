@@ -30,11 +30,7 @@ from hourglass.chain.tables.copies import ROUTE as TABLE_ROUTE
 from hourglass.errors import ChainError, ConfigError
 from hourglass.monitoring.config import ApiConfig
 from hourglass.monitoring.metrics import MetricsExporter
-from hourglass.monitoring.status_server import (
-    large_json_response,
-    reject_dns_rebinding,
-    serve_status_api,
-)
+from hourglass.monitoring.status_server import large_json_response, reject_dns_rebinding, serve_status_api
 from hourglass.reasons import Reason
 from hourglass.records.progress import MAX_PROGRESS_EXECUTIONS
 from hourglass.workflow.identifiers import WORD_BYTES, ExecutionId, PhaseIndex

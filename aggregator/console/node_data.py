@@ -19,14 +19,7 @@ from hourglass.records.progress import Progress
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution.events import PhaseEnd
 from hourglass.workflow.execution.history import History
-from hourglass.workflow.identifiers import (
-    BlockNumber,
-    ChainTime,
-    ExecutionId,
-    PhaseIndex,
-    TxHash,
-    WorkflowId,
-)
+from hourglass.workflow.identifiers import BlockNumber, ChainTime, ExecutionId, PhaseIndex, TxHash, WorkflowId
 
 READ_TIMEOUT_S = 0.1
 

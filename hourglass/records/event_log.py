@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING
 
-from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
+from hourglass.chain.endpoints.block_ranges import search_in_ranges
 from hourglass.chain.events.execution_events import events_of_execution
 from hourglass.chain.port import Block, Chain
 from hourglass.errors import ChainError, ConfigError
@@ -93,9 +93,7 @@ class EventLog:
             return self._validate_events(head)
         self.now, found, deployed = head.timestamp, list[LoggedEvent](), await self.chain.start_block()
         first, count, started = max(since, deployed), await self.count(head.number), 0
-        read = read_in_ranges(
-            self.chain.events, first, head.number, newest_first=True, size=sparse_search_range_size()
-        )
+        read = search_in_ranges(self.chain.events, first, head.number, newest_first=True)
         async for start, events in read:
             self.earliest_block_read, found = start, [*events, *found]
             self.events = found
@@ -124,7 +122,7 @@ class EventLog:
         if self._last_block_read is not None:
             first = BlockNumber(max(0, min(self._last_block_read, head.number) - REORG_DEPTH))
         self.rewind_to(first)
-        async for start, events in read_in_ranges(read, first, head.number, size=sparse_search_range_size()):
+        async for start, events in search_in_ranges(read, first, head.number):
             self.events += events
             self.on_progress(start - first, head.number + 1 - first)
         self.on_progress(1, 1)

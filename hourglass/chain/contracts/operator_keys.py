@@ -18,7 +18,7 @@ from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig, EigenLayerConfig
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
+from hourglass.chain.endpoints.block_ranges import search_in_ranges
 from hourglass.chain.endpoints.monotonic_reads import MonotonicReads
 from hourglass.chain.endpoints.opening import chain_id_of, open_endpoints
 from hourglass.chain.port import Block
@@ -113,7 +113,7 @@ class OperatorKeys:
         left = BlockNumber(newest.number)
         first = BlockNumber(max(0, newest.number - delay))
         read = partial(self.chain.logs_matching, self.manager, topics)
-        async for _, logs in read_in_ranges(read, first, newest.number, size=sparse_search_range_size()):
+        async for _, logs in search_in_ranges(read, first, newest.number):
             for log in logs:
                 _, fields = CORE.event(list(log.topics), log.data) or ("", {})
                 if fields["operatorSet"] == self.operator_set:

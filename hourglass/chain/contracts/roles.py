@@ -1,13 +1,14 @@
 """The state machine's roles, and the accounts that hold them."""
 
 from collections.abc import Iterable
+from functools import partial
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.catalogue import find_role
-from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
+from hourglass.chain.endpoints.block_ranges import search_in_ranges
 from hourglass.chain.port import ChainLog
 from hourglass.common.keccak import keccak
-from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, BlockNumber
+from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address
 
 ROLES = {
     "admin": bytes(WORD_BYTES),
@@ -53,13 +54,6 @@ async def logs_since_start(
     chain: EvmChain, emitter: Address, topics: tuple[bytes | None, ...]
 ) -> list[ChainLog]:
     """Return a contract's matching logs since the state machine's deployment. Raises ChainError."""
-
-    async def read(first: BlockNumber, last: BlockNumber) -> tuple[ChainLog, ...]:
-        return await chain.logs_matching(emitter, topics, first, last)
-
+    read = partial(chain.logs_matching, emitter, topics)
     blocks = await chain.start_block(), (await chain.head()).number
-    return [
-        log
-        async for _, logs in read_in_ranges(read, *blocks, size=sparse_search_range_size())
-        for log in logs
-    ]
+    return [log async for _, logs in search_in_ranges(read, *blocks) for log in logs]

@@ -11,7 +11,7 @@ from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.deployed_contract import DeployedContract
 from hourglass.chain.encoding.codec import SELECTOR_BYTES, load_contract
-from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
+from hourglass.chain.endpoints.block_ranges import search_in_ranges
 from hourglass.chain.port import ChainLog
 from hourglass.common.keccak import keccak
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber
@@ -137,8 +137,8 @@ class Timelock(DeployedContract):
     ) -> Sequence[ChainLog]:
         """Return an operation's logs in the first block range that schedules it."""
         read = partial(self.chain.logs_matching, self.address, (None, operation_id))
-        scheduled, size = self.contract.event_topic("CallScheduled"), sparse_search_range_size()
-        async for _, logs in read_in_ranges(read, first, last, newest_first=newest_first, size=size):
+        scheduled = self.contract.event_topic("CallScheduled")
+        async for _, logs in search_in_ranges(read, first, last, newest_first=newest_first):
             if any(log.topics[0] == scheduled for log in logs):
                 return logs
         return ()

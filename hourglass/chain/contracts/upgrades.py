@@ -2,13 +2,14 @@
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from functools import partial
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.create2 import compute_create2_address
 from hourglass.chain.encoding import decoding
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
+from hourglass.chain.endpoints.block_ranges import read_in_ranges, search_in_ranges
 from hourglass.chain.port import Block, ChainLog
 from hourglass.chain.transactions.storage_costs import read_storage_prices_or_default
 from hourglass.common.keccak import keccak
@@ -210,13 +211,8 @@ async def read_history(chain: EvmChain, newest: Block) -> UpgradeHistory:
     (role,) = await chain.view(chain.machine, chain.state_machine, "UPGRADER_ROLE")
     upgraders: dict[Address, None] = {}
     upgrades: list[tuple[Address, BlockNumber]] = []
-
-    async def read(first: BlockNumber, last: BlockNumber) -> tuple[ChainLog, ...]:
-        return await _fetch_logs(chain, first, last, topics.values())
-
-    async for _, logs in read_in_ranges(
-        read, await chain.start_block(), newest.number, size=sparse_search_range_size()
-    ):
+    read = partial(_fetch_logs, chain, topics=topics.values())
+    async for _, logs in search_in_ranges(read, await chain.start_block(), newest.number):
         for log in logs:
             if log.topics[0] == topics["Upgraded"]:
                 upgrades.append((Address(log.topics[1][-ADDRESS_BYTES:]), log.block))

@@ -131,3 +131,10 @@ async def read_in_ranges(
         size.record_success(len(found) if isinstance(found, Sized) else 0)
         yield start, found
         first, last = (first, BlockNumber(start - 1)) if newest_first else (BlockNumber(end + 1), last)
+
+
+def search_in_ranges(
+    read: Read[T], first: BlockNumber, last: BlockNumber, *, newest_first: bool = False
+) -> AsyncIterator[tuple[BlockNumber, T]]:
+    """Return `read_in_ranges` for sparse events, with ranges that grow as wide as the endpoint allows."""
+    return read_in_ranges(read, first, last, newest_first=newest_first, size=sparse_search_range_size())

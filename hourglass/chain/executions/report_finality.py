@@ -2,7 +2,7 @@
 
 from functools import partial
 
-from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
+from hourglass.chain.endpoints.block_ranges import search_in_ranges
 from hourglass.chain.port import Chain, PhaseView
 from hourglass.workflow.definition import UNTIL_FINALIZED
 from hourglass.workflow.execution.events import PhaseCompleted
@@ -35,13 +35,12 @@ async def is_completed_by_block(
     The check reads the `PhaseCompleted` event instead of the contract's state. A rollup's finalized block is thousands
     of blocks old, and most endpoints keep the state of only 128 blocks.
     """
-    ranges = read_in_ranges(
+    ranges = search_in_ranges(
         partial(chain.execution_events, execution_id),
         view.started_block,
         last,
         # `started_block` is 0 for phases that started under an older contract version.
         newest_first=not view.started_block,
-        size=sparse_search_range_size(),
     )
     async for _, events in ranges:
         for logged in events:

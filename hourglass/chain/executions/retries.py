@@ -12,7 +12,7 @@ from functools import partial
 
 from hourglass.chain.encoding.call_batches import CallOutcome
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.chain.endpoints.block_ranges import Read, read_in_ranges, sparse_search_range_size
+from hourglass.chain.endpoints.block_ranges import Read, search_in_ranges
 from hourglass.chain.executions.execution_workflow import fetch_execution_workflow, versions_back_from
 from hourglass.chain.executions.results import read_final_phases, read_phase_result
 from hourglass.chain.port import Chain, ChainLog, ExecutionView, PhaseView
@@ -81,7 +81,7 @@ async def find_first_execution(
 ) -> ExecutionView:
     """Return the schedule's first execution with the payload of `root`, which may be a restart. Raises ChainError."""
     read, head = started_logs_reader(chain, root.initiator, event), (await chain.head()).number
-    async for _, logs in read_in_ranges(read, at.block, head, size=sparse_search_range_size()):
+    async for _, logs in search_in_ranges(read, at.block, head):
         for log in logs:
             first = await chain.execution(ExecutionId(log.topics[2]))
             if first is not None and first.payload == root.payload:

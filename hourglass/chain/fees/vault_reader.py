@@ -7,7 +7,7 @@ from typing import Any, Protocol
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.encoding.codec import Contract, load_contract
-from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
+from hourglass.chain.endpoints.block_ranges import read_in_ranges, search_in_ranges
 from hourglass.chain.fees.terms import Terms
 from hourglass.chain.port import Chain
 from hourglass.errors import ChainError, RevertedError
@@ -127,7 +127,7 @@ async def read_events(
     read = partial(chain.logs_matching, emitter, (contract.event_topic(name),))
     return [
         VaultEvent(log.block, *decoded)
-        async for _, logs in read_in_ranges(read, first, last, size=sparse_search_range_size())
+        async for _, logs in search_in_ranges(read, first, last)
         for log in logs
         if (decoded := contract.event(list(log.topics), log.data))
     ]

@@ -6,7 +6,7 @@ from functools import partial
 from itertools import islice
 from typing import NamedTuple
 
-from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
+from hourglass.chain.endpoints.block_ranges import search_in_ranges
 from hourglass.chain.executions.execution_workflow import versions_back_from
 from hourglass.chain.executions.starting_event import find_starting_event
 from hourglass.common.bounded_cache import BoundedCache
@@ -156,9 +156,7 @@ class RunReader:
             return known
         state, completions, last = None, {}, start.block
         read = partial(window.chain.execution_events, start.execution)
-        async for _, events in read_in_ranges(
-            read, start.block, window.head.number, size=sparse_search_range_size()
-        ):
+        async for _, events in search_in_ranges(read, start.block, window.head.number):
             for logged in events:
                 assert not isinstance(logged.event, WorkflowRegistered)
                 try:

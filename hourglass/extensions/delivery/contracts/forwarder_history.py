@@ -5,7 +5,7 @@ from functools import partial
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
+from hourglass.chain.endpoints.block_ranges import search_in_ranges
 from hourglass.chain.port import ChainLog
 from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.feed_events import FORWARDED
@@ -19,10 +19,7 @@ async def read_allowed_calls(chain: EvmChain, forwarder: Address, before: int) -
     """Return the target and prefix of each entry, given a block that is not earlier than the deployment."""
     contract = load_contract(STREAM_FORWARDER)
     read = partial(chain.logs_matching, forwarder, (contract.event_topic("CallAllowed"),))
-    size = sparse_search_range_size()
-    async for _, logs in read_in_ranges(
-        read, BlockNumber(0), BlockNumber(before), newest_first=True, size=size
-    ):
+    async for _, logs in search_in_ranges(read, BlockNumber(0), BlockNumber(before), newest_first=True):
         # The constructor emits the whole list.
         if events := list(filter(None, (contract.event(list(log.topics), log.data) for log in logs))):
             return [(fields["target"], bytes(fields["prefix"])) for _, fields in events]

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
+from hourglass.chain.endpoints.block_ranges import search_in_ranges
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.terms import MARGIN_GAS
 from hourglass.chain.fees.tokens import ETHER
@@ -129,7 +129,7 @@ class DeliveryPayments:
         if (is_older := self._is_older.get((vault, workflow))) is None:
             topics = self.chain.machine.event_topic("WorkflowRegistered"), workflow
             read = partial(self.chain.logs_matching, self.chain.state_machine, topics)
-            ranges = read_in_ranges(read, installed.number, head.number, size=sparse_search_range_size())
+            ranges = search_in_ranges(read, installed.number, head.number)
             is_older = self._is_older[vault, workflow] = not [logs async for _, logs in ranges if logs]
         return is_older
 
@@ -137,8 +137,8 @@ class DeliveryPayments:
         """Return the block of the latest change of vault, unless the search passes the time `earliest` first."""
         chain = self.chain
         read = partial(chain.logs_matching, chain.state_machine, (chain.machine.event_topic("FeeVaultSet"),))
-        async for first, logs in read_in_ranges(
-            read, await chain.start_block(), head.number, newest_first=True, size=sparse_search_range_size()
+        async for first, logs in search_in_ranges(
+            read, await chain.start_block(), head.number, newest_first=True
         ):
             block = await chain.block(logs[-1].block if logs else first)
             if logs:

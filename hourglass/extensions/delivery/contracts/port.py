@@ -8,14 +8,7 @@ from hourglass.chain.calls import CallContract
 from hourglass.chain.port import EventContract
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import Consumer
-from hourglass.workflow.identifiers import (
-    Address,
-    BlockNumber,
-    ExecutionId,
-    PhaseIndex,
-    TxHash,
-    WorkflowId,
-)
+from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex, TxHash, WorkflowId
 
 TRUST_REASONS = (Reason.GUARD_STOPPED, Reason.VERSION_NOT_TRUSTED)
 """The reasons of the refusals that a guard or a trust policy causes."""

@@ -11,19 +11,12 @@ from hourglass.chain.config import ChainConfig
 from hourglass.chain.deployed_contract import FollowedContract
 from hourglass.chain.encoding import decoding
 from hourglass.chain.encoding.codec import Contract, load_contract
-from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
+from hourglass.chain.endpoints.block_ranges import search_in_ranges
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, DeliveryArguments
 from hourglass.extensions.delivery.contracts.reports_port import ConsumerRegistration, LoggedRemoteConsumerSet
 from hourglass.extensions.delivery.contracts.view_cache import ViewCache
 from hourglass.workflow.definition import Consumer
-from hourglass.workflow.identifiers import (
-    ZERO_ADDRESS,
-    Address,
-    BlockNumber,
-    ChainId,
-    PhaseIndex,
-    WorkflowId,
-)
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, ChainId, PhaseIndex, WorkflowId
 
 
 @dataclass(slots=True)
@@ -70,7 +63,7 @@ class EvmReports(FollowedContract[LoggedRemoteConsumerSet]):
             return bool(await chain.logs_matching(chain.state_machine, registered, first, last))
 
         first, last = await chain.start_block(), (await chain.head()).number
-        ranges = read_in_ranges(read, first, last, newest_first=True, size=sparse_search_range_size())
+        ranges = search_in_ranges(read, first, last, newest_first=True)
         async for _, has_registration in ranges:
             # A version has no consumer before its registration.
             if has_registration:

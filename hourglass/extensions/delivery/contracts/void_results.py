@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import NamedTuple
 
-from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
+from hourglass.chain.endpoints.block_ranges import search_in_ranges
 from hourglass.chain.port import Chain, ExecutionView, PhaseView
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
@@ -122,8 +122,8 @@ class Response:
     async def _find_result(
         self, execution_id: ExecutionId, index: int, first: BlockNumber, last: BlockNumber
     ) -> bytes | None:
-        read, size = partial(self.chain.execution_events, execution_id), sparse_search_range_size()
-        async for _, events in read_in_ranges(read, first, last, newest_first=True, size=size):
+        read = partial(self.chain.execution_events, execution_id)
+        async for _, events in search_in_ranges(read, first, last, newest_first=True):
             for event in (logged.event for logged in events):
                 if isinstance(event, PhaseCompleted) and event.phase_index == index:
                     return event.result

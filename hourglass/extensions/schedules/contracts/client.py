@@ -12,7 +12,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.encoding.decoding import DECODING_ERRORS
-from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
+from hourglass.chain.endpoints.block_ranges import read_in_ranges, search_in_ranges
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.endpoints.shared_reads import CachedRead, gather_or_cancel
 from hourglass.chain.endpoints.urls import mask_url
@@ -537,9 +537,7 @@ class EvmSchedules(LogBasedSchedules):
         read = partial(self.chain.logs_matching, schedule, (None,))
         first, last = await self.chain.start_block(), (await self.chain.head()).number
         found: tuple[OccurrenceOutcome, ...] = ()
-        async for _, logs in read_in_ranges(
-            read, first, last, newest_first=True, size=sparse_search_range_size()
-        ):
+        async for _, logs in search_in_ranges(read, first, last, newest_first=True):
             found = decode_runs(logs) + found
             if len(found) >= count or (logs and await self._is_creation_log(logs[0])):
                 break

@@ -3,7 +3,7 @@
 from functools import partial
 
 from hourglass.chain.encoding.codec import SELECTOR_BYTES, load_contract
-from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
+from hourglass.chain.endpoints.block_ranges import search_in_ranges
 from hourglass.chain.port import Chain
 from hourglass.common.keccak import keccak
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address
@@ -73,9 +73,7 @@ async def describe_trigger_with_names(
     read = partial(machine.logs_matching, emitter, registered)
     first, last = await machine.start_block(), (await machine.head()).number
     pages = 0
-    async for _, logs in read_in_ranges(
-        read, first, last, newest_first=True, size=sparse_search_range_size()
-    ):
+    async for _, logs in search_in_ranges(read, first, last, newest_first=True):
         events = [contract.event(list(log.topics), log.data) for log in logs]
         for name in {event[1]["name"] for event in events if event is not None}:
             if keccak(name.encode()) != topics[LOGGED_TOPIC_COUNT + 1]:

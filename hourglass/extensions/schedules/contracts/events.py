@@ -7,7 +7,7 @@ from functools import partial
 
 from hourglass.chain.block_time import BlockSpan, estimate_span_start_block, first_block_since
 from hourglass.chain.encoding.codec import Contract, load_contract
-from hourglass.chain.endpoints.block_ranges import MAX_RANGE, read_in_ranges, sparse_search_range_size
+from hourglass.chain.endpoints.block_ranges import MAX_RANGE, search_in_ranges
 from hourglass.chain.executions.results import add_origin_topics
 from hourglass.chain.port import Block, Chain, ChainLog
 from hourglass.common.bounded_cache import BoundedCache
@@ -285,11 +285,7 @@ class LogBasedSchedules(ABC):
     ) -> list[ChainLog]:
         """Return the matching logs of a block range of any size, in order."""
         read = partial(self.chain.logs_matching, emitter, topics)
-        return [
-            log
-            async for _, page in read_in_ranges(read, first, last, size=sparse_search_range_size())
-            for log in page
-        ]
+        return [log async for _, page in search_in_ranges(read, first, last) for log in page]
 
 
 def _meets_minimum(at_least: int | None, log: ChainLog) -> bool:

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field, replace
 
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
+from hourglass.chain.endpoints.block_ranges import search_in_ranges
 from hourglass.chain.executions.results import read_final_phases
 from hourglass.chain.executions.retries import completed_phases, started_logs_reader
 from hourglass.chain.port import Chain, ChainLog, ExecutionView
@@ -102,9 +102,7 @@ class EventRestarts:
             (await chain.head()).number,
         )
         found: list[ChainLog] = []
-        async for _, logs in read_in_ranges(
-            read, BlockNumber(occurrence.at), head, size=sparse_search_range_size()
-        ):
+        async for _, logs in search_in_ranges(read, BlockNumber(occurrence.at), head):
             found += [log for log in logs if await self._matches_occurrence(chain, log, occurrence)]
         return found
 
@@ -118,9 +116,7 @@ class EventRestarts:
         read, pages = started_logs_reader(chain, occurrence.schedule, occurrence.event), 0
         first = await chain.start_block()
         last = self._searched_to.pop(occurrence, BlockNumber(occurrence.at - 1))
-        async for start, logs in read_in_ranges(
-            read, first, last, newest_first=True, size=sparse_search_range_size()
-        ):
+        async for start, logs in search_in_ranges(read, first, last, newest_first=True):
             for log in reversed(logs):
                 if await self._matches_occurrence(chain, log, occurrence):
                     return ExecutionId(log.topics[2])

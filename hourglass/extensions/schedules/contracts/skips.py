@@ -11,7 +11,7 @@ from dataclasses import replace
 from functools import partial
 
 from hourglass.chain.block_time import first_block_since, require_block
-from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
+from hourglass.chain.endpoints.block_ranges import search_in_ranges
 from hourglass.chain.port import Chain, ExecutionView
 from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.port import OccurrenceOutcome, Schedules
@@ -74,7 +74,7 @@ async def was_running_at(chain: Chain, execution_id: ExecutionId, at: int) -> bo
         return False
     first = BlockNumber(await first_block_since(chain, head, at, await chain.start_block()) + 1)
     read = partial(chain.execution_events, execution_id)
-    async for _, events in read_in_ranges(read, first, head.number, size=sparse_search_range_size()):
+    async for _, events in search_in_ranges(read, first, head.number):
         if any(isinstance(logged.event, WorkflowCompleted | WorkflowCancelled) for logged in events):
             return True
     return False

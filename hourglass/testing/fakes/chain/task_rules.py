@@ -18,13 +18,7 @@ from hourglass.testing.fakes.chain.rules import (
     revert_error,
     verified_weights,
 )
-from hourglass.workflow.identifiers import (
-    ADDRESS_BYTES,
-    Address,
-    BasisPoints,
-    ChainTime,
-    OperatorSetId,
-)
+from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, BasisPoints, ChainTime, OperatorSetId
 
 MAILBOX = Address(b"\x7a" * ADDRESS_BYTES)
 """The address of the fake TaskMailbox."""

@@ -17,9 +17,9 @@ from hourglass import Context, Workflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.contracts.registration import register
+from hourglass.chain.endpoints import block_ranges
 from hourglass.chain.endpoints.block_ranges import RangeSize
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.extensions.schedules.contracts import client
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits, open_schedules
 from hourglass.extensions.schedules.contracts.measured_gas import SCHEDULED_START
 from hourglass.extensions.schedules.contracts.port import Occurrence, StartOccurrence, StartRejection
@@ -206,7 +206,7 @@ class WatchedChain:
 async def test_its_latest_runs_need_no_block_from_before_its_creation(
     shared_chain: SharedChain, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(client, "sparse_search_range_size", lambda: RangeSize(10))
+    monkeypatch.setattr(block_ranges, "sparse_search_range_size", lambda: RangeSize(10))
     async with schedules_on(shared_chain) as (anvil, deployed, schedules, sender):
         await anvil.request("anvil_mine", hex(100))
         before, me = await schedules.chain.head(), deployed.admin.address

@@ -16,6 +16,7 @@ from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import Account, CallContract, CheckPhaseTimeout, Receipt
 from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.endpoints import block_ranges
 from hourglass.chain.endpoints.block_ranges import RangeSize
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.schedule_rows import schedule_details
@@ -708,7 +709,7 @@ async def test_an_early_start_is_found_however_many_blocks_before_its_event(
     scene: Scene, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(restarts, "MAX_PAGES", 1)
-    monkeypatch.setattr(restarts, "sparse_search_range_size", lambda: RangeSize(1))
+    monkeypatch.setattr(block_ranges, "sparse_search_range_size", lambda: RangeSize(1))
     _, occurrence = await started_early(scene)
     await scene.world.advance(1)
     occurrence = replace(occurrence, at=occurrence.at + 1)
