@@ -227,7 +227,7 @@ def _build_node(
             contracts.committed_at, edges.backend, accusations.add, conflict_proven.emit
         )
     phases = PhaseWork(
-        name=source.name,
+        name="workflows",
         turns=turns,
         stopping=stopping,
         source=source,
@@ -246,7 +246,7 @@ def _build_node(
         tasks = TaskSource(chain, mailbox, turns, frozenset(map(Address.parse, config.tasks.avss)))
         task_edges = replace(edges, send=TaskResultSender(mailbox, order.send_urgent).send)
         sessions[ContractKind.TASK] = PhaseWork(
-            name=tasks.name, turns=turns, stopping=stopping, source=tasks, edges=task_edges
+            name="tasks", turns=turns, stopping=stopping, source=tasks, edges=task_edges
         )
         jobs.append(sessions[ContractKind.TASK])
 

@@ -159,11 +159,6 @@ class PhaseSource:
         self.transactions = ChainCache(self._read_transactions)
         self.causes = SponsorshipResolver(self, self.initiators)
 
-    @property
-    def name(self) -> str:
-        """The source's name in logs."""
-        return "workflows"
-
     def slot(self, started: PhaseStarted) -> ObservationSlot:
         """Return the slot in which operators observe and sign for the phase attempt as a whole."""
         return phase_slot(self.chain.chain_id, self.chain.state_machine, started)

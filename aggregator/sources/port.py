@@ -27,11 +27,6 @@ class OpenWork:
 class WorkSource(Protocol):
     """Tracks the open work of one contract. Use it only from the event loop."""
 
-    @property
-    def name(self) -> str:
-        """The source's name in logs."""
-        ...
-
     async def reset_from_block(self, first: BlockNumber) -> None:
         """Discard all events before the history is read again from block `first`.
 

@@ -33,11 +33,6 @@ class TaskSource:
     avss: frozenset[Address]
     book: TaskIndex = field(default_factory=TaskIndex)
 
-    @property
-    def name(self) -> str:
-        """The source's name in logs."""
-        return "tasks"
-
     async def reset_from_block(self, first: BlockNumber) -> None:
         """Clear the event history.
 

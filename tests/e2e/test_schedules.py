@@ -21,6 +21,7 @@ from hourglass.chain.port import ChainLog
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.cli.local.declared_schedules import start_declared_schedules
+from hourglass.extensions.schedules.contracts.calls import build_create_call, build_create_for_events_call
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits
 from hourglass.extensions.schedules.contracts.port import Occurrence, StartOccurrence
 from hourglass.localnet.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
@@ -68,13 +69,13 @@ async def test_each_occurrence_starts_once_despite_aggregator_crashes_and_reorgs
             for when, overlap in (("5s", "start"), ("20s", "wait"), ("* * * * *", "start")):
                 wanted = build_schedule(when, payload=b"go", overlap=overlap, catch_up="1h")
                 await sender.send(
-                    schedules.build_create_timed_schedule_call(me, "single", wanted, LIMITS, now, 100 * ETHER)
+                    build_create_call(schedules.address, me, "single", wanted, LIMITS, now, 100 * ETHER)
                 )
                 made.append(await schedules.latest_schedule_of_owner(me))
             awaited = chain_event(emitter, "Moved(uint256)")
             assert isinstance(awaited, ChainEvent)
             await sender.send(
-                schedules.build_create_event_schedule_call(me, "moved", awaited, LIMITS, 100 * ETHER)
+                build_create_for_events_call(schedules.address, me, "moved", awaited, LIMITS, 100 * ETHER)
             )
             (for_events,) = await event_schedules(schedules)
             # No reorg is to reach the schedules themselves: what it drops nobody sends again.
@@ -195,7 +196,9 @@ async def test_each_event_starts_one_execution_and_a_forged_event_is_rejected() 
             await register(sender, load_workflow(MOVED).compile())
             wanted = chain_event(emitter, "Moved(uint256)")
             assert isinstance(wanted, ChainEvent)
-            await sender.send(schedules.build_create_event_schedule_call(me, "moved", wanted, LIMITS, ETHER))
+            await sender.send(
+                build_create_for_events_call(schedules.address, me, "moved", wanted, LIMITS, ETHER)
+            )
             (made,) = await event_schedules(schedules)
 
             for number in range(EVENTS):

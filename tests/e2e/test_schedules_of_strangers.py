@@ -19,6 +19,7 @@ from hourglass.cli.common.network import load_network
 from hourglass.cli.local.declared_schedules import start_declared_schedules
 from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.client import open_deliveries
+from hourglass.extensions.schedules.contracts.calls import build_create_call, build_create_for_events_call
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits
 from hourglass.extensions.schedules.contracts.port import EventSchedule, Occurrence, StartOccurrence
 from hourglass.extensions.schedules.contracts.status_reader import diagnose_schedule
@@ -71,8 +72,8 @@ class Scene:
     async def waiting(self, owner: TransactionSender, limits: SpendingLimits = LIMITS) -> EventSchedule:
         """A schedule for these events."""
         creator = self.play.admin.address
-        call = self.schedules.build_create_event_schedule_call(
-            creator, "moved", self.awaited, limits, ETHER // 100
+        call = build_create_for_events_call(
+            self.schedules.address, creator, "moved", self.awaited, limits, ETHER // 100
         )
         await owner.send(call)
         made = await self.schedules.get_overview(
@@ -213,7 +214,7 @@ async def test_100_000_empty_schedules_do_not_block_funded_schedules(
             await on.chain.rpc.request("anvil_setCode", "0x" + "00" * 20, "0x60206000f3")
         every = build_schedule("5s", payload=b"go", overlap="start", catch_up="1h")
         await on.me.send(
-            on.schedules.build_create_timed_schedule_call(creator, "single", every, LIMITS, now, ETHER)
+            build_create_call(on.schedules.address, creator, "single", every, LIMITS, now, ETHER)
         )
         waits = await on.waiting(on.me)
         assert (waits.at_least is None) == is_released

@@ -19,6 +19,7 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.network import load_network
 from hourglass.cli.local.declared_schedules import start_declared_schedules
 from hourglass.common.keccak import keccak
+from hourglass.extensions.schedules.contracts.calls import build_create_for_events_call
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits
 from hourglass.extensions.schedules.contracts.port import Occurrence
 from hourglass.localnet.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
@@ -118,8 +119,8 @@ async def test_forged_requests_get_no_fake_event_signed_and_block_no_phase():
 
         awaited, limits = chain_event(token, "Moved(uint256)"), SpendingLimits(ETHER, 10**11)
         await at.creator.send(
-            at.schedules.build_create_event_schedule_call(
-                at.creator.account.address, "moved", awaited, limits, ETHER
+            build_create_for_events_call(
+                at.schedules.address, at.creator.account.address, "moved", awaited, limits, ETHER
             )
         )
         (schedule,) = await at.schedules.list_served_schedules(for_events=True)

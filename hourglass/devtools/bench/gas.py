@@ -37,6 +37,7 @@ from hourglass.extensions.delivery.contracts.trust_policy import (
     PolicyRules,
     policy_creation_code,
 )
+from hourglass.extensions.schedules.contracts.calls import build_create_call
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits
 from hourglass.extensions.schedules.contracts.port import Occurrence, StartOccurrence
 from hourglass.localnet.anvil import Anvil
@@ -173,7 +174,7 @@ async def _measure_schedule(meter: GasMeter, chain: DevelopmentChain, contract: 
     now, hourly = (await meter.chain.head()).timestamp, build_schedule("1h", overlap="start")
     limits = SpendingLimits(ETHER, ETHER // 10**6)
     await meter.admin.send(
-        schedules.build_create_timed_schedule_call(owner.address, "results", hourly, limits, now, ETHER)
+        build_create_call(schedules.address, owner.address, "results", hourly, limits, now, ETHER)
     )
     schedule_address = await schedules.latest_schedule_of_owner(owner.address)
     for is_measured in (False, True):

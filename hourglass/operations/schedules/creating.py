@@ -23,7 +23,11 @@ from hourglass.extensions.schedules.contracts.budget import (
     START_GAS,
     default_daily_limit,
 )
-from hourglass.extensions.schedules.contracts.calls import decode_terms
+from hourglass.extensions.schedules.contracts.calls import (
+    build_create_call,
+    build_create_for_events_call,
+    decode_terms,
+)
 from hourglass.extensions.schedules.contracts.event_names import describe_trigger
 from hourglass.extensions.schedules.contracts.overviews import share_balances
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
@@ -325,7 +329,7 @@ class ScheduleCreator:
         planned, terms = [], (self.creator, self.workflow)
         for schedule in starts.times:
             limits = self.initial_limits or replace(self.limits, runs=schedule.runs)
-            call = schedules.build_create_timed_schedule_call(*terms, schedule, limits, now, self.deposit_wei)
+            call = build_create_call(schedules.address, *terms, schedule, limits, now, self.deposit_wei)
             planned.append(
                 _PlannedSchedule(
                     call, await self._find_identical_schedule(schedule, call, existing), schedule
@@ -339,8 +343,13 @@ class ScheduleCreator:
     async def _plan_for_event(
         self, event: ChainEvent | ResultEvent, existing: Sequence[ScheduleOverview]
     ) -> _PlannedSchedule:
-        call = self.account.schedules.build_create_event_schedule_call(
-            self.creator, self.workflow, event, self.initial_limits or self.limits, self.deposit_wei
+        call = build_create_for_events_call(
+            self.account.schedules.address,
+            self.creator,
+            self.workflow,
+            event,
+            self.initial_limits or self.limits,
+            self.deposit_wei,
         )
         check_addresses_match_chain(call.data, self.account.chain.chain_id)
         return _PlannedSchedule(call, await self._find_event_schedule(event, existing))

@@ -18,6 +18,7 @@ from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments, DeliveryRefusal
 from hourglass.extensions.insurance.contract import build_account_call, started_execution_id
+from hourglass.extensions.schedules.contracts.calls import build_create_for_events_call
 from hourglass.extensions.schedules.contracts.port import Occurrence, SpendingLimits, StartRejection
 from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
@@ -103,7 +104,7 @@ async def fill_the_lists(one: Attacker) -> None:
     """Schedules that hold next to nothing, of both kinds."""
     service, me = one.service, one.account.address
     wanted = ChainEvent(service.emitter, service.awaited.topics)
-    made = service.schedules.build_create_event_schedule_call(me, "", wanted, NOTHING, one.tries % 2)
+    made = build_create_for_events_call(service.schedules.address, me, "", wanted, NOTHING, one.tries % 2)
     for _ in range(EMPTY_SCHEDULES):
         sent = {"from": str(me), "to": str(made.to), "data": "0x" + made.data.hex(), "gas": hex(1_000_000)}
         await enqueue(service.chain.rpc, sent | {"value": hex(made.value_wei)})
@@ -151,7 +152,9 @@ async def have_the_aggregator_pay(one: Attacker) -> None:
     service, me = one.service, one.account.address
     wanted = ChainEvent(service.emitter, service.awaited.topics)
     owner = service.network.deployment.admin.address
-    made = service.schedules.build_create_event_schedule_call(owner, "prices", wanted, LIMITS, ETHER // 100)
+    made = build_create_for_events_call(
+        service.schedules.address, owner, "prices", wanted, LIMITS, ETHER // 100
+    )
     await one.send(made)
     mine: Address = await service.schedules.latest_schedule_of_owner(me, for_events=True)
     await asyncio.sleep(30.0)

@@ -26,6 +26,7 @@ from hourglass.cli.common.network import load_network
 from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.insurance.contract import EvmCover, creation_code
+from hourglass.extensions.schedules.contracts.calls import build_create_call, build_create_for_events_call
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits
 from hourglass.localnet.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 from hourglass.project.workflow_files import load_workflow
@@ -88,14 +89,14 @@ class Service:
             await set_consumer(self.chain, self.deliveries.address, admin, *place, consumer)
         now = (await self.chain.head()).timestamp
         wanted = build_schedule(f"{EVERY_S}s", payload=b"%d" % PRICE, overlap="start")
-        made = self.schedules.build_create_timed_schedule_call(
-            admin.address, "prices", wanted, LIMITS, now, DEPOSIT_WEI
+        made = build_create_call(
+            self.schedules.address, admin.address, "prices", wanted, LIMITS, now, DEPOSIT_WEI
         )
         await self.owner.send(made)
         self.timed = await self.schedules.latest_schedule_of_owner(admin.address)
         await self.owner.send(self.deliveries.build_set_starter_call(self.timed))
-        waits = self.schedules.build_create_event_schedule_call(
-            admin.address, "moved", self.awaited, LIMITS, DEPOSIT_WEI
+        waits = build_create_for_events_call(
+            self.schedules.address, admin.address, "moved", self.awaited, LIMITS, DEPOSIT_WEI
         )
         await self.owner.send(waits)
         self.for_events = await self.schedules.latest_schedule_of_owner(admin.address, for_events=True)

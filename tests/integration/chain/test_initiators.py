@@ -14,7 +14,7 @@ from hourglass.chain.contracts.registration import register
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.extensions.delivery.contracts.client import open_deliveries
-from hourglass.extensions.schedules.contracts.calls import encode_start
+from hourglass.extensions.schedules.contracts.calls import build_create_for_events_call, encode_start
 from hourglass.extensions.schedules.contracts.client import SpendingLimits, open_schedules
 from hourglass.extensions.schedules.contracts.port import Occurrence
 from hourglass.testing.chain_under_test import THIRD_PARTY
@@ -54,7 +54,7 @@ async def test_contracts_report_schedule_owner_starter_trust_and_payer(
             awaited = chain_event(creator, "Paid(uint256)")
             limits = SpendingLimits(ETHER, 100 * 10**9)
             await admin.send(
-                schedules.build_create_event_schedule_call(creator, "echo", awaited, limits, ETHER)
+                build_create_for_events_call(schedules.address, creator, "echo", awaited, limits, ETHER)
             )
             schedule = await schedules.latest_schedule_of_owner(creator, for_events=True)
             assert await initiators.owner_of(schedule) == creator

@@ -12,6 +12,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.contracts.registration import register
 from hourglass.errors import RevertedError
+from hourglass.extensions.schedules.contracts.calls import build_create_call
 from hourglass.extensions.schedules.contracts.client import SpendingLimits, open_schedules
 from hourglass.operations.payer import ReportingSender
 from hourglass.reasons import Reason
@@ -88,7 +89,7 @@ async def test_start_now_overtakes_a_schedules_first_start_and_one_execution_run
     await register(sender, workflow.compile())
     now, limits = (await schedules.chain.head()).timestamp, SpendingLimits(ETHER, 100 * 10**9)
     await sender.send(
-        schedules.build_create_timed_schedule_call(me, "service", build_schedule("1s"), limits, now, ETHER)
+        build_create_call(schedules.address, me, "service", build_schedule("1s"), limits, now, ETHER)
     )
     schedule = await schedules.latest_schedule_of_owner(me)
     await anvil.increase_time(5)

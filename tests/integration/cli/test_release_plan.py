@@ -26,6 +26,7 @@ from hourglass.cli.app import app
 from hourglass.client import Client
 from hourglass.common.keccak import keccak
 from hourglass.extensions.schedules.contracts.budget import DEFAULT_DEPOSIT_DAYS
+from hourglass.extensions.schedules.contracts.calls import build_create_call, build_create_for_events_call
 from hourglass.extensions.schedules.contracts.holds import is_held
 from hourglass.extensions.schedules.contracts.port import SpendingLimits, StartOccurrence
 from hourglass.operations.cancelling import cancel_if_running
@@ -200,8 +201,8 @@ async def test_an_unmarked_schedule_is_claimed_only_for_an_event_in_a_changed_re
     earlier.on_event(str(EMITTER), "Requested(uint256)", at_least=100)
     (event,) = earlier.awaited
     for call in (
-        account.schedules.build_create_timed_schedule_call(*terms, build_schedule("1h"), LIMITS, now, ETHER),
-        account.schedules.build_create_event_schedule_call(*terms, event, LIMITS, ETHER),
+        build_create_call(account.schedules.address, *terms, build_schedule("1h"), LIMITS, now, ETHER),
+        build_create_for_events_call(account.schedules.address, *terms, event, LIMITS, ETHER),
     ):
         await account.send(call)
     await editor.publish(project)

@@ -39,7 +39,7 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
-from hourglass.extensions.schedules.contracts.calls import build_create_call
+from hourglass.extensions.schedules.contracts.calls import build_create_call, build_create_for_events_call
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.reasons import Reason
@@ -153,7 +153,7 @@ async def test_an_old_event_runs_again_with_the_latest_version_until_a_phase_has
 async def test_a_safe_that_owns_the_schedule_gets_a_batch_that_starts_one_retry(author: Author) -> None:
     insurer, safe = author.insurer, await RealSafe.deploy(author.anvil)
     me, awaited = insurer.world.admin.address, ChainEvent(EMITTER, (OPENED,))
-    creation = insurer.schedules.build_create_event_schedule_call(me, "cover", awaited, LIMITS, 10**18)
+    creation = build_create_for_events_call(insurer.schedules.address, me, "cover", awaited, LIMITS, 10**18)
     await safe.execute([(creation.to, 10**18, creation.data)])
     insurer.schedule = await insurer.schedules.latest_schedule_of_owner(safe.address, for_events=True)
     await insurer.world.send(insurer.accounts.deliveries.build_set_starter_call(insurer.schedule))

@@ -19,6 +19,7 @@ from hourglass.client import Client
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
+from hourglass.extensions.schedules.contracts.calls import build_create_for_events_call
 from hourglass.extensions.schedules.contracts.client import open_schedules
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.operations.payer import Payer
@@ -81,8 +82,8 @@ class Creator:
     async def schedule_directly(self, event: ResultEvent) -> Address:
         """Create a schedule for `desk` through the contract, as any account can."""
         schedules = await open_schedules(self.payer.chain, self.payer.network.chain)
-        call = schedules.build_create_event_schedule_call(
-            self.payer.address, "desk", event, SpendingLimits(1, 1), 0
+        call = build_create_for_events_call(
+            schedules.address, self.payer.address, "desk", event, SpendingLimits(1, 1), 0
         )
         return await schedules.created_schedule_address((await self.payer.send(call)).tx_hash)
 

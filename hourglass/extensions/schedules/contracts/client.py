@@ -27,8 +27,6 @@ from hourglass.common.logger import Logger
 from hourglass.errors import ChainError, ConfigError, RevertedError
 from hourglass.extensions.schedules.contracts.budget import Funding
 from hourglass.extensions.schedules.contracts.calls import (
-    build_create_call,
-    build_create_for_events_call,
     decode_terms,
 )
 from hourglass.extensions.schedules.contracts.errors import check_gas_price, decode_start_revert
@@ -61,7 +59,6 @@ from hourglass.extensions.schedules.contracts.port import (
 from hourglass.extensions.schedules.contracts.port import SpendingLimits as SpendingLimits
 from hourglass.extensions.schedules.contracts.sponsors import Sponsors
 from hourglass.reasons import Reason
-from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.definition import Consumer, RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
@@ -72,7 +69,6 @@ from hourglass.workflow.identifiers import (
     TxHash,
 )
 from hourglass.workflow.schedules.terms import DAY_S, UNLIMITED_RUNS, Overlap, Schedule, longest_stream_s
-from hourglass.workflow.starting_event import ResultEvent
 
 T = TypeVar("T")
 U = TypeVar("U")
@@ -587,30 +583,7 @@ class EvmSchedules(LogBasedSchedules):
             upcoming=() if spending[2] or runs == 0 else tuple(coming),
         )
 
-    def build_create_event_schedule_call(
-        self,
-        creator: Address,
-        workflow: str,
-        event: ChainEvent | ResultEvent,
-        limits: SpendingLimits,
-        deposit_wei: int,
-    ) -> CallContract:
-        """Build the call that creates an event schedule, which starts the workflow for each matching event."""
-        return build_create_for_events_call(self.address, creator, workflow, event, limits, deposit_wei)
-
     # ── Calls sent by schedule owners ─────────────────────────────────────────────────────────────────
-
-    def build_create_timed_schedule_call(
-        self,
-        creator: Address,
-        workflow: str,
-        schedule: Schedule,
-        limits: SpendingLimits,
-        now: int,
-        deposit_wei: int,
-    ) -> CallContract:
-        """Build the call that creates a time-based schedule. An interval starts at `now` unless `first_at` is set."""
-        return build_create_call(self.address, creator, workflow, schedule, limits, now, deposit_wei)
 
     async def created_schedule_address(self, tx_hash: TxHash) -> Address:
         """Return the address of the schedule that a mined transaction created, read from its logs."""

@@ -95,10 +95,6 @@ class LogBasedSchedules(ABC):
     async def last_execution(self, schedule: Address) -> ExecutionId | None:
         """Return a time-based schedule's latest execution. A schedule that allows overlaps records none."""
 
-    async def aggregators(self) -> tuple[Address, ...]:
-        """Return the aggregators on the state machine's allowlist."""
-        return await self.chain.aggregators()
-
     async def prepare_payment(
         self, begun: StartedExecution, sender: Address
     ) -> StartOccurrence | StartRejection:

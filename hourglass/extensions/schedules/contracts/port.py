@@ -234,10 +234,6 @@ class Schedules(Protocol):
         """The address of the `Schedules` contract."""
         ...
 
-    async def aggregators(self) -> tuple[Address, ...]:
-        """Return the aggregators on the state machine's allowlist."""
-        ...
-
     async def list_served_schedules(self, for_events: bool) -> tuple[ScheduleOverview, ...]:
         """Return the schedules to serve, highest priority first. `for_events` selects event or time-based schedules.
 

@@ -59,7 +59,7 @@ async def diagnose_schedule(
         missing = f"NoWorkflow({overview.creator}, {overview.workflow})"
         return ScheduleReport(overview, runs, describe_schedule(overview, now, refusal=missing))
     # Simulate from a funded account, because the endpoint rejects unfunded senders before it runs the call.
-    sender = next(iter(await schedules.aggregators()), overview.owner)
+    sender = next(iter(await schedules.chain.aggregators()), overview.owner)
     occurrence, due = await _latest_due_occurrence(schedules, overview, now)
     if occurrence is not None and not overview.is_paused:
         authorization = Authorization(schedules.chain, EvmInitiators(schedules.chain, deliveries, schedules))

@@ -10,6 +10,7 @@ from support.chain.shared_chain import SharedChain
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.extensions.schedules.contracts.calls import build_create_call, build_create_for_events_call
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits
 from hourglass.testing.chain_under_test import ONE_PHASE, THIRD_PARTY
 from hourglass.workflow.conditions.trigger_conditions import ChainEvent
@@ -39,16 +40,16 @@ async def test_terms_that_cannot_be_read_or_shown_hide_no_other_schedule(
         stranger, now = TransactionSender(world.chain, THIRD_PARTY), (await world.chain.head()).timestamp
         every = build_schedule("1m", overlap="start")
         for name, terms in (("no text", every), ("late", replace(every, first_at=LATE))):
-            call = schedules.build_create_timed_schedule_call(me, name, terms, LIMITS, now, ETHER)
+            call = build_create_call(schedules.address, me, name, terms, LIMITS, now, ETHER)
             # The name is not UTF-8.
             await stranger.send(CallContract(where, call.data.replace(b"no text", b"\xff" * 7), ETHER))
-        waits = schedules.build_create_event_schedule_call(me, "no text", MOVED, LIMITS, ETHER)
+        waits = build_create_for_events_call(schedules.address, me, "no text", MOVED, LIMITS, ETHER)
         await stranger.send(CallContract(where, waits.data.replace(b"no text", b"\xff" * 7), ETHER))
 
+        await world.send(build_create_call(schedules.address, me, ONE_PHASE.name, every, LIMITS, now, ETHER))
         await world.send(
-            schedules.build_create_timed_schedule_call(me, ONE_PHASE.name, every, LIMITS, now, ETHER)
+            build_create_for_events_call(schedules.address, me, ONE_PHASE.name, MOVED, LIMITS, ETHER)
         )
-        await world.send(schedules.build_create_event_schedule_call(me, ONE_PHASE.name, MOVED, LIMITS, ETHER))
         await world.advance(120)
         for _ in range(2):
             timed = await schedules.list_served_schedules(for_events=False)

@@ -17,7 +17,12 @@ from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.builds import Build
 from hourglass.extensions.schedules.contracts import lists
-from hourglass.extensions.schedules.contracts.calls import encode_restart, encode_start
+from hourglass.extensions.schedules.contracts.calls import (
+    build_create_call,
+    build_create_for_events_call,
+    encode_restart,
+    encode_start,
+)
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits
 from hourglass.extensions.schedules.contracts.port import (
     EventSchedule,
@@ -58,7 +63,9 @@ async def released(
 
 async def waiting(world: ChainUnderTest, schedules: EvmSchedules) -> EventSchedule:
     me, event = world.admin.address, ChainEvent(EMITTER, (MOVED,))
-    await world.send(schedules.build_create_event_schedule_call(me, ONE_PHASE.name, event, LIMITS, ETHER))
+    await world.send(
+        build_create_for_events_call(schedules.address, me, ONE_PHASE.name, event, LIMITS, ETHER)
+    )
     (made,) = await event_schedules(schedules)
     return made
 
@@ -102,9 +109,7 @@ async def test_schedules_are_found_where_the_whole_list_is_too_much_for_the_endp
         me, now = world.admin.address, (await world.chain.head()).timestamp
         made = await waiting(world, schedules)
         every = build_schedule("1h", overlap="start")
-        await world.send(
-            schedules.build_create_timed_schedule_call(me, ONE_PHASE.name, every, LIMITS, now, ETHER)
-        )
+        await world.send(build_create_call(schedules.address, me, ONE_PHASE.name, every, LIMITS, now, ETHER))
         timed = await schedules.latest_schedule_of_owner(me)
         assert await schedules.latest_schedule_of_owner(me, for_events=True) == made.address
         # The lengths of both lists. The missing entries are zero.
@@ -127,7 +132,7 @@ async def test_event_accepted_in_two_encodings_is_executed_in_only_one(shared_ch
         done = await world.register_and_execute(ONE_PHASE)
         awaited = ChainEvent(machine, (PHASE_COMPLETED_TOPIC,))
         await world.send(
-            schedules.build_create_event_schedule_call(me, ONE_PHASE.name, awaited, LIMITS, ETHER)
+            build_create_for_events_call(schedules.address, me, ONE_PHASE.name, awaited, LIMITS, ETHER)
         )
         (made,) = await event_schedules(schedules)
         await world.send(await world.build_result_submission(done, FIRST, b"done"))

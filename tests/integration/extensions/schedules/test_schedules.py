@@ -20,6 +20,7 @@ from hourglass.chain.contracts.registration import register
 from hourglass.chain.endpoints import block_ranges
 from hourglass.chain.endpoints.block_ranges import RangeSize
 from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.extensions.schedules.contracts.calls import build_create_call, build_create_for_events_call
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits, open_schedules
 from hourglass.extensions.schedules.contracts.measured_gas import SCHEDULED_START
 from hourglass.extensions.schedules.contracts.port import Occurrence, StartOccurrence, StartRejection
@@ -92,8 +93,8 @@ async def test_the_contract_reads_cron_expressions_as_cron_does(shared_chain: Sh
     async with schedules_on(shared_chain) as (_, deployed, schedules, sender):
         for expression in (*KNOWN, *(drawn(draw) for _ in range(EXPRESSIONS))):
             now = (await schedules.chain.head()).timestamp
-            call = schedules.build_create_timed_schedule_call(
-                deployed.admin.address, "any", build_schedule(expression), LIMITS, now, 0
+            call = build_create_call(
+                schedules.address, deployed.admin.address, "any", build_schedule(expression), LIMITS, now, 0
             )
             await sender.send(call)
             made = await schedules.latest_schedule_of_owner(deployed.admin.address)
@@ -123,8 +124,8 @@ async def test_occurrences_that_a_stream_holds_off_do_not_shorten_the_forecast(
         for overlap in ("skip", "start"):
             terms = build_schedule("1m", overlap=overlap)
             await sender.send(
-                schedules.build_create_timed_schedule_call(
-                    me, "keeper", terms, limits, now, 1_440 * SCHEDULED_START.gas
+                build_create_call(
+                    schedules.address, me, "keeper", terms, limits, now, 1_440 * SCHEDULED_START.gas
                 )
             )
         now = (await schedules.chain.head()).timestamp
@@ -140,9 +141,7 @@ async def test_an_occurrence_is_started_once_and_seen_afterwards(shared_chain: S
         await register(sender, workflow.compile())
         now = (await schedules.chain.head()).timestamp
         hourly = workflow.every("1h", payload=b"ETH/USD", overlap="start")
-        await sender.send(
-            schedules.build_create_timed_schedule_call(me, "service", hourly, LIMITS, now, ETHER)
-        )
+        await sender.send(build_create_call(schedules.address, me, "service", hourly, LIMITS, now, ETHER))
         made = await schedules.latest_schedule_of_owner(me)
         first = now + 3_600
         assert (await schedules.view(made)).upcoming == (first,)
@@ -176,8 +175,14 @@ async def test_followed_lists_are_read_again_only_after_a_creation(shared_chain:
         assert await schedules.list_served_schedules(for_events=False) == ()
         for count in (1, 2):
             await sender.send(
-                schedules.build_create_timed_schedule_call(
-                    me, "service", build_schedule("0 8 * * *"), LIMITS, head.timestamp, ETHER
+                build_create_call(
+                    schedules.address,
+                    me,
+                    "service",
+                    build_schedule("0 8 * * *"),
+                    LIMITS,
+                    head.timestamp,
+                    ETHER,
                 )
             )
             if count == 1:
@@ -212,8 +217,8 @@ async def test_its_latest_runs_need_no_block_from_before_its_creation(
         before, me = await schedules.chain.head(), deployed.admin.address
         await register(sender, service().compile())
         await sender.send(
-            schedules.build_create_timed_schedule_call(
-                me, "service", build_schedule("1h"), LIMITS, before.timestamp, ETHER
+            build_create_call(
+                schedules.address, me, "service", build_schedule("1h"), LIMITS, before.timestamp, ETHER
             )
         )
         made, watched = await schedules.latest_schedule_of_owner(me), WatchedChain(schedules.chain)
@@ -236,9 +241,7 @@ async def test_unaffordable_occurrence_is_not_started_and_is_reported(
         now = (await schedules.chain.head()).timestamp
         limits = SpendingLimits(per_day, LIMITS.max_gas_price_wei)
         await sender.send(
-            schedules.build_create_timed_schedule_call(
-                me, "service", build_schedule("1m"), limits, now, deposit
-            )
+            build_create_call(schedules.address, me, "service", build_schedule("1m"), limits, now, deposit)
         )
         # On an idle chain gas may be free, and then there is nothing to pay.
         await anvil.request("anvil_setNextBlockBaseFeePerGas", hex(10**9))
@@ -257,9 +260,7 @@ async def test_status_shows_why_nothing_started_and_how_long_the_deposit_lasts(
         workflow, me = service(timeout=2 * 3_600), deployed.admin.address
         wanted = workflow.every("1h", payload=b"ETH/USD", overlap="wait")
         now = (await schedules.chain.head()).timestamp
-        await sender.send(
-            schedules.build_create_timed_schedule_call(me, "service", wanted, LIMITS, now, ETHER)
-        )
+        await sender.send(build_create_call(schedules.address, me, "service", wanted, LIMITS, now, ETHER))
         made = await schedules.latest_schedule_of_owner(me)
 
         async def said() -> str:
@@ -312,12 +313,12 @@ async def test_start_reimburses_the_aggregator_for_no_more_than_its_gas(
         await register(sender, service().compile())
         now = (await schedules.chain.head()).timestamp
         await sender.send(
-            schedules.build_create_timed_schedule_call(
-                me, "service", build_schedule("1h"), LIMITS, now, ETHER
-            )
+            build_create_call(schedules.address, me, "service", build_schedule("1h"), LIMITS, now, ETHER)
         )
         event = ChainEvent(emitter, (moved,))
-        await sender.send(schedules.build_create_event_schedule_call(me, "service", event, LIMITS, ETHER))
+        await sender.send(
+            build_create_for_events_call(schedules.address, me, "service", event, LIMITS, ETHER)
+        )
         await anvil.request("anvil_setNextBlockBaseFeePerGas", hex(10**9))
         await anvil.increase_time(3_600)
         due = [Occurrence(await schedules.latest_schedule_of_owner(me), 0)]
@@ -343,7 +344,7 @@ async def test_schedules_for_events_are_told_like_the_others(shared_chain: Share
         await register(sender, service().compile())
         event = chain_event(machine, "Unpaused(address)")
         assert isinstance(event, ChainEvent)
-        await sender.send(schedules.build_create_event_schedule_call(me, "service", event, LIMITS, 0))
+        await sender.send(build_create_for_events_call(schedules.address, me, "service", event, LIMITS, 0))
         (stands,) = await schedules.list_event_overviews()
         assert (stands.starts, stands.owner, stands.next_at) == (f"event of {machine}", me, None)
         assert await schedules.get_overview(stands.schedule) == await schedules.refine_forecast(stands)

@@ -463,7 +463,7 @@ def moved(made: EventSchedule, amount: int = 5) -> Occurrence:
 
 async def test_the_schedule_pays_for_its_owner_and_listed_aggregators_alone(scene: Scene) -> None:
     world, made = scene.world, await waiting_for(scene, Address(b"\x07" * 20), (MOVED,))
-    assert THIRD_PARTY.address in await scene.schedules.aggregators()
+    assert THIRD_PARTY.address in await scene.schedules.chain.aggregators()
     await world.send(CallContract(UNLISTED.address, b"", ETHER))
     paid = []
     for number, who in enumerate((UNLISTED, THIRD_PARTY, world.admin)):

@@ -19,6 +19,7 @@ from hourglass.chain.loop_time import loop_time
 from hourglass.chain.transactions.storage_costs import STANDARD_PRICES
 from hourglass.cli.common.schedule_rows import schedule_row, warn_about_low_deposits
 from hourglass.errors import ChainError
+from hourglass.extensions.schedules.contracts.calls import build_create_call, build_create_for_events_call
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.errors import name_obstacle
 from hourglass.extensions.schedules.contracts.measured_gas import EVENT_START
@@ -52,8 +53,8 @@ class Scene:
     async def create(self, deposit_wei: int = 0, payload: bytes = b"") -> Address:
         world = self.fees.world
         terms, now = build_schedule("1h", payload=payload), (await world.chain.head()).timestamp
-        call = self.schedules.build_create_timed_schedule_call(
-            world.admin.address, ONE_PHASE.name, terms, LIMITS, now, deposit_wei
+        call = build_create_call(
+            self.schedules.address, world.admin.address, ONE_PHASE.name, terms, LIMITS, now, deposit_wei
         )
         schedule = await self.schedules.created_schedule_address((await world.send(call)).tx_hash)
         await self.fees.sponsor(schedule)
@@ -124,7 +125,9 @@ async def test_fabricated_events_stop_at_the_schedules_own_limit(scene: Scene) -
     await scene.fees.fund(ETHER, budget_wei=ETHER)
     limits = SpendingLimits(await read_event_limit(schedules.chain), 500 * GWEI)
     event = ChainEvent(THIRD_PARTY.address, (topic,))
-    call = schedules.build_create_event_schedule_call(world.admin.address, ONE_PHASE.name, event, limits, 0)
+    call = build_create_for_events_call(
+        schedules.address, world.admin.address, ONE_PHASE.name, event, limits, 0
+    )
     schedule = await schedules.created_schedule_address((await world.send(call)).tx_hash)
     await scene.fees.sponsor(schedule)
     first, second = (
