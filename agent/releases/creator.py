@@ -134,7 +134,7 @@ class CreatorReleases:
         """The creator's name and resources."""
         runtime = self._state.runtime
         project = next((announcement.project for announcement in self._state.announced.values()), "")
-        return CreatorSummary(project, runtime.quota, runtime.host.supervisor.quota)
+        return CreatorSummary(project, runtime.quota, runtime.host.supervisor.quota, self.process_count)
 
     async def _follow_policy(self) -> None:
         while True:

@@ -122,10 +122,6 @@ class ReleaseManager(Releases):
         creator = self._creators.get(release.creator)
         return None if creator is None else creator.bundle_file(release.digest)
 
-    def process_counts(self) -> Mapping[Address, int]:
-        """Return the number of running processes for each accepted creator."""
-        return {address: creator.process_count for address, creator in self._creators.items()}
-
     def summaries(self) -> Mapping[Address, CreatorSummary]:
         """Return the name and resources of each accepted creator."""
         return {address: creator.summary for address, creator in self._creators.items()}

@@ -44,6 +44,7 @@ class CreatorSummary(NamedTuple):
     """The project of the creator's latest release, or an empty string if there is none."""
     workers: Quota
     host: Quota
+    process_count: int
 
 
 class Releases:
@@ -98,10 +99,6 @@ class Releases:
     def bundle_file(self, release: ReleaseId) -> Path | None:
         """Return the path of an announced release's bundle, or None if the agent does not have the bundle."""
         return None
-
-    def process_counts(self) -> Mapping[Address, int]:
-        """Return the number of running processes for each accepted creator."""
-        return {}
 
     def summaries(self) -> Mapping[Address, CreatorSummary]:
         """Return the name and resources of each accepted creator."""

@@ -190,8 +190,8 @@ def release_families(releases: Releases) -> Iterator[Family]:
         }
     )
     yield UNAPPLIED_SETTINGS.with_value(int(bool(releases.warnings())))
-    processes = releases.process_counts().items()
-    yield RELEASE_PROCESSES.with_samples({(str(creator),): count for creator, count in processes})
+    summaries = releases.summaries().items()
+    yield RELEASE_PROCESSES.with_samples({(str(creator),): own.process_count for creator, own in summaries})
 
 
 def _project_label(project: str) -> str:

@@ -157,6 +157,9 @@ class World:
         own = (report for report in self.manager.reports() if report.announcement.creator == creator)
         return {report.announcement.digest: report.state for report in own}
 
+    def process_counts(self) -> dict[Address, int]:
+        return {creator: summary.process_count for creator, summary in self.manager.summaries().items()}
+
     async def reaches(self, status: ReleaseStatus, bundle: Bundle, creator: Address = ALICE) -> str:
         def state() -> Any:
             return self.states(creator).get(bundle.digest)
@@ -221,7 +224,7 @@ async def test_release_serves_only_its_creator_digest_and_definition(world: Worl
         assert stranger not in world.polled
 
         world.announced[ALICE].clear()
-        await eventually(lambda: world.manager.process_counts() == {ALICE: 0, BOB: 1})
+        await eventually(lambda: world.process_counts() == {ALICE: 0, BOB: 1})
         assert await world.call(ONE) is Reason.RELEASE_UNANNOUNCED
         await world.manager.configure(world.config((ALICE,)))
         assert await world.call(TWO, BOB) is Reason.CREATOR_NOT_ACCEPTED
@@ -450,7 +453,7 @@ async def test_approval_and_rejection_apply_at_once_without_the_chain(world: Wor
         await world.polls()
         world.folder.write_decision(ONE.digest, Decision.REJECTED)
         assert await running is Reason.RELEASE_REJECTED
-        await eventually(lambda: world.manager.process_counts() == {ALICE: 0})
+        await eventually(lambda: world.process_counts() == {ALICE: 0})
         assert await world.call(ONE) is Reason.RELEASE_REJECTED
 
 
@@ -765,7 +768,7 @@ async def test_corruption_is_repaired_and_a_wiped_bus_stops_nothing(world: World
     code = world.folder.installed / ONE.digest.hex() / "code" / "workflow.py"
     async with world.agent(idle_s=0.05):
         await world.reaches(ReleaseStatus.READY, ONE)
-        await eventually(lambda: world.manager.process_counts() == {ALICE: 0})
+        await eventually(lambda: world.process_counts() == {ALICE: 0})
         code.write_text(source("b'two'"))
         world.folder.bundle_file(ONE.digest).write_bytes(TWO.data)
         assert await world.call(ONE) == b"one"
@@ -787,7 +790,7 @@ async def test_evicted_release_stays_ready_and_returns_on_demand(world: World) -
             world.publish(bundle)
             await world.reaches(ReleaseStatus.READY, bundle)
         await eventually(lambda: world.installed() == {TWO.digest.hex(), THREE.digest.hex()}, world.installed)
-        await eventually(lambda: world.manager.process_counts() == {ALICE: 1})
+        await eventually(lambda: world.process_counts() == {ALICE: 1})
         await world.reaches(ReleaseStatus.READY, ONE)
         world.folder.bundle_file(ONE.digest).unlink()
         assert await world.call(ONE) == b"one"
@@ -913,7 +916,7 @@ async def test_unapproved_bundles_do_not_evict_an_approved_one(world: World) -> 
     world.folder.write_decision(ONE.digest, Decision.APPROVED)
     async with world.agent(delay_s=None, disk_mib=2, idle_s=0.05):
         await world.reaches(ReleaseStatus.READY, ONE)
-        await eventually(lambda: world.manager.process_counts() == {ALICE: 0})
+        await eventually(lambda: world.process_counts() == {ALICE: 0})
         world.store.objects.clear()
         for number in range(3):
             await world.passes(1)
@@ -1149,7 +1152,7 @@ async def test_reject_stops_a_release_on_a_full_disk(world: World, monkeypatch: 
         fill_disk(world, monkeypatch)
         agent_releases.reject(ONE.digest.hex(), creator=str(ALICE))
         assert not await world.reaches(ReleaseStatus.REJECTED, ONE)
-        await eventually(lambda: world.manager.process_counts() == {ALICE: 0})
+        await eventually(lambda: world.process_counts() == {ALICE: 0})
 
 
 def test_reject_without_spare_files_names_the_remedy_and_still_applies_to_other_creators(
@@ -1287,7 +1290,7 @@ async def test_decisions_in_the_settings_apply_without_a_restart_and_are_recorde
         await history(2)
         await decide(rejected=TWO)
         assert await world.call(ONE) is Reason.RELEASE_UNAPPROVED
-        await eventually(lambda: world.manager.process_counts() == {ALICE: 0})
+        await eventually(lambda: world.process_counts() == {ALICE: 0})
         await history(3)
         await eventually(lambda: not world.folder.read_records()[ONE.digest].decision)
         await eventually(lambda: world.folder.read_records()[TWO.digest].decision)
