@@ -26,8 +26,6 @@ PUBLISH_S = 0.05
 before it advances the head, and may answer a call that arrives in between with the previous block's state
 (foundry-rs/foundry#16368).
 """
-REORG_MARGIN_BLOCKS = 16
-"""The maximum number of blocks that anvil is expected to mine while a reorg is being performed."""
 
 
 @dataclass(slots=True)
@@ -145,32 +143,6 @@ class DevelopmentChain:
             await asyncio.sleep(interval_s - clock() % interval_s)
             with suppress(ChainError):  # a test may have stopped the chain for a while
                 await self.request("evm_mine")
-
-    async def reorg(self, depth: int) -> None:
-        """Replace the latest `depth` blocks with empty blocks, dropping their transactions.
-
-        A transaction that arrives during the reorg can leave anvil's chain with a missing block. The reorg is then
-        repeated from that block onwards.
-        """
-        await self.request("anvil_reorg", depth, [])
-        while gap_depth := await self._reorg_depth_to_missing_block(depth):
-            depth = max(depth, gap_depth)
-            # anvil rejects the reorg if the chain has grown so much that the reorg would start from the missing block.
-            with suppress(ChainError):
-                await self.request("anvil_reorg", gap_depth, [])
-
-    async def _reorg_depth_to_missing_block(self, depth: int) -> int:
-        """Find the first gap in the recent blocks, and return the reorg depth needed to remove it. Return 0 if there is
-        no gap.
-        """
-        head = await self.head_number()
-        parent: str | None = None
-        for number in range(max(0, head - depth - REORG_MARGIN_BLOCKS), head + 1):
-            block = await self.request("eth_getBlockByNumber", hex(number), False)
-            if block is None or parent not in (None, block["parentHash"]):
-                return head - number + 1
-            parent = block["hash"]
-        return 0
 
     async def fund(self, address: Address, wei: int) -> None:
         """Set an account's balance."""

@@ -10,7 +10,6 @@ import itertools
 import os
 import secrets
 import shutil
-import signal
 import socket
 import sys
 from collections import deque
@@ -45,8 +44,6 @@ _reservations: deque[socket.socket] = deque()
 """UDP sockets on this process's latest ports. They keep other test processes from choosing a TCP port whose server has
 yet to start, or is being restarted.
 """
-RELOADED, NOT_RELOADED = "Reloaded server configuration", "Failed to reload"
-"""The messages that nats-server logs after a successful or failed configuration reload."""
 CONFIGURATION = """\
 listen: "127.0.0.1:{port}"
 max_payload: 1048576
@@ -147,19 +144,6 @@ class NatsServer:
         if self.process is not None and self.process.returncode is None:
             self.process.kill()
             await self.process.wait()
-
-    async def reload(self) -> None:
-        """Reload the server's configuration and wait for the outcome. Raises ConfigError if the configuration is
-        rejected.
-        """
-        before = len(self.log.read_text())
-        if self.process is not None:
-            self.process.send_signal(signal.SIGHUP)
-        async with asyncio.timeout(START_TIMEOUT_S):
-            while RELOADED not in (new_output := self.log.read_text()[before:]):
-                if NOT_RELOADED in new_output:
-                    raise invalid_config_error(f"nats-server: {new_output[-1000:]}")
-                await asyncio.sleep(PROBE_INTERVAL_S)
 
 
 def find_nats_server() -> str:

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 import yaml
 from eth_hash.auto import keccak
+from support.chain.anvil_reorgs import reorg_anvil
 from support.chain.consumer_contracts import deploy, set_consumer
 from support.nodes.local_network_driver import TIMING, WORKFLOWS, LocalNetworkDriver
 from support.waiting import TIMEOUT_S
@@ -160,7 +161,7 @@ async def test_two_aggregators_deliver_once_and_again_after_a_reorg(scene: Scene
     (block,) = await scene.delivered(execution)
 
     head = await scene.play.chain.head()
-    await scene.play.network.anvil.reorg(head.number - block + 1)
+    await reorg_anvil(scene.play.network.anvil, head.number - block + 1)
     await scene.until_delivered(execution)
     # An aggregator that has recorded a later delivery has also processed the reorg.
     await scene.until_settled(await scene.executed())

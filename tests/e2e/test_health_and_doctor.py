@@ -17,6 +17,7 @@ from support import commands
 from support.chain.key_changes import replace_key
 from support.nodes.local_network_driver import WORKFLOWS, LocalNetworkDriver
 from support.servers.faulty_endpoint import FaultyEndpoint, faulty_endpoint
+from support.servers.nats_reloads import reload_server
 from support.servers.served_signer import move_keys_out
 from support.servers.webhook_receiver import TOKEN, Pager, open_pager
 from support.waiting import TIMEOUT_S, eventually
@@ -206,13 +207,13 @@ async def test_an_operator_may_not_answer_for_a_set_that_the_bus_does_not_know_a
     operators = {first.account.address: sets, second.account.address: sets}
     server = network.nats
     authorize_nodes(server.folder, server.port, operators | {second.account.address: ()}, aggregators)
-    await server.reload()
+    await reload_server(server)
     # A node that has just started looks at once, and one that runs within half a minute.
     await second.process.stop(at_once=True)
     await second.process.start()
     await until_both_say(second, Reason.BUS_DENIED, "hourglass bus init")
     authorize_nodes(server.folder, server.port, operators, aggregators)
-    await server.reload()
+    await reload_server(server)
     await until_both_are_content(second)
 
 
@@ -225,7 +226,7 @@ async def test_an_expired_certificate_of_the_bus_is_to_be_renewed(watched: Watch
     for node in watched.nodes:
         await until_both_say(node, Reason.BUS_CERTIFICATE_EXPIRED, "hourglass bus renew")
     ServerFiles.open(server.folder, place, datetime.now(UTC)).renew()
-    await server.reload()
+    await reload_server(server)
     for node in watched.nodes:
         await until_both_are_content(node)
 

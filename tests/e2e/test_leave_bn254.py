@@ -16,6 +16,7 @@ import pytest
 import yaml
 from support import commands
 from support.nodes.local_network_driver import LocalNetworkDriver
+from support.servers.nats_reloads import reload_server
 
 from hourglass.chain.calls import ExecuteWorkflow, SetBn254End
 from hourglass.chain.client import EvmChain
@@ -122,7 +123,7 @@ async def test_an_avs_leaves_bn254_by_the_page(walk: Walk) -> None:
     )
     rows = await walk.run("hourglass bus init", {"/etc/nats": str(nats.folder)}, *options)
     assert {row["change"] for row in rows} == {"stays"}
-    await nats.reload()
+    await reload_server(nats)
     with (walk.folder / "workflow.py").open("a", encoding="utf-8") as file:
         file.write(f"\n\n{NEW_LINE}")
     # Requests stop at a quorum. Every quorum needs the first agent, so if it restarts last, all get them again.

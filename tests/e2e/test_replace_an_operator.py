@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 from support.guides.pages import blocks
 from support.nodes.local_network_driver import LocalNetworkDriver
+from support.servers.nats_reloads import reload_server
 from typer.testing import CliRunner
 
 from hourglass.bls.signatures import SecretKey
@@ -52,7 +53,7 @@ class Owner:
         network, outputs = self.play.network, []
         for line in blocks(PAGE, "sh", section)[block].splitlines():
             if line.startswith("nats-server"):
-                await network.nats.reload()
+                await reload_server(network.nats)
                 continue
             words = shlex.split(Template(line.partition("#")[0]).substitute(values, SIGN=""))[1:]
             if words[:2] == ["bus", "init"]:
@@ -147,7 +148,7 @@ async def replace_operator(owner: Owner, spec: str, old: LocalNode, new: LocalNo
     await owner.publish_table(old)
     assert change_of(await owner.follow("### 5."), old) == "stays"
     assert all(text in owner.notes for text in (str(old.account.address), *streams))
-    await network.nats.reload()
+    await reload_server(network.nats)
     await owner.until_new_values(streams, old)
 
     replacements = []

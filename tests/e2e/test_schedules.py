@@ -8,6 +8,7 @@ from functools import partial
 import pytest
 from rich.console import Console
 from support.cases.forged_requests import started_in
+from support.chain.anvil_reorgs import reorg_anvil
 from support.chain.event_emitter import deploy_emitter, numbers
 from support.chain.event_schedules import due_occurrences, event_schedules
 from support.nodes.local_network_driver import WORKFLOWS, LocalNetworkDriver
@@ -160,7 +161,7 @@ async def kill_and_reorg(network: LocalNetwork) -> None:
         node = draw.choice(network.aggregators).process
         await node.kill()
         if draw.random() < 0.5:
-            await network.anvil.reorg(REORG_BLOCKS)
+            await reorg_anvil(network.anvil, REORG_BLOCKS)
         # Real time: the length of the outage.
         await asyncio.sleep(draw.uniform(0, 4) * min(1, PAUSE))
         await node.start()

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 import pytest
+from support.chain.anvil_reorgs import reorg_anvil
 from support.chain.anvil_restarts import restart_from_state, save_and_stop
 from support.chain.consumer_contracts import deploy_first_remote_deliveries
 from support.nodes.local_network_driver import WORKFLOWS, LocalNetworkDriver
@@ -275,7 +276,7 @@ async def test_result_missing_from_source_chain_is_not_delivered_to_destination_
     # The reorg must reach the execution even if a block arrives after its depth is calculated.
     await play.network.anvil.request("anvil_mine", 3, 0)
     await two_chains.execute(1_400)
-    await play.network.anvil.reorg((await chain.head()).number - before.number)
+    await reorg_anvil(play.network.anvil, (await chain.head()).number - before.number)
     assert await two_chains.answers() == 666
     await two_chains.execute(1_500)
     await play.network.anvil.request("anvil_mine", 32, 0)

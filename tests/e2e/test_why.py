@@ -9,6 +9,7 @@ import aiohttp
 import pytest
 from support import commands
 from support.nodes.local_network_driver import LocalNetworkDriver, Start
+from support.servers.nats_reloads import reload_server
 
 from hourglass.localnet.nats_server import authorize_nodes
 
@@ -70,7 +71,7 @@ async def shut_out(play: LocalNetworkDriver, number: int) -> None:
         members,
         [aggregator.account.address for aggregator in network.aggregators],
     )
-    await network.nats.reload()
+    await reload_server(network.nats)
 
 
 async def set_balance(play: LocalNetworkDriver, wei: int) -> None:

@@ -10,6 +10,7 @@ from typing import TypeVar
 
 from e2e.chaos.plan import DEPTHS, Fault, FaultKind
 from e2e.chaos.stage import Kept, Stage, Wired, port_of
+from support.chain.anvil_reorgs import reorg_anvil
 from support.chain.anvil_restarts import restart_from_state, save_and_stop
 from support.servers.lost_store import delete_store
 
@@ -202,7 +203,7 @@ async def _strike_chain(stage: Stage, fault: Fault, tell: Tell) -> None:
                     await asyncio.sleep(1.0)
                 depth = min(_one_of(DEPTHS, fault), possible)
                 tell(fault, f"the newest {depth}")
-                await anvil.reorg(depth)
+                await reorg_anvil(anvil, depth)
             case FaultKind.FEES_SPIKE:
                 newest = await anvil.request("eth_getBlockByNumber", "latest", False)
                 fee = FEE_RISE * max(int(newest["baseFeePerGas"], 16), LOWEST_FEE_WEI)

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
+from support.servers.nats_reloads import reload_server
 from support.servers.secured_bus import (
     AGGREGATOR,
     ALICE,
@@ -128,7 +129,7 @@ async def test_hub_enforces_permissions_that_a_leaf_server_omits(sites: Sites) -
     users = server.folder / "users.conf"
     public = users.read_text("utf-8").partition("nkey: ")[2].partition(",")[0]
     users.write_text(f"authorization {{ users: [ {{ nkey: {public} }} ] }}", "utf-8")
-    await server.reload()
+    await reload_server(server)
     async with subscribed(sites.asking, "RESPONSES", AGGREGATOR_S) as answers:
         overheard = await sites.alice.client.subscribe(">")
         for subject in (

@@ -4,6 +4,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
+from support.servers.nats_reloads import reload_server
 from support.servers.secured_bus import (
     AGGREGATOR,
     ALICE,
@@ -72,7 +73,7 @@ async def test_optional_subjects_are_not_reported_as_denied(bus: SecuredBus) -> 
     users, consumer = bus.folder / "users.conf", agent_consumer_name(ALICE)
     lines = users.read_text().splitlines(keepends=True)
     users.write_text("".join(line for line in lines if f"{consumer}-" not in line))
-    await bus.server.reload()
+    await reload_server(bus.server)
     alice = await bus.connect(agent(ALICE))
     assert await find_denied_subjects(alice, agent_access(ALICE, (SET,))) == ()
 
@@ -83,7 +84,7 @@ async def test_settings_that_know_no_acknowledgements_of_nats_2_16_are_noticed_b
     users = bus.folder / "users.conf"
     lines = users.read_text().splitlines(keepends=True)
     users.write_text("".join(line for line in lines if "$JS.ACK.*.*" not in line))
-    await bus.server.reload()
+    await reload_server(bus.server)
     refused = await find_denied_subjects(await bus.connect(agent(ALICE)), agent_access(ALICE, (SET,)))
     assert len(refused) == 2
     assert all(map(is_v2_ack_subject, refused))

@@ -6,6 +6,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
+from support.servers.nats_reloads import reload_server
 from support.servers.secured_bus import (
     ALICE,
     ELECTION_S,
@@ -65,7 +66,7 @@ async def test_the_servers_of_a_cluster_reload_theirs_and_still_admit_each_other
         later = datetime.now(UTC) + timedelta(minutes=30)
         ServerFiles.open(tmp_path, bus.place, later).renew()
         for server in bus.servers.values():
-            await server.reload()
+            await reload_server(server)
         assert before is not None
         for server in bus.servers.values():
             alone = anne.config.model_copy(update={"url": server.url})

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 from support.servers.lost_store import delete_store
+from support.servers.nats_reloads import reload_server
 from support.servers.secured_bus import (
     AGGREGATOR,
     ALICE,
@@ -306,7 +307,7 @@ async def test_server_that_permits_only_consumer_names_without_a_key_still_deliv
     users = bus.folder / "users.conf"
     lines = users.read_text().splitlines(keepends=True)
     users.write_text("".join(line for line in lines if f"{BOB_S}-" not in line))
-    await bus.server.reload()
+    await reload_server(bus.server)
     asking, bob = await bus.connect(aggregator()), await bus.connect(agent(BOB))
     await asking.ensure_streams(STREAMS)
     async with subscribed(bob, "PHASES", BOB_S) as requests:

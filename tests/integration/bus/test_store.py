@@ -13,6 +13,7 @@ import nats.js.errors
 import pytest
 from support.commands import run
 from support.servers.lost_store import delete_store
+from support.servers.nats_reloads import reload_server
 from support.servers.secured_bus import (
     ALICE,
     ALL_MEMBERS,
@@ -353,7 +354,7 @@ async def test_bus_without_authors_explains_itself_and_gains_them(tmp_path: Path
         with pytest.raises(RefusedError, match=f"hourglass bus init --author 0x{CAROL.hex()}"):
             await fetch_bundle(CAROL, digest_of(bundle(0)), 300_000, (), alice, max_bytes=MIB)
         await bus.change(*MEMBERS)
-        await bus.server.reload()
+        await reload_server(bus.server)
         await configure(bus, CAROL)
         carol = await store_of(bus, author(CAROL))
         await carol.put(CAROL, bundle(0))

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 from structlog.testing import capture_logs
+from support.servers.nats_reloads import reload_server
 from support.servers.secured_bus import (
     AGGREGATOR,
     ALICE,
@@ -100,7 +101,7 @@ async def test_users_that_an_earlier_release_has_written_keep_the_stream_on_the_
         users = tmp_path / "users.conf"
         lines = users.read_text().splitlines(keepends=True)
         users.write_text("".join(line for line in lines if "STREAM.DELETE" not in line))
-        await bus.server.reload()
+        await reload_server(bus.server)
         asking, bob = await bus.connect(aggregator()), await bus.connect(agent(BOB))
         await configure(asking, stream_create_subject(RESPONSES.name))
         await bob.publish(response_subject(BOB), b"kept")

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from support.chain.anvil_reorgs import reorg_anvil
 from support.chain.backends import operator_registrations
 from support.chain.transactions import enqueue
 from support.pacing import mine_until_done
@@ -202,7 +203,7 @@ async def test_blocks_that_are_replaced_while_transactions_rush_in_leave_a_whole
                 # Real time: the pause must outlast anvil's block time.
                 await asyncio.sleep(1.1)
                 os.kill(anvil.pid, signal.SIGCONT)
-                await anvil.reorg(1)
+                await reorg_anvil(anvil, 1)
         head = int(await anvil.request("eth_blockNumber"), 16)
         blocks = [await anvil.request("eth_getBlockByNumber", hex(index), False) for index in range(head + 1)]
     assert [block["parentHash"] for block in blocks[1:]] == [block["hash"] for block in blocks[:-1]]

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from functools import partial
 
 import pytest
+from support.chain.anvil_reorgs import reorg_anvil
 from support.chain.backends import build_submission
 from support.chain.shared_chain import SharedChain
 from support.pacing import mine_until_done
@@ -134,7 +135,7 @@ async def test_reorged_start_is_dropped_and_executes_once_when_resent(
         await net.bury(depth)
         await net.caught_up()
         assert execution in net.follower.history.executions
-        await net.anvil.reorg(depth)
+        await reorg_anvil(net.anvil, depth)
         await net.told_of_reorg()
         assert net.follower.reorgs == [receipt.block]
         assert execution not in net.follower.history.executions
@@ -161,7 +162,7 @@ async def test_reorged_completion_reopens_the_phase_and_can_be_resubmitted(
         await net.bury(depth)
         await net.caught_up()
         assert _status(net, execution) is PhaseStatus.COMPLETED
-        await net.anvil.reorg(depth)
+        await reorg_anvil(net.anvil, depth)
         await net.told_of_reorg()
         assert net.follower.reorgs == [receipt.block]
         assert _status(net, execution) is PhaseStatus.ACTIVE
@@ -185,7 +186,7 @@ async def test_a_workflow_that_is_registered_anew_with_other_phases_after_a_reor
         source = PhaseSource(net.client, LeaderRotation(THIRD_PARTY.address), net.follower.history)
         workflow = await _registered(net, before)
         assert await source.definitions.look_up([workflow], TIMEOUT_S) == {workflow: before}
-        await net.anvil.reorg(1)
+        await reorg_anvil(net.anvil, 1)
         assert await _registered(net, now) == workflow
         started = await _anew(net).send(ExecuteWorkflow(workflow, b""))
         await net.caught_up()
@@ -232,7 +233,7 @@ async def test_reorged_transaction_before_a_pending_transaction_leaves_no_nonce_
             return await net.client.next_nonce(net.sender.account.address) == nonce + 1
 
         await eventually(handed_over)
-        await net.anvil.reorg(depth)
+        await reorg_anvil(net.anvil, depth)
         assert await net.client.receipt(first.tx_hash) is None
         await mine_until_done(net.anvil, waiting)
         assert (await net.client.receipt(first.tx_hash)) is not None
@@ -252,7 +253,7 @@ async def test_events_within_the_confirmation_depth_are_never_reported_before_a_
         await net.bury(depth)
         await net.caught_up()
         assert net.follower.history.executions == {}
-        await net.anvil.reorg(depth)
+        await reorg_anvil(net.anvil, depth)
         _, stays = await net.start(b"stays")
         await net.anvil.mine(depth)
         await net.caught_up()

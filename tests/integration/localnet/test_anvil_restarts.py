@@ -6,6 +6,7 @@ from contextlib import AsyncExitStack, suppress
 from pathlib import Path
 
 import pytest
+from support.chain.anvil_reorgs import reorg_anvil
 from support.chain.anvil_restarts import restart_from_state, save_and_stop
 from support.chain.transactions import enqueue
 
@@ -49,7 +50,7 @@ async def test_an_advanced_clock_continues_after(event: str, genesis: int | None
                 await anvil.copy_from(source)
             case "reorg":
                 await anvil.mine(2)
-                await anvil.reorg(2)
+                await reorg_anvil(anvil, 2)
             case "revert":
                 snapshot = await anvil.request("evm_snapshot")
                 await anvil.increase_time(DAY_S)

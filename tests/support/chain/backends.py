@@ -8,6 +8,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
 
+from support.chain.anvil_reorgs import reorg_anvil
 from support.chain.event_emitter import emit_log
 
 from hourglass.bls.signatures import SecretKey, default_backend, sign
@@ -252,7 +253,7 @@ async def open_anvil_chain(anvil: DevelopmentChain, deployed: Deployment) -> Asy
             anvil.increase_time,
             partial(anvil.set_automine, False),
             anvil.mine,
-            anvil.reorg,
+            partial(reorg_anvil, anvil),
             publish,
             partial(emit_log, anvil),
         )

@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 import yaml
+from support.servers.nats_reloads import reload_server
 from support.waiting import TIMEOUT_S
 
 from hourglass.bus.config import BusConfig
@@ -142,7 +143,7 @@ class SecuredBus:
     async def change(self, *members: BusMember, with_former_keys: bool = False) -> BusChanges:
         """Replace the members, and make the running server reload its settings."""
         changes = write_bus_config(self.folder, members, self.place, datetime.now(UTC), with_former_keys)
-        await self.server.reload()
+        await reload_server(self.server)
         return changes
 
 
