@@ -171,11 +171,8 @@ async def status(
     rows = await on_every_chain(context, chain, step)
     proposals = [{"chain": row["chain"], **each} for row in rows for each in row.get("proposals", ())]
     if output is not Format.json:
-        print_rows(
-            output,
-            "Pending proposals: veto with `hourglass guardian veto POLICY`" * bool(proposals),
-            proposals,
-        )
+        title = "Pending proposals: veto with `hourglass guardian veto POLICY`"
+        print_rows(output, title if proposals else "", proposals)
         rows = [row | {"proposals": len(row["proposals"])} if "proposals" in row else row for row in rows]
     finish(rows, output, is_pending=bool(proposals))
 

@@ -48,14 +48,8 @@ def renew(
         os.kill(server_pid, signal.SIGHUP)
         with show_progress("Waiting for the server to present the new certificate"):
             asyncio.run(_wait_for_certificate(folder, topology.servers[0], expires_at))
-    print_rows(
-        output,
-        "",
-        [
-            {"certificate": str(certificate), "expires": format_timestamp(expires_at)}
-            for certificate in renewed
-        ],
-    )
+    rows = [{"certificate": str(file), "expires": format_timestamp(expires_at)} for file in renewed]
+    print_rows(output, "", rows)
     if output is Format.table:
         server_dir = folder if is_standalone else topology.servers_in
         if not is_standalone:

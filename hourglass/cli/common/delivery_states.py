@@ -275,9 +275,8 @@ async def _read_cross_chain_states(
                         aggregator_reports = await asyncio.to_thread(
                             _fetch_cross_chain_reports, network, execution_id
                         )
-                    if (report := aggregator_reports.get((phase, remote.chain_id))) is not None and report[
-                        "error"
-                    ]:
+                    report = aggregator_reports.get((phase, remote.chain_id))
+                    if report is not None and report["error"]:
                         state = _with_aggregator_report(state, report)
                 states.append((phase, state))
     return states

@@ -120,7 +120,7 @@ async def _read_consumer(chain: EvmChain, address: Address, kind: ConsumerKind) 
         case ConsumerKind.KEYED_FEED:
             fields |= await _read_keyed_feed(chain, address)
         case ConsumerKind.STREAM_FEED:
-            fields |= await _read_stream_feed(chain, address)
+            fields |= await _read_price_feed(chain, address) | await _read_quorum(chain, address)
         case ConsumerKind.PRICE_FEED:
             fields |= await _read_price_feed(chain, address)
         case ConsumerKind.FIXED_CALL:
@@ -220,11 +220,6 @@ async def _read_halts(chain: EvmChain, feed: Address, names: Mapping[bytes, str]
     return {
         name: _describe_halt(time) for name, time in zip(names.values(), times or (), strict=False) if time
     }
-
-
-async def _read_stream_feed(chain: EvmChain, feed: Address) -> dict[str, Any]:
-    """Read a stream feed's state, including the quorum and limits with which it verifies certificates."""
-    return await _read_price_feed(chain, feed) | await _read_quorum(chain, feed)
 
 
 async def _read_keyed_feed(chain: EvmChain, feed: Address) -> dict[str, Any]:

@@ -191,9 +191,8 @@ async def price_feed(
     deployer = await _consumer_deployer(context, source, on_chain, creator_there, options)
     if policy is None:
         decimals = await source.choose_decimals(context, decimals)
-    print_deployment(
-        source, deployer, await deployer.deploy_price_feed(decimals, description, bounds), "", output
-    )
+    feed = await deployer.deploy_price_feed(decimals, description, bounds)
+    print_deployment(source, deployer, feed, "", output)
 
 
 @app.command(name="fixed-call")
@@ -237,13 +236,8 @@ async def fixed_call(
     deployer = await _consumer_deployer(context, source, on_chain, creator_there, options)
     chain = deployer.payer.chain
     guard = await deployer.deploy_fixed_call(target_address, data)
-    print_deployment(
-        source,
-        deployer,
-        guard,
-        await check_call_permission(chain, guard.deployed.address, target_address, data, call),
-        output,
-    )
+    missing = await check_call_permission(chain, guard.deployed.address, target_address, data, call)
+    print_deployment(source, deployer, guard, missing, output)
 
 
 @app.command(name="workflow-starter")
@@ -287,9 +281,8 @@ async def workflow_starter(
     async with EvmChain.connect(network.model_copy(update=overrides), monotonic=True) as target_chain:
         started = await resolve_workflow(target_chain, starts, lambda: account)
         starter, fee = await deployer.deploy_starter(target_chain, started)
-    print_deployment(
-        source, deployer, starter, await check_starter_balance(chain, starter.deployed.address, fee), output
-    )
+    missing = await check_starter_balance(chain, starter.deployed.address, fee)
+    print_deployment(source, deployer, starter, missing, output)
 
 
 def _policy_options(

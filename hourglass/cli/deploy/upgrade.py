@@ -51,12 +51,8 @@ async def upgrade(
     )
     fields: dict[str, Any] = {"state machine": str(chain.state_machine), "chain": chain.chain_id}
     if plan.then is None:
-        show_record(
-            output,
-            fields
-            | {"implementation": _format_implementation(plan.now)}
-            | _rollback_fields(command, plan.former),
-        )
+        fields["implementation"] = _format_implementation(plan.now)
+        show_record(output, fields | _rollback_fields(command, plan.former))
         print_note("The state machine already runs this implementation. Nothing was sent.")
         return
     own_upgrader = await choose_upgrader(payer, plan)

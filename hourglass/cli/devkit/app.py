@@ -238,9 +238,8 @@ async def run_task(
         timeout_s = sla_s + GRACE_S
         try:
             async with asyncio.timeout(timeout_s):
-                return await _wait_for_verification(
-                    payer, mailbox, task_hash, receipt["blockNumber"]
-                ), Exit.FINE
+                verified = await _wait_for_verification(payer, mailbox, task_hash, receipt["blockNumber"])
+                return verified, Exit.FINE
         except TimeoutError:
             print_note(
                 f"There was no result within {timeout_s:.0f} s. → `hourglass debug {task_hash}` shows the reason."

@@ -2,7 +2,6 @@
 
 import asyncio
 import importlib.util
-import json
 import logging
 import os
 from collections.abc import Mapping, Sequence
@@ -18,7 +17,7 @@ from hourglass.checks.results import CheckResult, CheckStatus, Grade, compute_gr
 from hourglass.cli.common.arguments import ConfigFile, parse_address_argument
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.network import NetworkOption, load_network
-from hourglass.cli.common.output import UNLIMITED_WIDTH, Format, Output
+from hourglass.cli.common.output import UNLIMITED_WIDTH, Format, Output, show_record
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.screen import Screen, out
 from hourglass.cli.common.settings_models import load_settings_model
@@ -93,12 +92,8 @@ def report(findings: Sequence[CheckResult], output: Format, summaries: Mapping[G
     """Print the results and return their grade. Exits with code 1 for the grades D and F."""
     node_grade = compute_grade(findings)
     if output is Format.json:
-        typer.echo(
-            json.dumps(
-                {"grade": node_grade.name, "checks": [_finding_to_json(finding) for finding in findings]},
-                indent=2,
-            )
-        )
+        checks = [_finding_to_json(finding) for finding in findings]
+        show_record(output, {"grade": node_grade.name, "checks": checks})
     else:
         _print_report(findings, node_grade, summaries[node_grade])
     if not node_grade.is_ready:

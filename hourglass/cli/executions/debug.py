@@ -147,9 +147,8 @@ async def _find_latest_timeouts(
     """Find timed-out attempts, optionally of one workflow. Reads blocks backwards until the limit is reached."""
     workflow_id = None
     if attempt_filter.workflow is not None:
-        workflow_id = (
-            await find_workflow(chain, network, attempt_filter.workflow, attempt_filter.creator)
-        ).workflow_id
+        workflow = await find_workflow(chain, network, attempt_filter.workflow, attempt_filter.creator)
+        workflow_id = workflow.workflow_id
     head, since, first = await chain.head(), ChainTime(0), BlockNumber(0)
     if attempt_filter.since is not None:
         since = parse_since(attempt_filter.since, head.timestamp)

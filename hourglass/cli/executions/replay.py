@@ -119,18 +119,8 @@ async def _replay(recording: Recording, output: Format) -> None:
     with show_progress("Replaying the execution"):
         attempts = await replay_attempts(recording, default_backend(), secrets.token_bytes)
     if output is Format.json:
-        print_rows(
-            output,
-            "",
-            [
-                _finding_to_json(definition, None),
-                *(
-                    _finding_to_json(finding, replayed)
-                    for replayed in attempts
-                    for finding in replayed.findings
-                ),
-            ],
-        )
+        rows = [_finding_to_json(finding, replayed) for replayed in attempts for finding in replayed.findings]
+        print_rows(output, "", [_finding_to_json(definition, None), *rows])
     else:
         workflow = recording.workflow
         _print_line(
@@ -190,21 +180,11 @@ async def _rerun_with_new_code(
             "ticks for a day at most, so export a stream while it is running.",
         )
     # The table shows only the results that do not match exactly. JSON output includes all results.
-    rows = [
-        comparison
-        for comparison in results
-        if output is Format.json or comparison.verdict is not ReplayVerdict.EXACT
-    ]
-    print_rows(
-        output,
-        f"{recording.workflow.definition.name}, {spec}",
-        [_comparison_row(comparison) for comparison in rows],
-    )
-    _print_summary_and_exit(
-        [comparison.verdict.value for comparison in results],
-        "The new code matches the certified results",
-        output,
-    )
+    shown = (each for each in results if output is Format.json or each.verdict is not ReplayVerdict.EXACT)
+    rows = [_comparison_row(comparison) for comparison in shown]
+    print_rows(output, f"{recording.workflow.definition.name}, {spec}", rows)
+    verdicts = [comparison.verdict.value for comparison in results]
+    _print_summary_and_exit(verdicts, "The new code matches the certified results", output)
 
 
 async def _open_historical_chain(

@@ -114,14 +114,11 @@ async def print_timeline(
             timeline = await reader.timeline()
             depth = SETTLED_SPAN.to_blocks(await measure_block_time_s(log.chain, await log.chain.head()))
         shown = timeline if query.since is None else _entries_since(query.since, timeline, log.now)
+        cursor = end_position(timeline, head, depth)
         if not follow and output is Format.json:
-            print_rows(
-                output,
-                "",
-                with_cursor([entry.to_row() for entry in shown], end_position(timeline, head, depth)),
-            )
+            print_rows(output, "", with_cursor([entry.to_row() for entry in shown], cursor))
             return
-        _print_entries(shown, output, end_position(timeline, head, depth))
+        _print_entries(shown, output, cursor)
         if follow:
             await _follow_timeline(reader, logs, set(timeline), BlockNumber(head + 1), output)
 
@@ -182,9 +179,8 @@ async def _follow_timeline(
     log = reader.log
     if reader.execution is None:
         for log_reader in logs:
-            log_reader.about = (
-                None  # Do not filter: nodes may log a new execution before this command sees it.
-            )
+            # Do not filter: nodes may log a new execution before this command sees it.
+            log_reader.about = None
     async for update in watch(log.chain, first, FOLLOW_INTERVAL_S, heads=log.chain.head_notifier):
         match update:
             case Reorged(first_removed):

@@ -95,13 +95,10 @@ def run(config: ConfigFile = None) -> None:
     run_node(_run(config, stop), stop)
 
 
-for command in (
-    agent_releases.releases,
-    agent_releases.review,
-    agent_releases.approve,
-    agent_releases.reject,
-):
-    app.command()(command)
+app.command()(agent_releases.releases)
+app.command()(agent_releases.review)
+app.command()(agent_releases.approve)
+app.command()(agent_releases.reject)
 
 
 async def _run(path: Path | None, stop: ShutdownRequest) -> None:

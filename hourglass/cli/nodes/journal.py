@@ -88,14 +88,8 @@ def import_(journal: JournalPath, file: InterchangeFile, output: Output = Format
         opened.check_owner(page.operator)
         with show_progress("Adding the file's signatures"):
             added = merge(page, opened)
-        show_record(
-            output,
-            {
-                "operator": str(page.operator),
-                "added": added,
-                "vouches from": format_timestamp(opened.watermark),
-            },
-        )
+        watermark = format_timestamp(opened.watermark)
+        show_record(output, {"operator": str(page.operator), "added": added, "vouches from": watermark})
 
 
 def _show_blocks(path: Path, time: int, output: Format) -> None:

@@ -139,9 +139,8 @@ async def signers(
     await slashed.require_current_powers()
     citation = f"false {claim.kind} with the message hash 0x{claim.message_hash.hex()}"
     if accuse:
-        place = f" in transaction {submission} on chain {chain.chain_id}" + f" to feed {address}" * bool(
-            address
-        )
+        to_feed = f" to feed {address}" if address else ""
+        place = f" in transaction {submission} on chain {chain.chain_id}{to_feed}"
         accusation = Accusation.prepare(slashed, signed, citation + place * _is_hash(submission))
         await accusation.submit(stake_payer(context, slashed), partial(require_consent, yes=yes))
     slashes, now = await slashed.read()

@@ -50,6 +50,7 @@ from hourglass.testing.fakes.chain.fee_rules import (
     charge_execution,
     charge_registration,
     perform_fee_call,
+    require_admin,
     require_vault_for_value,
 )
 from hourglass.testing.fakes.chain.fee_state import METER, VAULT
@@ -295,14 +296,12 @@ class CallExecutor(CallState):
         self.state = replace(self.state, paused=paused)
 
     def _set_bn254_end(self, last_second: ChainTime) -> None:
-        if self.sender != self.home.admin:
-            raise revert_error("AccessControlUnauthorizedAccount", self.sender, "DEFAULT_ADMIN_ROLE")
+        require_admin(self, "DEFAULT_ADMIN_ROLE")
         require_bn254_enabled(self.state, self.now)
         self.state = replace(self.state, bn254_end=last_second)
 
     def _set_max_table_age(self, age_s: int) -> None:
-        if self.sender != self.home.admin:
-            raise revert_error("AccessControlUnauthorizedAccount", self.sender, "DEFAULT_ADMIN_ROLE")
+        require_admin(self, "DEFAULT_ADMIN_ROLE")
         if age_s > MAX_TABLE_AGE_S:
             raise revert_error("TableAgeOutOfRange", MAX_TABLE_AGE_S, age_s)
         self.state = replace(self.state, max_table_age_s=age_s)

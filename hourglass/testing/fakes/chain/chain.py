@@ -249,14 +249,11 @@ class MemoryChain(MockStateReads):
         workflow = after.state.workflows[execution.workflow_id]
         if any(index >= len(workflow.definition.phases) for index in (*before, *indices)):
             raise ChainError(Reason.UNKNOWN_EXECUTION)
-        mined_block = self._visible_head
-        return (
-            *(
-                _phase_view(mined_block, mined_block.state.executions[execution_id], workflow, index)
-                for index in before
-            ),
-            *(_phase_view(after, execution, workflow, index) for index in indices),
-        )
+        head = self._visible_head
+        earlier = [
+            _phase_view(head, head.state.executions[execution_id], workflow, index) for index in before
+        ]
+        return (*earlier, *(_phase_view(after, execution, workflow, index) for index in indices))
 
     def for_state_machine(self, state_machine: Address) -> "MemoryChain":
         """Return the client for the given state machine, which is always this endpoint.
@@ -484,15 +481,8 @@ class MemoryChain(MockStateReads):
         found = await self.receipt(tx_hash)
         block = None if found is None else self.ledger.get_block(found.block)
         sent = () if block is None else block.transactions
-        machine = load_contract("WorkflowStateMachine")
-        return next(
-            (
-                encode_calldata(machine, transaction.call)
-                for transaction in sent
-                if transaction.tx_hash == tx_hash
-            ),
-            None,
-        )
+        calls = (transaction.call for transaction in sent if transaction.tx_hash == tx_hash)
+        return next((encode_calldata(self.machine, call) for call in calls), None)
 
     # ── Helpers ───────────────────────────────────────────────────────────────────────────────────────
 

@@ -87,11 +87,8 @@ def _perform_payer_call(books: Balances, function: str, arguments: tuple[Any, ..
             books.credit(sender, value_wei)
         case "sponsor", (spenders,):
             for spender in spenders:
-                books.put(
-                    "allowances",
-                    (sender, spender),
-                    replace(vault.allowance(sender, spender), is_sponsored=True),
-                )
+                allowance = replace(vault.allowance(sender, spender), is_sponsored=True)
+                books.put("allowances", (sender, spender), allowance)
                 books.log("Sponsored", account=sender, spender=spender)
         case "allow", (spender, per_day):
             before = vault.allowance(sender, spender)
