@@ -18,7 +18,7 @@ from hourglass.checks.node.chain import (
 )
 from hourglass.checks.node.clock import check_clock
 from hourglass.checks.node.feeds import check_stream_feeds
-from hourglass.checks.node.handlers import check_workflows
+from hourglass.checks.node.handlers import check_performer, check_workflows
 from hourglass.checks.node.journal import check_journal
 from hourglass.checks.node.keys import (
     check_bls_backend,
@@ -30,7 +30,6 @@ from hourglass.checks.node.keys import (
 )
 from hourglass.checks.node.missing_settings import check_missing_contract_settings
 from hourglass.checks.node.operator_sets import check_operator_sets
-from hourglass.checks.node.performer import check_performer
 from hourglass.checks.node.releases import check_releases
 from hourglass.checks.node.resources import (
     NodeResources,

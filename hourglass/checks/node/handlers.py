@@ -1,12 +1,16 @@
-"""Checks that an agent's Python workflows load, match the code that the agent is running, and are registered."""
+"""Checks an agent's handlers: that its Python workflows load, match the running code and are registered, and that
+its gRPC performer is healthy or can be started.
+"""
 
 import asyncio
+import shutil
 from collections.abc import AsyncIterator
 from functools import partial
 from pathlib import Path
 
 from agent.config import AgentConfig
 from agent.host.supervisor import probe_host
+from agent.performers.config import PerformerConfig
 from agent.performers.opening import open_workflows
 from agent.sandbox.confinement import protected_paths
 from agent.signer.key_lock import get_lock_time
@@ -16,6 +20,7 @@ from hourglass.checks.node.resources import NodeKeys, NodeResources, OpenedResou
 from hourglass.checks.results import CheckResult, CheckStatus, fails, passes, unclear, warns
 from hourglass.monitoring.status_client import fetch_status
 from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import BlockNumber
 
 RESTART_ADVICE = (
@@ -142,3 +147,46 @@ async def _find_registered_hashes(
     except TimeoutError:
         return frozenset(found), oldest
     return frozenset(found), None
+
+
+async def check_performer(resources: NodeResources) -> AsyncIterator[CheckResult]:
+    """Run the performer's health check. A performer that the agent starts itself does not have to be running yet."""
+    settings = resources.settings
+    if not isinstance(settings, AgentConfig) or settings.performer is None:
+        return
+    performer = settings.performer
+    if performer.container is not None:
+        yield await _check_image(performer.container.image)
+        return
+    address = str(performer.address)
+    problem = await _health_problem(performer)
+    if problem is None:
+        yield passes("It serves.", about=address)
+    elif not performer.command:
+        yield fails(problem, Reason.PERFORMER_UNREACHABLE, about=address)
+    elif shutil.which(performer.command[0]) is None:
+        message = f"The command {performer.command[0]} does not exist."
+        yield fails(message, Reason.PERFORMER_UNREACHABLE, about=address)
+    else:
+        yield passes("It is not running yet: the agent starts it.", about=address)
+
+
+async def _health_problem(config: PerformerConfig) -> str | None:
+    # gRPC is an optional extra.
+    try:
+        from agent.performers.grpc import GrpcPerformer
+    except ImportError as error:
+        raise invalid_config_error(
+            f"`performer` needs {error.name}: install hourglass-workflow[grpc]."
+        ) from error
+    async with GrpcPerformer.open(config) as performer:
+        return await performer.check_health()
+
+
+async def _check_image(image: str) -> CheckResult:
+    from agent.performers.container import has_image
+
+    message = (
+        "The image exists." if await has_image(image) else "The image will be pulled when the agent starts."
+    )
+    return passes(message, about=image)

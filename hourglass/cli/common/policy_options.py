@@ -1,13 +1,17 @@
-"""Options of the commands that deploy a policy or a consumer with one."""
+"""Options and arguments of the commands that deploy or name a trust policy, or a consumer with one."""
 
 from typing import Annotated
 
 import typer
 
+from hourglass.chain.client import EvmChain
+from hourglass.cli.common.arguments import parse_address_argument
+from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
+from hourglass.operations.policies.finding import project_policies, require_policy_at
 from hourglass.settings.doubts import explain_bare_duration
 from hourglass.settings.hex_text import try_decode_hex
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.identifiers import WORD_BYTES
+from hourglass.workflow.identifiers import WORD_BYTES, Address
 
 ReleaseOption = Annotated[
     str | None, typer.Option(metavar="DIGEST", help="A release's digest: 0x and 64 hex digits.")
@@ -88,3 +92,14 @@ def require_policy_for(policy: str | None, **options: object) -> None:
         raise invalid_config_error(
             f"--{given[0].replace('_', '-')} needs --policy: deploy one with `hourglass deploy policy`."
         )
+
+
+async def require_policy(chain: EvmChain, text: str) -> TrustPolicy:
+    """Return the policy at an address, or the policy of the consumer there. Raises ConfigError or ChainError."""
+    return await require_policy_at(chain, parse_policy(chain.chain_id, text))
+
+
+def parse_policy(chain_id: int, text: str) -> Address:
+    """Parse an address, or the name of one of the project's policies. Raises ConfigError."""
+    address = None if text.startswith("0x") else project_policies(chain_id).get(text)
+    return address or parse_address_argument(text)

@@ -19,7 +19,6 @@ from hourglass.cli.common.arguments import (
 from hourglass.cli.common.completion import complete_workflows
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
-from hourglass.cli.common.policy_argument import parse_policy
 from hourglass.cli.common.policy_options import (
     ConnectOption,
     InputOption,
@@ -28,6 +27,7 @@ from hourglass.cli.common.policy_options import (
     PhaseOption,
     PolicyOption,
     StaleAfterOption,
+    parse_policy,
     require_policy_for,
 )
 from hourglass.cli.common.screen import print_note

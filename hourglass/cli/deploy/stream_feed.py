@@ -19,13 +19,13 @@ from hourglass.cli.common.arguments import (
 from hourglass.cli.common.context import AccountContext
 from hourglass.cli.common.duration_options import duration_option
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
-from hourglass.cli.common.policy_argument import parse_policy
 from hourglass.cli.common.policy_options import (
     ConnectOption,
     MaxChangeOption,
     NonPositiveOption,
     PolicyOption,
     StaleAfterOption,
+    parse_policy,
     require_policy_for,
 )
 from hourglass.cli.deploy.site import select_site

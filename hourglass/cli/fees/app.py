@@ -31,11 +31,12 @@ from hourglass.cli.fees.vaults import (
 from hourglass.extensions.fees.earlier.stream_bills import StreamBill
 from hourglass.operations.declared.top_up import TopUp, top_up_destination, top_up_project
 from hourglass.operations.feeds.site import open_site
-from hourglass.operations.pay.balances import allow_spender, deposit_to_balance
 from hourglass.operations.pay.bills import ExecutionBill
 from hourglass.operations.pay.claims import refund_stream
 from hourglass.operations.pay.credit import (
+    allow_spender,
     collect_schedule_refund,
+    deposit_to_balance,
     find_balance_in_use,
     find_reachable_vaults,
     find_schedule_refunds,

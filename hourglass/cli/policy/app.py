@@ -9,9 +9,8 @@ from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.pending_check import CheckOption, require_complete_view
-from hourglass.cli.common.policy_argument import require_policy
 from hourglass.cli.common.policy_fields import describe_policy
-from hourglass.cli.common.policy_options import ReleaseOption, parse_release
+from hourglass.cli.common.policy_options import ReleaseOption, parse_release, require_policy
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.common.timestamps import format_timestamp
 from hourglass.operations.policies.governing import (

@@ -55,7 +55,14 @@ from hourglass.devtools.simulator.destination_chain import (
 from hourglass.devtools.simulator.economic_attackers import EconomicAttackers
 from hourglass.devtools.simulator.invariants import InvariantChecker
 from hourglass.devtools.simulator.keepers import KEEPER_PROBABILITY, Keeper
-from hourglass.devtools.simulator.node import CrashableChain, EndpointFaults, NodeRunner, SimulatedNode, Trace
+from hourglass.devtools.simulator.node import (
+    CrashableChain,
+    EndpointFaults,
+    NodeRunner,
+    SimulatedNode,
+    SlowPerformer,
+    Trace,
+)
 from hourglass.devtools.simulator.oracle.money import AggregatorRun
 from hourglass.devtools.simulator.paid_streams import PAID_STREAM_PROBABILITY, PaidStreams, Script
 from hourglass.devtools.simulator.plan import (
@@ -68,7 +75,6 @@ from hourglass.devtools.simulator.plan import (
     seeded_random,
 )
 from hourglass.devtools.simulator.schedules import SPARE_GAS_WEI, SimulatedSchedules
-from hourglass.devtools.simulator.slow_performer import SlowPerformer
 from hourglass.devtools.simulator.watches import STARTS_FOR_S, WATCH_PROBABILITY, Watch
 from hourglass.devtools.simulator.workflows import (
     BN254_SET,

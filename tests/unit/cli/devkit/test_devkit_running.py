@@ -14,8 +14,7 @@ from hourglass.cli.common.network import load_network
 from hourglass.cli.devkit.context import DevkitContext, ProjectSettings, load_devkit_settings, read_context
 from hourglass.cli.devkit.network import write_network
 from hourglass.cli.devkit.operator_sets import operator_registrations
-from hourglass.cli.devkit.performer import performer_settings
-from hourglass.cli.devkit.running import prepare_agents, prepare_aggregators
+from hourglass.cli.devkit.running import performer_settings, prepare_agents, prepare_aggregators
 from hourglass.errors import ConfigError
 from hourglass.localnet.node_processes import NodeProcess
 from hourglass.settings.loading import load_settings
