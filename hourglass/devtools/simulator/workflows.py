@@ -124,9 +124,9 @@ def paid_workflow(operator_set: int) -> CompiledWorkflow:
 @cache
 def keyed_workflow(tolerance: int | None = None) -> CompiledWorkflow:
     """Return a workflow with one short keyed stream. Operators often lack one of its keys."""
-    workflow, options = Workflow("board"), _stream_options(ECDSA_SET, STREAM_S, STREAM_INTERVAL_S)
+    workflow = Workflow("board", operator_set=ECDSA_SET, threshold="66.67%")
 
-    @workflow.continuous(keep="latest", tolerance=tolerance, **options)
+    @workflow.continuous(timeout=STREAM_S, interval=STREAM_INTERVAL_S, keep="latest", tolerance=tolerance)
     async def keyed(ctx: Context) -> dict[str, int]:
         seen = noisy_observation(ctx.operator, ctx.payload)
         values = {"price": seen, "0x" + "ab" * WORD_BYTES: -seen} | ({"flaky": seen} if seen % 4 else {})
@@ -139,14 +139,16 @@ def keyed_workflow(tolerance: int | None = None) -> CompiledWorkflow:
 @cache
 def racing_stream_workflows() -> tuple[CompiledWorkflow, ...]:
     """Return a plain and a keyed stream, whose ticks are shorter than a round."""
-    keyed, terms = Workflow("fast board"), (ECDSA_SET, RACING_STREAM_S, RACING_INTERVAL_S)
+    keyed = Workflow("fast board", operator_set=ECDSA_SET, threshold="66.67%")
 
-    @keyed.continuous(keep="latest", tolerance=OBSERVATION_SPREAD, **_stream_options(*terms))
+    @keyed.continuous(
+        timeout=RACING_STREAM_S, interval=RACING_INTERVAL_S, keep="latest", tolerance=OBSERVATION_SPREAD
+    )
     async def markets(ctx: Context) -> dict[str, int]:
         seen = noisy_observation(ctx.operator, ctx.payload)
         return dict.fromkeys(MARKETS, seen) | {"disputed": seen if seen % 4 else -seen}
 
-    return _plain_stream("fast ticker", *terms), _compile(keyed)
+    return _plain_stream("fast ticker", ECDSA_SET, RACING_STREAM_S, RACING_INTERVAL_S), _compile(keyed)
 
 
 @cache
@@ -277,14 +279,10 @@ def _compile(workflow: Workflow) -> CompiledWorkflow:
     return CompiledWorkflow(workflow, definition, definition_hash(definition))
 
 
-def _stream_options(operator_set: int, timeout_s: int, interval_s: int) -> dict[str, Any]:
-    return ON_BN254 | {"operator_set": operator_set, "timeout": timeout_s, "interval": interval_s}
-
-
 def _plain_stream(name: str, operator_set: int, timeout_s: int, interval_s: int) -> CompiledWorkflow:
-    workflow = Workflow(name)
+    workflow = Workflow(name, operator_set=operator_set, threshold="66.67%")
 
-    @workflow.continuous(keep="latest", **_stream_options(operator_set, timeout_s, interval_s))
+    @workflow.continuous(timeout=timeout_s, interval=interval_s, keep="latest")
     async def stream(ctx: Context) -> int:
         return noisy_observation(ctx.operator, ctx.payload)
 
