@@ -16,7 +16,7 @@ SECOND_URL = re.compile(
     re.IGNORECASE,
 )
 """Matches another scheme, a separator in the host, or a separator before credentials, a host's path or a subdomain."""
-EMBEDDED_SCHEME = re.compile(r"[?&](?:[^=&?]*=)?(?:http|ws)s?://", re.IGNORECASE)
+EMBEDDED_SCHEME = re.compile(r"(?:\?|[?&][^=&?]*=)(?:http|ws)s?://", re.IGNORECASE)
 """Matches the start of a URL that is a query parameter's value, as a gateway takes it."""
 
 

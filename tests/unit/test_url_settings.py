@@ -58,7 +58,13 @@ SEPARATORS = (",", ", ", ";", " ", "\n", "\r\n", "\t", "|", " | ", '","', "\n- "
 def test_a_second_url_is_found_after_any_separator(first: str) -> None:
     second = "HTTPS://b.example.org/v3/KeyTwo"
     texts = [first + mark + other for mark in SEPARATORS for other in (second, *WITHOUT_SCHEME)]
-    for text in (*texts, first + second, json.dumps([first, second]), f"[{first}, {second}]"):
+    for text in (
+        *texts,
+        first + second,
+        f"{first}&{second}",
+        json.dumps([first, second]),
+        f"[{first}, {second}]",
+    ):
         with pytest.raises(ValueError, match=r"several.*`fallback_rpc_urls`") as caught:
             RPC_URL(text)
         assert "Key" not in str(caught.value)

@@ -203,7 +203,7 @@ function parseAnswer(json: string, { verifier, keys, version }: ReadOptions): Re
 // The rule of hourglass/settings/urls.py. If several URLs were taken for one, the first server would get all keys.
 const HOST = String.raw`(?:(?:[\w-]+\.)+[a-z][\w-]+|\d+(?:\.\d+){3}|localhost|\[[\da-f:]+\]|[\w-]+(?=:\d))(?::\d+)?`;
 const URL_START = new RegExp(String.raw`^(?:[a-z]+://)?(?:(?!${HOST}["',;|\s])[^/?#@]*@)?`, "i");
-const EMBEDDED_SCHEME = /[?&](?:[^=&?]*=)?(?:http|ws)s?:\/\//gi;
+const EMBEDDED_SCHEME = /(?:\?|[?&][^=&?]*=)(?:http|ws)s?:\/\//gi;
 const SECOND_URL = new RegExp(
   String.raw`://|^[^/?#]*[,;|\s]|[,;|\s]["']?(?:(?:http|ws)s?:?)?/{0,2}` +
     String.raw`(?:[\w.%-]+:[^,;|\s/@]*@|(?:[\w.%-]+@)?${HOST}[/?]|(?:[\w-]+\.){2,}[a-z]{2})`,
