@@ -193,13 +193,16 @@ def read_addresses(folder: Path, chain_id: int) -> dict[str, Address]:
         ) from error
 
 
-def read_all_addresses(folder: Path) -> list[dict[str, Address]]:
+def read_all_addresses(folder: Path, *, with_local: bool = True) -> list[dict[str, Address]]:
     """Return the project's contracts on each chain. Raises DefinitionError for a file that can't be read."""
     read_addresses(folder, LOCAL_CHAIN)  # This checks the file's form.
     chains = (
         json.loads(decode_text((folder / ADDRESSES).read_bytes())) if (folder / ADDRESSES).is_file() else {}
     )
-    return [read_addresses(folder, int(key)) for key in chains if key.isascii() and key.isdecimal()]
+    ids = (int(key) for key in chains if key.isascii() and key.isdecimal())
+    return [
+        read_addresses(folder, each) for each in ids if with_local or not LOCAL_CHAIN <= each <= FORK_CHAIN
+    ]
 
 
 @contextmanager

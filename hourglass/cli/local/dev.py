@@ -238,6 +238,7 @@ def dev(
     from hourglass.cli.local.handler_access import parse_secrets, with_access, with_sandbox
     from hourglass.operations.project.dev_settings import DevConfig
     from hourglass.operations.project.outlines import Outlines
+    from hourglass.operations.project.preflight import check_project
     from hourglass.operations.project.resolved import ResolvedProject
     from hourglass.operations.project.settings import find_project, load_project, require_project
     from hourglass.operations.releases.package_index import find_index
@@ -263,8 +264,12 @@ def dev(
         required, outlines = 0, None
         if folder is not None:
             resolved = ResolvedProject.offline(folder, Outlines(folder, reuses_imports=True))
-            required = required_stake_of(loaded, resolved.config)
-            outlines = replace(resolved.load_outlines(), reuses_imports=False)
+            resolved, config = replace(resolved, is_local=True), resolved.config
+            resolved.deployable_policies(lambda _: None)  # loads their outlines
+            entries = *config.contracts, *(config.destination_contracts if chains > 1 else ())
+            check_project(resolved, (*entries, *(() if fork else config.stand_ins)), loaded)
+            required = required_stake_of(loaded, config)
+            outlines = replace(resolved.outlines, reuses_imports=False)
         return operator_sets_of(served), [each.permissions for each in loaded], required, outlines
 
     # A project's addresses are not final yet, and a module that this process imported would keep its placeholders.

@@ -66,8 +66,7 @@ class LocalProject:
         """Return True if the project declares a feed for the workflow."""
         from hourglass.operations.project.settings import load_project
 
-        project = load_project(self.folder)
-        return any(project.policies[feed.policy].workflow == workflow.name for feed in project.feeds.values())
+        return bool(load_project(self.folder).feeds_of(workflow.name))
 
     def missing_feeds(self) -> list[str]:
         """Return the names of the declared feeds that `register` has deployed on no chain."""

@@ -37,7 +37,7 @@ from hourglass.localnet.server_exits import supervise
 from hourglass.operations.project.call_names import CallNames
 from hourglass.operations.project.rehearsed import OWNER_SLOT, POLICY_DELAY_S
 from hourglass.operations.project.settings import load_project
-from hourglass.operations.releases.publishing import load_workflows
+from hourglass.operations.releases.building import load_workflows
 from hourglass.operations.services.monitor import ServiceMonitor, list_declared_services
 from hourglass.testing.story import LocalChain
 from hourglass.workflow.identifiers import WORD_BYTES, Address

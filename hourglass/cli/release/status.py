@@ -15,8 +15,8 @@ from hourglass.cli.common.screen import print_note
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ChainError, ConfigError
 from hourglass.operations.project.settings import find_project
+from hourglass.operations.releases.building import load_workflows
 from hourglass.operations.releases.history import ReleaseHistory, read_history, require_releases, short_digest
-from hourglass.operations.releases.publishing import load_workflows
 from hourglass.operations.releases.readiness import Readiness, operators_of, read_agent_notes, read_quorums
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import WorkflowDefinition

@@ -33,7 +33,7 @@ from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.workflow.graph import graph
-from hourglass.errors import HourglassError
+from hourglass.errors import ConfigError, HourglassError
 from hourglass.operations.safe_mode import is_for_safe
 from hourglass.settings.hex_text import parse_hex_option
 from hourglass.settings.usage_errors import invalid_config_error
@@ -121,7 +121,10 @@ def _project_specs(output: Format) -> tuple[str, ...]:
     from hourglass.operations.project.settings import find_project, load_project
 
     folder = find_project()
-    specs = () if folder is None else load_project(folder).specs(folder)
+    try:
+        specs = () if folder is None else load_project(folder).specs(folder)
+    except ConfigError:
+        return (f"{folder}/workflow.py",)  # its review reports the project file's error
     if not specs:
         raise invalid_config_error(
             "No project here lists a workflow: name one as MODULE:NAME or FILE.py:NAME."

@@ -1,13 +1,12 @@
 """Forecasts a workflow's spending for `workflow validate`, with the amounts that its project or its creator has."""
 
 from dataclasses import replace
-from pathlib import Path
 
 from hourglass.chain.fees.at_cost import PayerAccount
 from hourglass.operations.declared.needs import find_needs
 from hourglass.operations.declared.split import find_shares, gas_fraction, split_funding
 from hourglass.operations.project.funding_settings import FundingConfig
-from hourglass.operations.project.settings import find_project, load_project
+from hourglass.operations.project.settings import find_spec_project, load_project
 from hourglass.operations.review.forecast import Forecast
 from hourglass.operations.review.funding_review import FundingReview
 
@@ -19,7 +18,7 @@ def review_funding(
 
     An account that has a budget counts with its balance. Raises ConfigError if the project file is invalid.
     """
-    funding = _load_funding(spec)
+    funding = FundingConfig() if (folder := find_spec_project(spec)) is None else load_project(folder).funding
     needs = find_needs(found.definitions, chain_id, bool(found.feed_update))
     shares, _ = find_shares(funding, needs, chain_id)
     if not shares.balance:
@@ -33,9 +32,3 @@ def review_funding(
     if account is not None and account.budget:
         review = replace(review, balance=account.balance, budget=max(account.budget, review.budget or 0))
     return review
-
-
-def _load_funding(spec: str) -> FundingConfig:
-    file = Path(spec.partition(":")[0])
-    folder = find_project(file.resolve() if file.is_file() else None)
-    return FundingConfig() if folder is None else load_project(folder).funding

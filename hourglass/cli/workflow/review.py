@@ -2,7 +2,6 @@
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -33,11 +32,14 @@ from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.progress import merge_repeated_warnings
 from hourglass.operations.project.changes import review_contracts
+from hourglass.operations.project.forwarder_checks import FORWARDER_RULE
 from hourglass.operations.project.policy_settings import PolicyConfig
-from hourglass.operations.project.settings import find_project, load_project
+from hourglass.operations.project.preflight import PROJECT_RULE, review_project
+from hourglass.operations.project.settings import ProjectConfig, find_spec_project, load_project
 from hourglass.operations.project.tiny_stakes import review_stakes
 from hourglass.operations.releases.local_source import definition_on_network
 from hourglass.operations.review.deployed_forwarders import review_deployed_forwarders
+from hourglass.operations.review.figures import format_count
 from hourglass.operations.review.forecast import ASSUMED_BASE_FEE_WEI, forecast
 from hourglass.operations.review.funding_review import FundingReview
 from hourglass.operations.review.idle_runs import format_gas, warn_about_idle_runs
@@ -46,6 +48,7 @@ from hourglass.operations.review.offline import offline_findings
 from hourglass.operations.schedules.creating import WorkflowStartRules
 from hourglass.operations.schedules.renewals import explain_missing_cover
 from hourglass.operations.schedules.sponsoring import EARLIER_SCHEDULES_NOTE, can_sponsor_new
+from hourglass.project.contract_addresses import read_all_addresses
 from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.authoring.stake_tolerance import (
     ManipulationMethod,
@@ -109,7 +112,13 @@ async def review_workflow(
     spec: str, triggers: tuple[Address, ...], creator: str | None, network: NetworkConfig | None
 ) -> WorkflowReview:
     """Load and review a workflow, with on-chain checks if a network is given. Raises ConfigError or ChainError."""
-    name = spec
+    name, folder = spec, find_spec_project(spec)
+    try:
+        project = ProjectConfig() if folder is None else load_project(folder)
+        if folder is not None:
+            read_all_addresses(folder)
+    except (ConfigError, DefinitionError) as error:
+        return WorkflowReview(name, None, [Finding(Severity.ERROR, PROJECT_RULE, error.detail)])
     try:
         workflow = load_workflow(spec)
         name = workflow.name
@@ -117,7 +126,10 @@ async def review_workflow(
     except DefinitionError as error:
         return WorkflowReview(name, None, [Finding(Severity.ERROR, error.rule, error.detail)])
     findings = offline_findings(workflow, definition, triggers)
-    findings = [*findings, *await _review_stakes(spec, definition, network)]
+    findings += await _review_stakes(_find_policies(spec, name, folder, project), definition, network)
+    # A forwarder that does not fit its phase would be reported twice.
+    if folder is not None and all(finding.rule != FORWARDER_RULE for finding in findings):
+        findings += review_project(folder, workflow)
     starts = len(workflow.schedules) + len(workflow.awaited) + len(workflow.awaited_results)
     tolerances: dict[int, StakeTolerance] = {
         phase.index: tolerance for phase in workflow.phases if (tolerance := stake_tolerance(phase))
@@ -142,24 +154,20 @@ async def review_workflow(
     return _with_estimates(online, spec, workflow, network_review.tariff or ASSUMED_TARIFF)
 
 
-def _find_policies(spec: str, definition: WorkflowDefinition) -> list[PolicyConfig]:
-    file, policies = Path(spec.partition(":")[0]).resolve(), []
-    with suppress(ConfigError):  # the commands that need the file report its errors
-        if folder := find_project(file if file.is_file() else None):
-            policies = [
-                policy
-                for policy in load_project(folder).policies.values()
-                if policy.workflow in ("", definition.name)
-                or (folder / policy.workflow.partition(":")[0]).resolve() == file
-            ]
-    return policies
+def _find_policies(spec: str, name: str, folder: Path | None, project: ProjectConfig) -> list[PolicyConfig]:
+    file = Path(spec.partition(":")[0]).resolve()
+    return [
+        policy
+        for policy in project.policies.values()
+        if policy.workflow in ("", name)
+        or Path(folder or "", policy.workflow.partition(":")[0]).resolve() == file
+    ]
 
 
 async def _review_stakes(
-    spec: str, definition: WorkflowDefinition, network: NetworkConfig | None
+    policies: Sequence[PolicyConfig], definition: WorkflowDefinition, network: NetworkConfig | None
 ) -> list[Finding]:
     """Warn about a tiny stake where it can become immutable: on a real network, or in a policy that follows it."""
-    policies = _find_policies(spec, definition)
     findings = review_stakes(definition, next(iter(policies), None))
     if not findings or any(policy.follows_workflow for policy in policies):
         return findings
@@ -445,7 +453,7 @@ def print_review(report: WorkflowReview) -> None:
     own = (each for each in report.findings if each.severity is Severity.WARNING and each.phase is not None)
     counts = Counter(replace(each, phase=None) for each in own).values()
     shared = "".join(f" One warning counts for {count} phases." for count in counts if count > 1)
-    out.print(f"{_pluralize(errors, 'error')}, {_pluralize(warnings, 'warning')}.{shared}")
+    out.print(f"{format_count(errors, 'error')}, {format_count(warnings, 'warning')}.{shared}")
 
 
 def _print_costs(costs: Costs) -> None:
@@ -497,7 +505,3 @@ def _format_finding(finding: Finding, names: Mapping[str, str]) -> str:
         text = text.replace(address, name)
     rule = f" [dim]({finding.rule})[/dim]" if finding.rule and finding.severity.value != "fine" else ""
     return f"{MARKS[finding.severity.value]} {escape(text)}{rule}"
-
-
-def _pluralize(number: int, noun: str) -> str:
-    return f"{number} {noun}{'' if number == 1 else 's'}"

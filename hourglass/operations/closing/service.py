@@ -29,8 +29,8 @@ from hourglass.operations.feeds.site import DeploymentSite, open_site
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.settings import require_project
+from hourglass.operations.releases.building import load_workflows
 from hourglass.operations.releases.history import read_history
-from hourglass.operations.releases.publishing import load_workflows
 from hourglass.operations.releases.removed import find_removed_workflows
 from hourglass.operations.running_executions import recent_versions
 from hourglass.reasons import Reason

@@ -23,8 +23,13 @@ from hourglass.operations.consumer_lookup import (
     read_consumers,
 )
 from hourglass.operations.declared.feed import ConnectedPhase, DeclaredFeed, with_feeds
-from hourglass.operations.declared.feed_kinds import choose_phase, integer_phases, require_prices
-from hourglass.operations.declared.terms import naming_settings
+from hourglass.operations.declared.feed_kinds import (
+    choose_phase,
+    integer_phases,
+    parse_bounds,
+    require_prices,
+)
+from hourglass.operations.declared.terms import naming_settings, require_stake
 from hourglass.operations.feeds.bounds import parse_period
 from hourglass.operations.feeds.decimals import choose_decimals
 from hourglass.operations.feeds.known_feeds import KnownFeed, check_known_feeds
@@ -38,6 +43,7 @@ from hourglass.operations.project.settings import (
 )
 from hourglass.operations.project.stated_decimals import LiteralDecimals
 from hourglass.operations.running_executions import versions_newest_first
+from hourglass.project.contract_addresses import LOCAL_CHAIN
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow, WorkflowDefinition
@@ -45,6 +51,8 @@ from hourglass.workflow.durations import exact_duration
 from hourglass.workflow.identifiers import Address, PhaseIndex
 from hourglass.workflow.streams.decimals import decimals_of
 from hourglass.workflow.streams.series import decode_continuous_metadata
+
+Slot = tuple[PhaseIndex, int]
 
 
 async def find_feeds(
@@ -58,11 +66,7 @@ async def find_feeds(
     source_id, feeds = payer.chain.chain_id, list[DeclaredFeed]()
     known = [source_id, *(other.chain_id for other in payer.network.chains)]
     taken = dict.fromkeys(consumer_slots(definition, source_id), "the phase's `deliver_to`")
-    configs = {
-        name: config
-        for name, config in project.feeds.items()
-        if project.policies[config.policy].workflow == definition.name
-    }
+    configs = project.feeds_of(definition.name)
     unlisted = []
     if any(config.chains is None for config in configs.values()) and (
         latest := await payer.chain.latest_workflow(payer.address, definition.name)
@@ -91,26 +95,40 @@ async def find_feeds(
                 # On such a chain, a consumer that `deliver_to` names is not the feed.
                 if chain_id not in known and (feed.address is None or (index, chain_id) in taken):
                     continue
-                if (other := taken.setdefault((index, chain_id), f"the feed {name}")) != f"the feed {name}":
-                    raise invalid_config_error(
-                        f"A phase has one consumer on each chain, and {other} already takes that of "
-                        f"{definition.phases[index].name!r} on chain {chain_id}. Remove one of the two."
-                    )
+                _claim(taken, (index, chain_id), name, definition)
                 feeds.append(feed)
     return feeds
+
+
+def _claim(taken: dict[Slot, str], slot: Slot, feed: str, definition: WorkflowDefinition) -> None:
+    if (other := taken.setdefault(slot, f"the feed {feed}")) != f"the feed {feed}":
+        raise invalid_config_error(
+            f"A phase has one consumer on each chain, and {other} already takes that of "
+            f"{definition.phases[slot[0]].name!r} on chain {slot[1]}. Remove one of the two."
+        )
+
+
+def check_feeds(project: ProjectConfig, workflow: Workflow) -> None:
+    """Raise ConfigError if no network would accept one of a workflow's declared feeds."""
+    definition = workflow.compile()
+    taken = dict.fromkeys(consumer_slots(definition, LOCAL_CHAIN), "the phase's `deliver_to`")
+    for name, feed in project.feeds_of(workflow.name).items():
+        with naming_settings(f"feeds.{name}"):
+            index = choose_phase(feed, integer_phases(workflow), definition)
+            for chain_id in feed.chains or (LOCAL_CHAIN,):
+                _claim(taken, (index, chain_id), name, definition)
+            require_prices(workflow, definition.phases[index].name)
+            choose_decimals(feed.decimals, definition.phases[index])
+            parse_bounds(feed, definition.phases[index])
+            require_stake(feed.min_stake, feed.policy, project.policies[feed.policy].min_stake or 0)
 
 
 async def find_workflow_feeds(
     payer: Payer, project: ProjectConfig, workflow: Workflow, definition: WorkflowDefinition
 ) -> list[DeclaredFeed]:
-    """Like `find_feeds`, for a workflow that is about to be registered.
-
-    Raises ConfigError if a feed's phase returns no prices.
-    """
+    """Like `find_feeds`, for a workflow that is about to be registered. Also runs `check_feeds`."""
     feeds = await find_feeds(payer, project, integer_phases(workflow), definition)
-    for feed in feeds:
-        with naming_settings(f"feeds.{feed.name}"):
-            require_prices(workflow, feed.phase_name)
+    check_feeds(project, workflow)
     return feeds
 
 

@@ -8,10 +8,10 @@ from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.common.keccak import keccak
 from hourglass.operations.arguments import resolve_phase
 from hourglass.operations.declared.terms import Term, bound_terms, format_stake
-from hourglass.operations.feeds.bounds import BoundOptions, parse_period
+from hourglass.operations.feeds.bounds import BoundOptions, Bounds, parse_period
 from hourglass.operations.feeds.consumers import ConsumerDeployer
 from hourglass.operations.feeds.decimals import choose_decimals
-from hourglass.operations.feeds.limits import choose_min_stake, low_stake_warning
+from hourglass.operations.feeds.limits import choose_min_stake, low_stake_warning, parse_table_age
 from hourglass.operations.feeds.site import DeploymentSite
 from hourglass.operations.feeds.stream_feeds import (
     DEFAULT_MAX_AGE_S,
@@ -26,7 +26,7 @@ from hourglass.operations.feeds.verifiers import find_verifier
 from hourglass.operations.project.feed_settings import FeedConfig, decode_payload
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.authoring.workflow import Workflow
-from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
+from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.durations import exact_duration
 from hourglass.workflow.identifiers import WORD_BYTES, Address, PhaseIndex
 from hourglass.workflow.streams.series import is_price_stream, keyed_plan_of, sends_calls
@@ -104,8 +104,18 @@ async def design_feed(
     return FeedDesign(design.contract, common + design.terms, design.deploy, design.warning)
 
 
-def _bound_options(config: FeedConfig) -> BoundOptions:
-    return BoundOptions(config.max_change, config.stale_after, config.allow_non_positive)
+def parse_bounds(config: FeedConfig, phase: PhaseDefinition) -> Bounds:
+    """Return a feed's bounds. Raises ConfigError if any of the feed's settings does not fit the phase."""
+    if not phase.is_stream:
+        _reject_settings(config, "GuardedPriceFeed", "price_id", "min_stake", "max_table_age")
+    elif keyed_plan_of(phase) is None:
+        check_format(phase, has_policy=True)
+    else:
+        _reject_settings(config, "KeyedFeed", "description", "price_id")
+    if config.max_table_age is not None:
+        parse_table_age(f"{config.max_table_age}s")
+    options = BoundOptions(config.max_change, config.stale_after, config.allow_non_positive)
+    return options.parse(_max_age_s(config) or (DEFAULT_MAX_AGE_S if phase.is_stream else 0))
 
 
 def _max_age_s(config: FeedConfig) -> int | None:
@@ -120,9 +130,8 @@ def _reject_settings(config: FeedConfig, contract: str, *names: str) -> None:
 def _design_price_feed(
     config: FeedConfig, version: RegisteredWorkflow, index: PhaseIndex, is_new: bool
 ) -> FeedDesign:
-    _reject_settings(config, "GuardedPriceFeed", "price_id", "min_stake", "max_table_age")
     phase, max_age_s = version.definition.phases[index], _max_age_s(config)
-    bounds = _bound_options(config).parse(max_age_s or 0)
+    bounds = parse_bounds(config, phase)
     description = config.description or version.definition.name
     terms = [*bound_terms(bounds), Term("description", "description", description, repr(description))]
     if is_new and max_age_s is None:
@@ -142,10 +151,7 @@ async def _design_stream_feed(
     chain: EvmChain, config: FeedConfig, version: RegisteredWorkflow, index: PhaseIndex, is_new: bool
 ) -> FeedDesign:
     phase, operator_set = version.definition.phases[index], version.operator_set(index)
-    bounds, keyed = (
-        _bound_options(config).parse(_max_age_s(config) or DEFAULT_MAX_AGE_S),
-        keyed_plan_of(phase),
-    )
+    bounds, keyed = parse_bounds(config, phase), keyed_plan_of(phase)
     description = config.description or version.definition.name
     table_age = None if config.max_table_age is None else f"{config.max_table_age}s"
     price_id = bytes.fromhex(config.price_id[2:]) if config.price_id else bytes(WORD_BYTES)
@@ -155,13 +161,11 @@ async def _design_stream_feed(
         Term("the phase's operator set", "operatorSetId", operator_set.number, str(operator_set.number)),
     ]
     if keyed is None:
-        check_format(phase, has_policy=True)
         terms += [
             Term("description", "description", description, repr(description)),
             Term("price_id", "priceId", price_id, config.price_id or "zero"),
         ]
     else:
-        _reject_settings(config, "KeyedFeed", "description", "price_id")
         interval_s = keyed.interval_s
         terms.append(Term("the stream's interval", "interval", interval_s, exact_duration(interval_s)))
     state, min_stake = await operator_set_state(chain, operator_set, with_members=False), config.min_stake

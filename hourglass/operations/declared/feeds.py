@@ -23,8 +23,8 @@ from hourglass.operations.declared.terms import (
     describe_rules,
     describe_terms,
     find_differences,
-    format_stake,
     naming_settings,
+    require_stake,
 )
 from hourglass.operations.feeds.decimals import check_meaning
 from hourglass.operations.feeds.policy import (
@@ -257,11 +257,7 @@ class PolicyPlanner:
         verifier, _ = await find_verifier(self.site.source.chain, *self.version.operator_set(feed.phase))
         await require_verifier(chain, verifier)
         min_stake = next(term.value for term in design.terms if term.setting == "min_stake")
-        if min_stake < rules.min_stake:
-            raise invalid_config_error(
-                f"`min_stake` is {format_stake(min_stake)}, and the policy {self.name} needs at least "
-                f"{format_stake(rules.min_stake)}. Raise the feed's `min_stake`."
-            )
+        require_stake(min_stake, self.name, rules.min_stake)
 
     async def _plan_feed(self, feed: DeclaredFeed) -> None:
         design = await self._design(feed, is_new=True)

@@ -218,8 +218,7 @@ class Declarations:
         return [other.chain_id for other in self.payer.network.chains if other.chain_id in used]
 
     def _check_names(self, project: ProjectConfig) -> None:
-        """Raise ConfigError if a feed names a workflow that is not published, or a chain that the network lacks."""
-        names = [definition.name for definition in self.definitions]
+        """Raise ConfigError if the funding or a feed names a chain that does not fit the network."""
         chains = [self.payer.chain.chain_id, *(other.chain_id for other in self.payer.network.chains)]
         if chains[0] in project.funding.chains:
             raise invalid_config_error(
@@ -227,11 +226,6 @@ class Declarations:
                 "`funding.deposit` and `funding.per_day`."
             )
         for name, config in project.feeds.items():
-            if (workflow := project.policies[config.policy].workflow) not in names:
-                raise invalid_config_error(
-                    f"`feeds.{name}` in {PROJECT}: its policy is for {workflow!r}, but `workflows` has only "
-                    f"{', '.join(names)}. Correct the policy's `workflow`, or add the workflow."
-                )
             if unknown := set(config.chains or ()).difference(chains):
                 raise invalid_config_error(
                     f"`feeds.{name}` in {PROJECT}: the network file has no chain {min(unknown)}, only "

@@ -13,6 +13,7 @@ from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.trust_policy import PolicyRules
 from hourglass.operations.feeds.bounds import Bounds, recovery_time_s
 from hourglass.project.contract_addresses import PROJECT
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.durations import exact_duration
 from hourglass.workflow.identifiers import Address
 
@@ -69,6 +70,15 @@ def describe_rules(rules: PolicyRules) -> dict[str, str]:
 def format_stake(stake: int) -> str:
     """Format a stake exactly, and also in units of 10^18, so that a missing factor stands out."""
     return f"{stake:,} ({format_units(stake, ETHER_DECIMALS, 4)} ether of shares)"
+
+
+def require_stake(stake: int | None, policy: str, needed: int) -> None:
+    """Raise ConfigError if a feed's `min_stake` is below its policy's."""
+    if stake is not None and stake < needed:
+        raise invalid_config_error(
+            f"`min_stake` is {format_stake(stake)}, and the policy {policy} needs at least {format_stake(needed)}. "
+            "Raise the feed's `min_stake`."
+        )
 
 
 async def find_differences(chain: EvmChain, contract: str, feed: Address, terms: Sequence[Term]) -> list[str]:

@@ -19,7 +19,7 @@ from hourglass.operations.declared.split import destination_budget, find_shares,
 from hourglass.operations.feeds.site import DeploymentSite
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.settings import load_project
-from hourglass.operations.releases.publishing import load_workflows
+from hourglass.operations.releases.building import load_workflows
 from hourglass.operations.schedules.account import open_schedule_account
 from hourglass.operations.schedules.sponsoring import is_meant_for_sponsorship
 from hourglass.settings.usage_errors import invalid_config_error

@@ -8,6 +8,7 @@ from pathlib import Path, PurePosixPath
 
 from hourglass.chain.contracts.create2 import compute_create2_address
 from hourglass.chain.encoding.codec import Contract, load_contract
+from hourglass.errors import ConfigError
 from hourglass.operations.project.solidity import lacks_library
 from hourglass.project.foundry_output import foundry_output
 from hourglass.secrets.files import decode_text
@@ -85,6 +86,18 @@ def compiled_contract(folder: Path, name: str) -> CompiledContract:
         choice = " or ".join(map(str, chosen))
         raise invalid_config_error(f"{out} has several contracts named {name}: write {choice}.")
     return _link_libraries(_Build(out), chosen[0])
+
+
+def awaits_compiler(folder: Path, name: str) -> bool:
+    """Return True if a contract has no artifact, but the project has its source or names its future artifact."""
+    try:
+        compiled_contract(folder, name)
+    except ConfigError as error:
+        declaration = re.compile(rf"\bcontract\s+{re.escape(name.rpartition(':')[2])}\b")
+        sources = (path.read_text("utf-8", "replace") for path in folder.rglob("*.sol") if path.is_file())
+        is_missing = isinstance(error.__cause__, FileNotFoundError)
+        return is_missing and bool(ARTIFACT_PATH.fullmatch(name) or any(map(declaration.search, sources)))
+    return False
 
 
 def _load_file(path: Path, name: str | None) -> CompiledContract:

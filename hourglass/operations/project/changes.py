@@ -1,11 +1,12 @@
 """Deploys a project's contracts on one chain, and finds those that no longer match its code and settings."""
 
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.local_networks import is_local_network
-from hourglass.errors import ConfigError
+from hourglass.errors import ConfigError, DefinitionError
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.contracts import (
     DeployedProjectContract,
@@ -18,9 +19,10 @@ from hourglass.operations.project.contracts import (
 from hourglass.operations.project.forwarder_checks import replacement_advice
 from hourglass.operations.project.outlines import Outlines
 from hourglass.operations.project.policies import policy_code, with_project_references
+from hourglass.operations.project.preflight import check_project
 from hourglass.operations.project.references import References, read_references
 from hourglass.operations.project.resolved import ResolvedProject
-from hourglass.operations.project.settings import ProjectConfig, is_forwarder, load_project
+from hourglass.operations.project.settings import ProjectConfig, is_forwarder
 from hourglass.project.contract_addresses import (
     ADDRESSES,
     LOCAL_SOURCE_CHAINS,
@@ -123,6 +125,11 @@ async def deploy_project(
     `deliveries` is the contract that calls consumers on the payer's chain. Raises ConfigError or ChainError.
     """
     outlines, is_source = Outlines(folder), payer.chain.chain_id == source.chain_id
+    project = replace(ResolvedProject.offline(folder, outlines), is_local=True)
+    entries = set(project.config.contracts if is_source else project.config.destination_contracts)
+    with suppress(DefinitionError):  # a local network overwrites invalid entries
+        entries -= read_addresses(folder, payer.chain.chain_id).keys()
+    check_project(project, entries, ())
     if is_source:
         deploying = deploy_contracts(folder, payer.chain, payer.sender, deliveries, outlines, options)
     else:
@@ -130,7 +137,7 @@ async def deploy_project(
         deploying = deploy_destination_contracts(folder, source, payer.sender, deliveries, outlines, options)
     label = f"{'Planning' if options.is_dry_run else 'Deploying'} the project's contracts"
     deployed = await payer.progress.during(label, deploying)
-    if is_source and load_project(folder).destination_contracts:
+    if is_source and project.config.destination_contracts:
         payer.progress.note(
             "→ Run this command with --chain ID for each chain that needs the `destination_contracts`."
         )

@@ -15,7 +15,7 @@ from hourglass.chain.contracts.builds import FIRST_HALTING_RELEASE, GUARDED_FEED
 from hourglass.chain.contracts.create2 import FACTORY, compute_create2_address, deploy_if_missing
 from hourglass.chain.local_networks import is_network_contract
 from hourglass.common.keccak import keccak
-from hourglass.errors import DefinitionError
+from hourglass.errors import ConfigError, DefinitionError
 from hourglass.extensions.delivery.contracts.forwarder import RESULT_FORWARDER, STREAM_FORWARDER
 from hourglass.extensions.delivery.contracts.trust_policy import policy_at
 from hourglass.operations.feeds.decimals import find_unchecking_policy
@@ -31,10 +31,10 @@ from hourglass.operations.project.forwarder_checks import describe_missing_targe
 from hourglass.operations.project.mocks import clear_storage, constructing_at, mark_as_mock
 from hourglass.operations.project.outlines import Outlines
 from hourglass.operations.project.policies import policy_code, require_separate_owner, with_project_references
-from hourglass.operations.project.policy_terms import explain_rejection, require_no_relaxation
+from hourglass.operations.project.policy_terms import require_admission, require_no_relaxation
 from hourglass.operations.project.references import References, read_references
 from hourglass.operations.project.resolved import ResolvedProject, naming_entry
-from hourglass.operations.project.settings import ContractSpec, is_forwarder
+from hourglass.operations.project.settings import CALLS_LIMIT, MAX_CREATION_BYTES, ContractSpec, is_forwarder
 from hourglass.operations.project.stated_decimals import read_stated_decimals
 from hourglass.operations.project.tiny_stakes import require_plausible_stake
 from hourglass.operations.safe_mode import add_caveat, is_for_safe, is_simulated
@@ -387,10 +387,12 @@ class _Deployer:
                     require_no_relaxation(stated, definition, latest)
                     if not project.is_local:
                         require_plausible_stake(policy.min_stake or 0, stated)
-                if rejection := explain_rejection(stated, definition):
+                try:
+                    require_admission(stated, definition)
+                except ConfigError as error:
                     if not project.is_local:
-                        raise invalid_config_error(rejection)
-                    self.sender.progress.note(f"! {name}: {rejection}")
+                        raise
+                    self.sender.progress.note(f"! {name}: {error.detail}")
         terms = describe_policy(policy, references["owner"], project.is_local)
         return Creation(name, "TrustPolicy", code, terms)
 
@@ -491,11 +493,17 @@ def creation_code(folder: Path, name: str, arguments: Sequence[Any], addresses: 
     try:
         if len(arguments) != len(kinds):
             raise ValueError(f"found {len(arguments)} arguments")
-        return contract.encode_creation_code(*_convert_arguments(kinds, arguments, addresses, folder))
+        values = _convert_arguments(kinds, arguments, addresses, folder)
+        code = contract.encode_creation_code(*values)
     except ValueError as error:
         raise invalid_config_error(
             f"The constructor of {name} takes ({', '.join(kinds)}): {error}."
         ) from error
+    if len(code) > MAX_CREATION_BYTES and "(address,bytes)[]" in kinds:
+        raise invalid_config_error(
+            f"With its `calls`, {name} has {len(code):,} bytes of creation code. {CALLS_LIMIT}"
+        )
+    return code
 
 
 def convert_allowed_calls(folder: Path, given: object, addresses: References) -> list[tuple[Address, bytes]]:

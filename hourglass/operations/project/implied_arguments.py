@@ -45,6 +45,7 @@ class ImpliedArguments:
     """The time for which a deployed forwarder accepts calls. A default that differs is no reason to replace it."""
     may_be_shared: bool = False
     """True for a built-in forwarder, which takes the calls of every phase that delivers to it."""
+    is_preview: bool = False
 
     @property
     def reads_stream(self) -> bool:
@@ -74,7 +75,7 @@ class ImpliedArguments:
                 return (plan := keyed_plan_of(self._phase)) and plan.interval_s
             case _, "min_stake", _ if struct == LIMITS:
                 stake = max(self._phase.required_stake, self._policy.min_stake or 0)
-                if not self.is_local:
+                if not (self.is_local or self.is_preview):
                     require_plausible_stake(stake, self.policies[self._policy_name])
                 return stake or 1  # a feed rejects a minimum of zero
             case _, "max_table_age", _ if struct == LIMITS:
@@ -206,12 +207,12 @@ class ImpliedArguments:
         return avs, number
 
     def _is_ecdsa(self) -> bool:
-        if self.operator_set not in self.uses_ecdsa:
+        if self.operator_set not in self.uses_ecdsa and not self.is_preview:
             raise ValueError(
                 f"operator set {self.operator_set[1]} has no stake table yet, so its verifier is unknown: wait for "
                 "the table, or state `source.verifier` and `source.is_ecdsa`"
             )
-        return self.uses_ecdsa[self.operator_set]
+        return self.uses_ecdsa.get(self.operator_set, False)
 
     def _payload_hash(self) -> object:
         if (payloads := self._outline.payloads) is None:

@@ -94,6 +94,8 @@ def _describe_unknown(key: str, parameters: Sequence[Parameter], path: str) -> s
     for parameter in parameters:
         if key in map(setting_name, parameter.get("components", ())):
             return f"`{path}{key}` is unknown: write it inside `{path}{setting_name(parameter)}`"
+    if key == "gas_limit":
+        return f"`{path}{key}` is unknown: set it in the phase, as in `deliver_to=Consumer(…, gas_limit=500_000)`"
     close = get_close_matches(key, names, n=1)
     advice = f"did you mean `{close[0]}`?" if close else f"the names are {', '.join(names) or 'none'}"
     return f"`{path}{key}` is unknown: {advice}"

@@ -1,6 +1,6 @@
 """The `policies` of `hourglass.yaml`: trust policies that are deployed before the project's contracts."""
 
-from typing import Self
+from typing import Annotated, Self
 
 from pydantic import Field, ModelWrapValidatorHandler, PrivateAttr, field_validator, model_validator
 
@@ -18,7 +18,9 @@ class PolicyConfig(StrictModel):
     """The name of the workflow. Default: the project's only workflow, but the policy of a feed must state the name.
     Without `operator_sets`, it may also be a file that `workflows` does not list, such as markets.py.
     """
-    operator_sets: tuple[int, ...] | None = Field(default=None, min_length=1)
+    operator_sets: tuple[Annotated[int, Field(ge=0, lt=2**32)], ...] | None = Field(
+        default=None, min_length=1
+    )
     """The numbers of the AVS's operator sets that may execute phases. Without this setting, the policy follows the
     workflow: it takes the sets, and each omitted term below, from the code with which it is first deployed.
     """

@@ -59,10 +59,12 @@ def require_no_relaxation(
         )
 
 
-def explain_rejection(stated: PolicyConfig, definition: WorkflowDefinition) -> str:
-    """Return why a following policy's stated terms would reject the workflow, with the remedy, or ""."""
-    _, threshold, stake = _quorum_of(definition)
-    if threshold < (stated.min_threshold or 0):
+def require_admission(stated: PolicyConfig, definition: WorkflowDefinition) -> None:
+    """Raise ConfigError if a policy's stated terms would reject the workflow."""
+    sets, threshold, stake = _quorum_of(definition)
+    if unlisted := set(sets).difference(stated.operator_sets or sets):
+        flaw = f"has operator set {min(unlisted)}, which the policy's `operator_sets` omits"
+    elif threshold < (stated.min_threshold or 0):
         flaw = f"has a threshold of {threshold / 100:g}%, below the policy's `threshold`"
     elif stake < (stated.min_stake or 0):
         flaw = f"has a `required_stake` of {stake} wei, below the policy's `min_stake`"
@@ -71,8 +73,8 @@ def explain_rejection(stated: PolicyConfig, definition: WorkflowDefinition) -> s
     ):
         flaw = "has trigger sources, and the policy lacks `allow_trigger_sources: true`"
     else:
-        return ""
-    return (
+        return
+    raise invalid_config_error(
         f"A phase of {definition.name!r} {flaw}, so the policy would reject the workflow. Change the policy, or "
         "the term in `Workflow(…)`."
     )

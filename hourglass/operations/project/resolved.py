@@ -55,6 +55,8 @@ class ResolvedProject:
     """For the `stand_ins` on the chain: the CREATE2 address of the mock's code, or None for a real contract."""
     forwarder_ages: Mapping[str, int] = field(default_factory=dict)
     """The time for which each deployed forwarder accepts calls. A local network replaces its forwarders instead."""
+    is_preview: bool = False
+    """True if the arguments are only checked. Any key type and any stake will then do."""
 
     @classmethod
     def offline(cls, folder: Path, outlines: Outlines | None = None) -> "ResolvedProject":
@@ -140,16 +142,6 @@ class ResolvedProject:
                 return self._implied(name, spec).phase_name
         return ""
 
-    def load_outlines(self) -> Outlines:
-        """Load the outlines that the file's omissions need. Errors are left to `policy` and `contract`."""
-        for name in self.config.policies:
-            with suppress(ConfigError):
-                self.policy(name)
-        for name, spec in (*self.config.all_contracts.items(), *self.config.destination_contracts.items()):
-            with suppress(ConfigError):
-                self.contract(name, spec)
-        return self.outlines
-
     def _with_forwarder(self, name: str, spec: Mapping[str, Any]) -> dict[str, Any]:
         """Add the contract of a forwarder's entry. Raises ValueError if no phase delivers calls to the forwarder."""
         if not is_forwarder(spec):
@@ -181,6 +173,7 @@ class ResolvedProject:
             self.is_local,
             self.forwarder_ages.get(name),
             may_be_shared,
+            self.is_preview,
         )
 
     def _with_stakes(self, argument: Any) -> Any:

@@ -1,8 +1,9 @@
 """A project's settings in `hourglass.yaml`: its workflows and contracts."""
 
 import inspect
-import json
+import re
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import replace
 from difflib import get_close_matches
 from pathlib import Path
@@ -15,11 +16,16 @@ from hourglass.operations.project.dev_settings import DevConfig
 from hourglass.operations.project.feed_settings import FeedConfig
 from hourglass.operations.project.funding_settings import FundingConfig
 from hourglass.operations.project.policy_settings import PolicyConfig
-from hourglass.project.contract_addresses import ADDRESSES, PROJECT, project_folder, requested_contracts
+from hourglass.project.contract_addresses import (
+    ADDRESSES,
+    PROJECT,
+    project_folder,
+    read_all_addresses,
+    requested_contracts,
+)
 from hourglass.project.trusted_files import require_trusted_owner
 from hourglass.project.workflow_files import find_module_file
 from hourglass.releases.config import ReleaseConfig
-from hourglass.secrets.files import decode_text
 from hourglass.settings.loading import check_settings, explain_misread_numbers, read_raw_settings
 from hourglass.settings.types import ChecksummedAddress, StrictModel
 from hourglass.settings.usage_errors import invalid_config_error
@@ -27,6 +33,12 @@ from hourglass.workflow.authoring.workflow import Workflow
 
 CONTRACT_KEY = "contract"
 """The key that names the Solidity contract. It is a keyword of Solidity, so no parameter has this name."""
+LISTED_CALL = re.compile(r"(?:\$[\w-]+|0x\w{40})\.[\w ]+\(")
+MAX_CREATION_BYTES, CALL_BYTES = 49_152, 160
+CALLS_LIMIT = (
+    f"EIP-3860 allows {MAX_CREATION_BYTES:,} bytes, which hold 234 calls of a forwarder, or 195 with one fixed "
+    "argument each. Fix fewer arguments, so that one entry covers several calls, or use several forwarders."
+)
 
 
 def is_forwarder(spec: object) -> bool:
@@ -120,6 +132,12 @@ class ProjectConfig(StrictModel):
         """All contracts to deploy on a local network, mocks first."""
         return self.stand_ins | self.contracts
 
+    def feeds_of(self, workflow: str) -> dict[str, FeedConfig]:
+        """Return the feeds of the workflow with this name."""
+        return {
+            key: feed for key, feed in self.feeds.items() if self.policies[feed.policy].workflow == workflow
+        }
+
     def specs(self, folder: Path) -> tuple[str, ...]:
         """Return the workflow specs with paths resolved against the project folder."""
         return tuple(resolve_spec(folder.resolve(), workflow) for workflow in self.workflows)
@@ -140,6 +158,11 @@ def load_project(folder: Path) -> ProjectConfig:
     Constructor arguments are kept as strings, because YAML would parse 0x… as a number. The constructor's ABI
     determines their types later.
     """
+    with suppress(OSError):  # PyYAML would take many seconds for a huge list
+        text = re.sub("#.*", "", (folder / PROJECT).read_text("utf-8", "replace"))
+        count = max(len(LISTED_CALL.findall(part)) for part in re.split(r"\bcalls\W?:", text))
+        if count * CALL_BYTES > MAX_CREATION_BYTES:
+            raise invalid_config_error(f"`calls` in {PROJECT} has {count:,} entries. {CALLS_LIMIT}")
     given = read_raw_settings(folder / PROJECT)
     if isinstance(given.values, dict) and given.text is not None:
         keys = "contracts", "destination_contracts", "stand_ins"
@@ -166,14 +189,7 @@ def unknown_contracts() -> Iterator[str]:
             continue
         project = load_project(folder)
         known = {*project.policies, *project.all_contracts, *project.destination_contracts}
-        if (folder / ADDRESSES).is_file():
-            addresses = json.loads(decode_text((folder / ADDRESSES).read_bytes()))
-            known |= {
-                contract_name
-                for names in addresses.values()
-                if isinstance(names, dict)
-                for contract_name in names
-            }
+        known.update(*read_all_addresses(folder))
         if name not in known:
             close = get_close_matches(name, known, n=1)
             advice = f"did you mean {close[0]!r}?" if close else "add it there."
@@ -201,6 +217,12 @@ def find_project(code: Path | None = None) -> Path | None:
         return None
     require_trusted_owner((folder, folder / PROJECT), allow=folder, beside=code)
     return folder
+
+
+def find_spec_project(spec: str) -> Path | None:
+    """Return the project of a workflow's file, or for a module, that of the current folder."""
+    file = Path(spec.partition(":")[0])
+    return find_project(file.resolve() if file.is_file() else None)
 
 
 def require_project() -> Path:

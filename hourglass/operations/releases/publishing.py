@@ -32,9 +32,11 @@ from hourglass.operations.declared.requested import RequestedDeposits
 from hourglass.operations.declared.split import has_own_deposit
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.changes import review_contracts
+from hourglass.operations.project.preflight import check_project
+from hourglass.operations.project.resolved import ResolvedProject
 from hourglass.operations.project.settings import load_project
 from hourglass.operations.releases.blockers import find_unauthorized, find_unfunded
-from hourglass.operations.releases.building import build_project
+from hourglass.operations.releases.building import prepare_release
 from hourglass.operations.releases.checking import check_bundle
 from hourglass.operations.releases.handover import batch_cancellations
 from hourglass.operations.releases.history import read_history, require_releases, short_digest
@@ -55,8 +57,7 @@ from hourglass.operations.review.offline import offline_findings
 from hourglass.operations.schedules.account import open_schedule_account
 from hourglass.operations.schedules.creating import parse_limits, reread_schedules
 from hourglass.operations.schedules.renewals import require_renewals
-from hourglass.project.contract_addresses import requested_contracts
-from hourglass.project.workflow_files import fresh_imports, load_workflow
+from hourglass.project.workflow_files import fresh_imports
 from hourglass.reasons import Reason
 from hourglass.releases.bundle import Bundle
 from hourglass.releases.sandbox_waiver import find_waiver
@@ -116,11 +117,8 @@ async def publish_project(
     renewal_wei = ETHER.parse_amount(renewal_deposit or "0", "--renewal-deposit")
     releases = await require_releases(payer.chain, payer.network.chain)
     with fresh_imports(folder, payer.chain.chain_id) if isolates_imports else nullcontext():
-        bundle, workflows = build_project(folder), load_workflows(folder)
-    if not workflows:
-        raise invalid_config_error(
-            "The project has only TaskMailbox handlers, and a task cannot name a release."
-        )
+        bundle, workflows = prepare_release(folder)
+        check_project(ResolvedProject.offline(folder), (), workflows)
     announced = await releases.announcements(payer.address)
     known = next((entry for entry in announced if entry.digest == bundle.digest), None)
     if known is None and len(announced) >= MAX_ANNOUNCEMENTS:
@@ -277,16 +275,6 @@ def _plan_announcement(
     else:
         return []
     return [routine_step(payer.chain.chain_id, text)]
-
-
-def load_workflows(folder: Path) -> list[Workflow]:
-    """Load the project's workflows that have phases, in the order of `hourglass.yaml`."""
-    loaded, requested = dict[str, Workflow](), set[tuple[Path, str]]()
-    for workflow in map(load_workflow, load_project(folder).specs(folder)):
-        loaded[workflow.name] = workflow
-        requested |= requested_contracts
-    requested_contracts.update(requested)  # the release is reviewed as a whole
-    return [workflow for workflow in loaded.values() if not workflow.has_only_tasks]
 
 
 async def _current_label(

@@ -18,9 +18,9 @@ from hourglass.operations.declared.plan import Blocker, Starters
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.settings import find_project
 from hourglass.operations.releases.blockers import find_unfunded
+from hourglass.operations.releases.building import load_workflows
 from hourglass.operations.releases.handover import batch_cancellations
 from hourglass.operations.releases.history import read_history, require_releases, short_digest
-from hourglass.operations.releases.publishing import load_workflows
 from hourglass.operations.releases.schedule_checks import check_schedules
 from hourglass.operations.releases.starter_admission import open_listings
 from hourglass.operations.releases.switching import Switch, SwitchOptions, open_bus, switch_to

@@ -31,7 +31,7 @@ from hourglass.operations.project.changes import changed_contracts, review_contr
 from hourglass.operations.project.contracts import deploy_contracts
 from hourglass.operations.project.creations import create2_salt
 from hourglass.operations.project.resolved import ResolvedProject
-from hourglass.operations.releases.publishing import load_workflows
+from hourglass.operations.releases.building import load_workflows
 from hourglass.operations.safe.fork import Fork
 from hourglass.project.contract_addresses import (
     LOCAL_CHAIN,

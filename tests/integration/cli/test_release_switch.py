@@ -37,8 +37,9 @@ from hourglass.localnet.development_chain import DevelopmentChain
 from hourglass.operations.cancelling import cancel
 from hourglass.operations.payer import Payer
 from hourglass.operations.registration import register
+from hourglass.operations.releases.building import load_workflows
 from hourglass.operations.releases.handover import StreamMover
-from hourglass.operations.releases.publishing import load_workflows, publish_project
+from hourglass.operations.releases.publishing import publish_project
 from hourglass.operations.releases.rollback import roll_back
 from hourglass.operations.releases.switching import Switch, SwitchOptions, switch_to
 from hourglass.operations.running_executions import is_running, recent_starts, recent_versions

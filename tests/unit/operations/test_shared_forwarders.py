@@ -42,6 +42,7 @@ BRANCHES, STEPS = 1 << 31 | 0b110, 3 << 30 | 0b110
 
 def write(folder: Path, trigger: str, first: str, second: str, project: str = POLICY + FORWARDER) -> None:
     (folder / "hourglass.yaml").write_text(project)
+    (folder / "addresses.json").write_text(f'{{"1": {{"Pool": "0x{"70" * 20}"}}}}')
     (folder / "workflow.py").write_text(WORKFLOW.format(trigger=trigger, first=first, second=second))
 
 

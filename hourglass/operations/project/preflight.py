@@ -1,0 +1,93 @@
+"""Builds a project without a chain. `dev`, `deploy contracts`, `release publish` and `validate` all start with this."""
+
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
+from dataclasses import replace
+from pathlib import Path
+
+from hourglass.chain.local_networks import LOCAL_AVS
+from hourglass.errors import DefinitionError, HourglassError
+from hourglass.operations.declared.connected import check_feeds
+from hourglass.operations.project.artifacts import awaits_compiler
+from hourglass.operations.project.contracts import creation_code
+from hourglass.operations.project.forwarder_checks import NETWORK_CONTRACTS
+from hourglass.operations.project.outlines import Outlines
+from hourglass.operations.project.policies import with_project_references
+from hourglass.operations.project.policy_terms import require_admission
+from hourglass.operations.project.resolved import ResolvedProject, naming_entry
+from hourglass.operations.project.settings import contract_name, is_forwarder
+from hourglass.operations.releases.building import prepare_release
+from hourglass.project.contract_addresses import LOCAL_CHAIN, read_all_addresses, unrecorded_lookups
+from hourglass.workflow.authoring.workflow import Workflow
+from hourglass.workflow.review.definition_warnings import Finding, Severity
+
+PROJECT_RULE = "invalid_project"
+
+
+def check_project(
+    project: ResolvedProject,
+    entries: Collection[str],
+    workflows: Sequence[Workflow],
+    attempt: Callable[[], AbstractContextManager[None]] = nullcontext,
+) -> None:
+    """Build the named contracts and the workflows' feeds, each inside `attempt`. Raises ConfigError."""
+    project, config = replace(project, is_preview=True), project.config
+    known = {*NETWORK_CONTRACTS, *config.policies}
+    with suppress(DefinitionError):  # a local network overwrites invalid entries
+        known |= set[str]().union(*read_all_addresses(project.folder)).difference(entries)
+    network = with_project_references(config, {"source_chain_id": LOCAL_CHAIN}, LOCAL_CHAIN)
+    for section in (config.all_contracts, config.destination_contracts):
+        references = {**dict.fromkeys(sorted(known), LOCAL_AVS), **network}  # any address will do
+        for name, spec in section.items():
+            with attempt():
+                if name in entries and project.deployable_contracts({name: spec}, lambda _: None):
+                    contract, arguments = project.contract(name, spec)
+                    with naming_entry(name):
+                        creation_code(project.folder, contract, arguments, references)
+            references[name] = LOCAL_AVS
+    for workflow in workflows:
+        with attempt():
+            check_feeds(config, workflow)
+
+
+def review_project(folder: Path, workflow: Workflow) -> list[Finding]:
+    """Return what any of the commands would reject in a workflow's project, whose files must be well-formed."""
+    findings, workflows = list[Finding](), [workflow]
+
+    @contextmanager
+    def attempt(severity: Severity = Severity.ERROR) -> Iterator[None]:
+        try:
+            with unrecorded_lookups():
+                yield
+        except HourglassError as error:
+            findings.append(Finding(severity, PROJECT_RULE, error.detail))
+
+    project = ResolvedProject.offline(folder, Outlines(folder, reuses_imports=True))
+    config, deployed = project.config, set[str]().union(*read_all_addresses(folder, with_local=False))
+    # Without the default file, a project serves only the workflows that a command names.
+    if "workflows" in config.model_fields_set or (folder / config.workflows[0]).exists():
+        with attempt():
+            workflows = prepare_release(folder)[1]
+    fed = {feed.policy for feed in config.feeds.values()}
+    for name, policy in config.policies.items():
+        is_needed = name in fed or (
+            (config.contracts or config.destination_contracts) and name not in deployed
+        )
+        with attempt(Severity.ERROR if is_needed else Severity.WARNING):
+            project.policy(name)
+            if policy.follows_workflow or name in fed:
+                with naming_entry(f"policies.{name}"):
+                    require_admission(policy, project.outlines.find(policy.workflow).definition)
+    entries = set()
+    for name, spec in (*config.all_contracts.items(), *config.destination_contracts.items()):
+        if is_forwarder(spec) or not awaits_compiler(folder, contract_name(spec)):
+            entries.add(name)
+        else:
+            text = f"The arguments of {name} were not checked, because {contract_name(spec)} is not compiled."
+            findings.append(Finding(Severity.WARNING, "not_compiled", text))
+    # Only a local network builds a mock, or a contract that a real network has already.
+    local = entries & {*deployed, *config.stand_ins}
+    check_project(replace(project, is_local=True), local, (), attempt)
+    check_project(project, entries - local, workflows, attempt)
+    problems = (text for outline in project.outlines.loaded for _, text in outline.call_problems)
+    return list(dict.fromkeys(findings + [Finding(Severity.ERROR, PROJECT_RULE, text) for text in problems]))
