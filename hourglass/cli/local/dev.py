@@ -51,15 +51,13 @@ from hourglass.workflow.streams.actions import ACTION
 
 if TYPE_CHECKING:
     from hourglass.localnet.deployment import OperatorSetRef
-    from hourglass.localnet.local_network import NetworkPlan
+    from hourglass.localnet.local_network import LocalNetwork, NetworkPlan
     from hourglass.operations.project.outlines import Outlines
+    from hourglass.workflow.authoring.workflow import Workflow
     from hourglass.workflow.handler.permissions import Permissions
 
 REHEARSAL_OPERATORS = 4
 """The fewest operators with equal stakes of which one may fail."""
-if TYPE_CHECKING:
-    from hourglass.localnet.local_network import LocalNetwork, NetworkPlan
-    from hourglass.workflow.authoring.workflow import Workflow
 
 
 def dev(

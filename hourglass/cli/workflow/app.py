@@ -411,10 +411,11 @@ async def cancel(context: AccountContext, execution: ExecutionPrefix, output: Ou
     Fees for phases that have not completed are credited to the payer; see `hourglass fees withdraw`. A cancelled
     insured execution gets no payout, and its fees are refunded by `hourglass cover withdraw`.
     """
-    from hourglass.cli.workflow.triggers import cancel_execution
+    from hourglass.operations.cancelling import cancel_running
 
     execution_id = await resolve_and_show(execution, context.network.chain)
-    show_record(output, await cancel_execution(context, execution_id))
+    gas = (await cancel_running(await context.payer(), execution_id)).gas_used
+    show_record(output, {"execution": "0x" + execution_id.hex(), "status": "CANCELLED", "gas used": gas})
 
 
 @app.command()

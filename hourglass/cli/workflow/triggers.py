@@ -17,7 +17,6 @@ from hourglass.cli.common.context import Context
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.errors import ConfigError
 from hourglass.monitoring.status_client import send_approval
-from hourglass.operations.cancelling import cancel_running
 from hourglass.operations.network_config import NetworkConfig, read_access_token
 from hourglass.operations.review.approver_checks import KEYS_ONLY_MESSAGE, supports_contract_approvals
 from hourglass.operations.triggering import (
@@ -123,12 +122,6 @@ async def build_approval_typed_data(
     """Return the typed data that a wallet signs to approve the phase's latest attempt."""
     chain = await context.chain()
     return approval_typed_data(approval_slot(chain, await load_target_phase(chain, execution_id, phase)))
-
-
-async def cancel_execution(context: Context, execution_id: ExecutionId) -> dict[str, Any]:
-    """Cancel an execution. A schedule, insurance or renewal account that started it is asked to cancel it."""
-    receipt = await cancel_running(await context.payer(), execution_id)
-    return {"execution": "0x" + execution_id.hex(), "status": "CANCELLED", "gas used": receipt.gas_used}
 
 
 def _submit_approval(network: NetworkConfig, target: TargetPhase, approval: bytes) -> None:

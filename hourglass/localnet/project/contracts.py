@@ -9,11 +9,7 @@ from hourglass.chain.config import ChainConfig, OtherChainConfig
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.operations.payer import ReportingSender
 from hourglass.operations.progress import Progress
-from hourglass.operations.project.contracts import (
-    DeployedProjectContract,
-    deploy_contracts,
-    deploy_destination_contracts,
-)
+from hourglass.operations.project.contracts import DeployedProjectContract, deploy_contracts
 from hourglass.operations.project.outlines import Outlines
 from hourglass.operations.project.references import References, read_references
 from hourglass.operations.project.resolved import ResolvedProject
@@ -47,7 +43,7 @@ async def deploy_locally(
         async with open_remote_deliveries(config) as remote:
             sender = ReportingSender.from_config(remote.chain, deployment.admin, config)
             sender.progress = progress
-            others = await deploy_destination_contracts(folder, chain, sender, remote.address, outlines)
+            others = await deploy_contracts(folder, chain, sender, remote.address, outlines)
     return deployed + [replace(other, name=f"{other.name} on chain {config.chain_id}") for other in others]
 
 

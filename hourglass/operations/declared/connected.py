@@ -75,6 +75,7 @@ async def find_feeds(
     for name, config in configs.items():
         with naming_settings(f"feeds.{name}"):
             index = choose_phase(config, integers, definition)
+            phase = definition.phases[index]
             chain_ids = config.chains or (*known, *unlisted)
             if {*known, source_id + 1}.isdisjoint(chain_ids) and await is_local_network(payer.chain):
                 # The local chains stand in for the real ones.
@@ -82,14 +83,9 @@ async def find_feeds(
             for chain_id in dict.fromkeys(chain_ids):
                 destination_id = None if chain_id == source_id else chain_id
                 feed = DeclaredFeed(
-                    name,
-                    config,
-                    definition.name,
-                    index,
-                    definition.phases[index].name,
-                    chain_id,
-                    destination_id,
+                    name, config, definition.name, index, phase.name, chain_id, destination_id
                 )
+                feed.is_stream = phase.is_stream
                 if connection := await _last_connected(payer, feed, definition):
                     feed.connected_phase, feed.address = connection
                 # On such a chain, a consumer that `deliver_to` names is not the feed.
@@ -126,9 +122,11 @@ def check_feeds(project: ProjectConfig, workflow: Workflow) -> None:
 async def find_workflow_feeds(
     payer: Payer, project: ProjectConfig, workflow: Workflow, definition: WorkflowDefinition
 ) -> list[DeclaredFeed]:
-    """Like `find_feeds`, for a workflow that is about to be registered. Also runs `check_feeds`."""
+    """Like `find_feeds`, for a workflow that is about to be registered. Each feed's phase must return prices."""
     feeds = await find_feeds(payer, project, integer_phases(workflow), definition)
-    check_feeds(project, workflow)
+    for feed in feeds:
+        with naming_settings(f"feeds.{feed.name}"):
+            require_prices(workflow, feed.phase_name)
     return feeds
 
 

@@ -183,12 +183,10 @@ class PolicyPlanner:
                 "allow-starter` first. Until then, remove `list_starters`."
             )
 
-    async def _design(self, feed: DeclaredFeed, *, is_new: bool) -> FeedDesign:
-        return await design_feed(self.site.source.chain, feed.config, self.version, feed.phase, is_new=is_new)
-
     async def _check_feed(self, feed: DeclaredFeed, *, is_listed: bool) -> None:
         assert feed.address is not None
-        chain, design = self.site.target.chain, await self._design(feed, is_new=False)
+        chain, source = self.site.target.chain, self.site.source.chain
+        design = await design_feed(source, feed.config, self.version, feed.phase, is_new=False)
         subject = f"The feed {feed.address} on chain {feed.chain_id}"
         if (policy := await policy_of(chain, feed.address)) is None:
             raise _immutable_error(subject, ["it has no trust policy"], [feed])
@@ -260,7 +258,7 @@ class PolicyPlanner:
         require_stake(min_stake, self.name, rules.min_stake)
 
     async def _plan_feed(self, feed: DeclaredFeed) -> None:
-        design = await self._design(feed, is_new=True)
+        design = await design_feed(self.site.source.chain, feed.config, self.version, feed.phase, is_new=True)
         await self._check_deployment(feed, design)
         if design.warning:
             self.plan.notes.append(f"! {feed.name} on chain {feed.chain_id}: {design.warning}")

@@ -85,10 +85,8 @@ def find_covered(
         if feed.chain_id != chain.chain_id:
             continue
         if (phase := by_name[feed.workflow].phases[feed.phase]).is_stream:
-            label, replaces = (
-                f"the updates of the feed {feed.name}",
-                tuple(map(Address.parse, feed.config.replaces)),
-            )
+            label = f"the updates of the feed {feed.name}"
+            replaces = tuple(map(Address.parse, feed.config.replaces))
             covered.append(
                 Covered(
                     label,
@@ -105,10 +103,8 @@ def find_covered(
             if chain_id == chain.chain_id and sends_calls(definition.phases[index]):
                 # A forwarder acts at most once per tick, and a feed's interval would make its backlog wait.
                 label = f"the calls of the forwarder {consumer.account}"
-                address, costs = (
-                    _constant(consumer.account),
-                    ActionCosts.of(definition.phases[index], consumer),
-                )
+                address = _constant(consumer.account)
+                costs = ActionCosts.of(definition.phases[index], consumer)
                 covered.append(
                     Covered(label, address, is_feed=False, call_gas=consumer.gas_limit, actions=costs)
                 )
@@ -253,11 +249,6 @@ class _GasPlanner:
     def _chain_id(self) -> int:
         return self.site.target.chain.chain_id
 
-    async def _send(self, function: str, *arguments: object, value_wei: int = 0) -> None:
-        await send_to_deposits(
-            self.site.target, self.deposits.address, function, *arguments, value_wei=value_wei
-        )
-
     def _unpaid_wei(self, account: GasAccount) -> int:
         """Return the part of the declared deposit that has never been paid.
 
@@ -361,7 +352,14 @@ class _GasPlanner:
                 Step(
                     self._chain_id,
                     text,
-                    lambda: self._send("setTarget", contract.address(), max_gas, interval_s),
+                    lambda: send_to_deposits(
+                        self.site.target,
+                        self.deposits.address,
+                        "setTarget",
+                        contract.address(),
+                        max_gas,
+                        interval_s,
+                    ),
                 )
             )
         if 0 < (heartbeat_s := min(contract.heartbeats_s, default=0)) < interval_s:

@@ -53,15 +53,7 @@ async def read_needs(
     # A watcher's own schedule restarts it.
     has_streams = any(each.has_only_streams and not acts_on_alarms(each) for each in definitions)
     deliveries = find_deliveries(payer, definitions, feeds)
-    streams = {
-        (each.name, index)
-        for each in definitions
-        for index, phase in enumerate(each.phases)
-        if phase.is_stream
-    }
-    declares_feeds = any(
-        feed.chain_id == chain.chain_id and (feed.workflow, feed.phase) in streams for feed in feeds
-    )
+    declares_feeds = any(feed.chain_id == chain.chain_id and feed.is_stream for feed in feeds)
     return replace(
         find_needs(definitions, chain.chain_id, declares_feeds, schedules),
         renewals=has_streams and renewals is not None and await can_reject_tables(chain, payer.network),

@@ -4,6 +4,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequenc
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+from typing import NamedTuple
 
 from hourglass.certificate.digests import definition_hash, workflow_id
 from hourglass.chain.fees.at_cost import AtCostVault
@@ -65,6 +66,16 @@ such plans without `--yes`. It then returns False, and the optional steps are le
 """
 PlanSwitch = Callable[[Sequence[WorkflowDefinition], Plan], Awaitable[None]]
 """Adds the steps of the switch to these definitions to a plan that has all other steps."""
+
+
+class _Draft(NamedTuple):
+    """A plan in the making, with what its steps are derived from."""
+
+    plan: Plan
+    project: ProjectConfig
+    feeds: Sequence[DeclaredFeed]
+    versions: Sequence[RegisteredWorkflow]
+    sites: Mapping[int, DeploymentSite]
 
 
 @dataclass(slots=True)
@@ -199,8 +210,9 @@ class Declarations:
                     )
             self._has_sections = bool(feeds or project.funding.model_fields_set)
             versions = [await self._version_of(with_feeds(each, feeds)) for each in self.definitions]
-            await self._plan_feeds(plan, project, feeds, versions, sites)
-            await self._plan_starts(plan, project, feeds, versions, sites)
+            draft = _Draft(plan, project, feeds, versions, sites)
+            await self._plan_feeds(draft)
+            await self._plan_starts(draft)
             for name in self.removed:
                 if steps := await plan_stop(payer, name):
                     plan.steps += steps
@@ -254,14 +266,8 @@ class Declarations:
         (avs,) = await chain.view(chain.machine, chain.state_machine, "avs")
         return RegisteredWorkflow(identifier, creator, number, digest, avs, (), definition)
 
-    async def _plan_feeds(
-        self,
-        plan: Plan,
-        project: ProjectConfig,
-        feeds: Sequence[DeclaredFeed],
-        versions: Sequence[RegisteredWorkflow],
-        sites: Mapping[int, DeploymentSite],
-    ) -> None:
+    async def _plan_feeds(self, draft: _Draft) -> None:
+        plan, project, feeds, versions, sites = draft
         for version in versions:
             by_policy: dict[tuple[str, int], list[DeclaredFeed]] = {}
             for feed in feeds:
@@ -275,17 +281,11 @@ class Declarations:
                 # A disconnection ends a declared feed. Without declarations, it only follows from the new code.
                 plan.steps.append(Step(chain_id, text, None, is_routine=not self._has_sections))
 
-    async def _plan_starts(
-        self,
-        plan: Plan,
-        project: ProjectConfig,
-        feeds: Sequence[DeclaredFeed],
-        versions: Sequence[RegisteredWorkflow],
-        sites: Mapping[int, DeploymentSite],
-    ) -> None:
+    async def _plan_starts(self, draft: _Draft) -> None:
         """Plan the funding and the new schedules, and then the end of the old schedules."""
+        plan, project, _, versions, _ = draft
         if self.payer.network.chain.schedules is None and self.requested is None:
-            await self._plan_funding(plan, project, feeds, versions, sites)
+            await self._plan_funding(draft)
             return
         account = await open_schedule_account(self.payer)
         starts = {workflow.name: WorkflowStartRules.from_workflow(workflow) for workflow in self.workflows}
@@ -303,7 +303,7 @@ class Declarations:
             plan, account, changes, by_name, is_funded or self.requested is not None, starts_streams=is_funded
         )
         await replacements.add_first_steps()
-        await self._plan_funding(plan, project, feeds, versions, sites)
+        await self._plan_funding(draft)
         if self.requested is not None:
             await plan_requested_schedules(plan, account, self.requested, starts, by_name, changes.rules)
         await replacements.add_last_steps()
@@ -315,14 +315,8 @@ class Declarations:
         }
         return funding.model_copy(update=accounts)
 
-    async def _plan_funding(
-        self,
-        plan: Plan,
-        project: ProjectConfig,
-        feeds: Sequence[DeclaredFeed],
-        versions: Sequence[RegisteredWorkflow],
-        sites: Mapping[int, DeploymentSite],
-    ) -> None:
+    async def _plan_funding(self, draft: _Draft) -> None:
+        plan, project, feeds, versions, _ = draft
         if not self._has_sections:
             return
         payer, funding = self.payer, self._with_own_deposits(project.funding)
@@ -343,14 +337,14 @@ class Declarations:
                 await forecast_on_network(vault, services), gas_share=gas_share, gas=split.gas
             )
         advised_wei = 0 if review is None else review.advised_gas_per_day
-        gas = await self._plan_gas(plan, project, split, feeds, sites, advised_wei)
+        gas = await self._plan_gas(draft, split, advised_wei)
         review = review and replace(review, gas=gas)
         if split.balance is not None and vault is not None and review is not None:
             names = [*(each.name for each in self.definitions), *self.removed]
             balance = BalancePlanner(plan, payer, vault, split.balance, names)
             for schedule in plan.ending:
                 await balance.add_ending(schedule)
-            await self._plan_schedules(plan, split, feeds, versions, balance)
+            await self._plan_schedules(draft, split, balance)
             await balance.add_steps(deliveries, review, split.sponsors_schedules)
             return
         if split.balance is not None and deliveries is not None:
@@ -362,18 +356,11 @@ class Declarations:
             plan.notes.append(
                 "! `funding.deposit` is not applied, because there is no account to pay it into."
             )
-        await self._plan_schedules(plan, split, feeds, versions, None)
+        await self._plan_schedules(draft, split, None)
 
-    async def _plan_gas(
-        self,
-        plan: Plan,
-        project: ProjectConfig,
-        split: Split,
-        feeds: Sequence[DeclaredFeed],
-        sites: Mapping[int, DeploymentSite],
-        advised_wei: int,
-    ) -> GasBudget | None:
+    async def _plan_gas(self, draft: _Draft, split: Split, advised_wei: int) -> GasBudget | None:
         """Plan each chain's gas deposit, and return the amounts that the project will have on the source chain."""
+        plan, project, feeds, _, sites = draft
         # An unreachable chain has a warning of its own.
         funding, funded = project.funding, set(self._destinations(project, feeds)).difference(sites)
         amounts = {}
@@ -404,26 +391,15 @@ class Declarations:
         return amounts.get(self.payer.chain.chain_id)
 
     def _note_unpaid_results(self, plan: Plan, feeds: Sequence[DeclaredFeed]) -> None:
-        streams = {
-            (each.name, n) for each in self.definitions for n, p in enumerate(each.phases) if p.is_stream
-        }
         plan.notes += [
             f"The feed {feed.name} on chain {feed.chain_id} gets results, which no gas deposit pays for on the source "
             "chain. To reimburse their delivery, declare `funding.deposit`, or use `hourglass fees allow`."
             for feed in feeds
-            if feed.address is None
-            and feed.destination_id is None
-            and (feed.workflow, feed.phase) not in streams
+            if feed.address is None and feed.destination_id is None and not feed.is_stream
         ]
 
-    async def _plan_schedules(
-        self,
-        plan: Plan,
-        split: Split,
-        feeds: Sequence[DeclaredFeed],
-        versions: Sequence[RegisteredWorkflow],
-        balance: BalancePlanner | None,
-    ) -> None:
+    async def _plan_schedules(self, draft: _Draft, split: Split, balance: BalancePlanner | None) -> None:
+        plan, _, feeds, versions, _ = draft
         if split.renewals is not None:
             sponsor = balance if split.sponsors_renewals else None
             await plan_renewals(resolve_payer(plan, self.payer, split.renewals, sponsor), versions)

@@ -13,7 +13,6 @@ from hourglass.operations.project.contracts import (
     DeployOptions,
     creation_code,
     deploy_contracts,
-    deploy_destination_contracts,
     unchanged_addresses,
 )
 from hourglass.operations.project.forwarder_checks import replacement_advice
@@ -130,11 +129,7 @@ async def deploy_project(
     with suppress(DefinitionError):  # a local network overwrites invalid entries
         entries -= read_addresses(folder, payer.chain.chain_id).keys()
     check_project(project, entries, ())
-    if is_source:
-        deploying = deploy_contracts(folder, payer.chain, payer.sender, deliveries, outlines, options)
-    else:
-        assert deliveries is not None, "a destination chain's settings name its contract"
-        deploying = deploy_destination_contracts(folder, source, payer.sender, deliveries, outlines, options)
+    deploying = deploy_contracts(folder, source, payer.sender, deliveries, outlines, options)
     label = f"{'Planning' if options.is_dry_run else 'Deploying'} the project's contracts"
     deployed = await payer.progress.during(label, deploying)
     if is_source and project.config.destination_contracts:

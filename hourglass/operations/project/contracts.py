@@ -78,40 +78,24 @@ class DeployOptions:
 
 async def deploy_contracts(
     folder: Path,
-    chain: EvmChain,
+    source: EvmChain,
     sender: ReportingSender,
     deliveries: Address | None,
     outlines: Outlines | None = None,
     options: DeployOptions | None = None,
 ) -> list[DeployedProjectContract]:
-    """Deploy the project's contracts that have no address on this chain, and on a local network the changed ones.
+    """Deploy the project's contracts that have no address on the sender's chain, and locally also the changed ones.
 
+    A destination chain gets the `destination_contracts`, and `deliveries` is then its RemoteDeliveries contract.
     Raises ConfigError or ChainError. The addresses of contracts deployed before the error are still saved.
     """
-    references = await read_references(chain, sender.account.address, deliveries)
-    resolved = await ResolvedProject.read(folder, chain, outlines=outlines)
-    deployer = _Deployer(resolved, chain, chain, sender, references, options or DeployOptions())
-    return await deployer.deploy(resolved.config.all_contracts)
-
-
-async def deploy_destination_contracts(
-    folder: Path,
-    source: EvmChain,
-    sender: ReportingSender,
-    deliveries: Address,
-    outlines: Outlines | None = None,
-    options: DeployOptions | None = None,
-) -> list[DeployedProjectContract]:
-    """Deploy the project's `destination_contracts` on the sender's chain, as `deploy_contracts` does.
-
-    `deliveries` is that chain's RemoteDeliveries contract. Raises ConfigError or ChainError.
-    """
-    chain = sender.chain
+    chain = source if sender.chain.chain_id == source.chain_id else sender.chain
     assert isinstance(chain, EvmChain)
     references = await read_references(source, sender.account.address, deliveries, chain)
     resolved = await ResolvedProject.read(folder, source, chain, outlines)
     deployer = _Deployer(resolved, source, chain, sender, references, options or DeployOptions())
-    return await deployer.deploy(resolved.config.destination_contracts)
+    config = resolved.config
+    return await deployer.deploy(config.all_contracts if chain is source else config.destination_contracts)
 
 
 @dataclass(frozen=True, slots=True)

@@ -331,9 +331,7 @@ async def _review(
     definition, latest = with_release(plain, digest), await chain.latest_workflow(payer.address, plain.name)
     if latest is not None and latest.definition == definition:
         return definition, ""
-    triggers = options.trigger_sources
-    if triggers is None:
-        triggers = () if latest is None else latest.authorized_triggers
+    triggers = options.sources_after(latest)
     deliveries = await deliveries_client_or_none(definition, chain, config)
     await reports_client_or_none(definition, chain, config)
     await check_aggregators(payer.network, definition)

@@ -108,12 +108,10 @@ async def _warn_about_trigger_sources(
     payer: Payer, restored: RegisteredWorkflow, options: SwitchOptions
 ) -> None:
     """Warn if the rollback leaves a source-triggered phase without a trigger source that it had."""
-    name, sources = restored.definition.name, options.trigger_sources
+    name = restored.definition.name
     if all(phase.options.trigger_mode is not TriggerMode.SOURCE for phase in restored.definition.phases):
         return
-    if sources is None:
-        latest = await payer.chain.latest_workflow(payer.address, name)
-        sources = () if latest is None else latest.authorized_triggers
+    sources = options.sources_after(await payer.chain.latest_workflow(payer.address, name))
     if lost := [str(source) for source in restored.authorized_triggers if source not in sources]:
         payer.progress.note(
             f"! Version {restored.version} of {name} had trigger sources that the rollback does not restore: "

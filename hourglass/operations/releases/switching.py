@@ -56,6 +56,11 @@ class SwitchOptions:
     skips_policies: bool = False
     """Register without proposing the definitions to their consumers' trust policies, or waiting for them."""
 
+    def sources_after(self, latest: RegisteredWorkflow | None) -> tuple[Address, ...]:
+        """Return the trigger sources of the version that follows `latest`."""
+        kept = () if latest is None else latest.authorized_triggers
+        return kept if self.trigger_sources is None else self.trigger_sources
+
 
 @dataclass(slots=True)
 class Switch:
@@ -215,8 +220,7 @@ async def switch_to(
     for definition in definitions:
         # Read again, because the trigger sources may have changed during a long wait.
         latest = await chain.latest_workflow(payer.address, definition.name)
-        kept_sources = () if latest is None else latest.authorized_triggers
-        sources = kept_sources if options.trigger_sources is None else options.trigger_sources
+        sources = options.sources_after(latest)
         switch.registrations[definition.name] = await register(
             payer, definition, trigger_sources=sources, max_fee=options.max_fee
         )
@@ -289,9 +293,7 @@ async def plan_switch(
     steps, moves, chain_id = await _plan_proposals(payer, definitions, options), [], payer.chain.chain_id
     for definition in definitions:
         latest = await payer.chain.latest_workflow(payer.address, definition.name)
-        sources = options.trigger_sources
-        if sources is None:
-            sources = () if latest is None else latest.authorized_triggers
+        sources = options.sources_after(latest)
         is_current = latest is not None and is_already_registered(latest, definition, sources)
         if latest is not None and is_current:
             steps += await _plan_connections(payer, latest, definition)
