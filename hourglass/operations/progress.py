@@ -34,6 +34,10 @@ class Progress:
     def note(self, text: str) -> None:
         """Receive a message for the user. A warning starts with "! "."""
 
+    def warn(self, text: str) -> None:
+        """Receive a warning."""
+        self.note(f"! {text}")
+
     def fee(self, amount: str) -> None:
         """Receive a fee before it is paid."""
         self.note(f"Fee: {amount}")

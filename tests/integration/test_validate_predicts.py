@@ -34,6 +34,8 @@ pytestmark = pytest.mark.usefixtures("cached_reads")
 
 TOLERATED_LOCALLY = re.compile(r"is not deployed|would reject the workflow|lacks the forwarder|may not make")
 """A local network only reports these problems, and every other network rejects them."""
+GUESSED_LOCALLY = "no single phase"
+"""A local network silently takes the last phase for a consumer that no phase names."""
 NEEDS_CHAIN = re.compile(r"constructor of \w+ fail|could not be simulated|operator set 2|the deposits there")
 
 
@@ -116,7 +118,9 @@ async def find_disagreements(author: Author, template: str, count: int, *publish
         (author.folder.parent / "outcome.json").write_text(
             json.dumps([template, name, errors, has_failed, messages])
         )
-        if errors and not (has_failed or TOLERATED_LOCALLY.search(messages)):
+        if errors and not (
+            has_failed or TOLERATED_LOCALLY.search(messages) or all(GUESSED_LOCALLY in e for e in errors)
+        ):
             found.append(f"{name}: deploys, but validate says {errors}")
         elif has_failed and not (errors or NEEDS_CHAIN.search(messages)):
             found.append(f"{name}: passes validate, but {messages[-400:]}")

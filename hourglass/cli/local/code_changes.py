@@ -174,7 +174,7 @@ class ReloadWatcher:
             each["text"]: each["rule"] for part in (report, *phases) for each in part.get("findings", ())
         }
         for text, rule in rules.items():
-            if rule in (*RULE_NAMES, *CONTRACT_RULES):
+            if rule in (*RULE_NAMES, *CONTRACT_RULES, "invalid_project"):
                 print_with_time(f"[yellow]![/yellow] {escape(text)}")
         phases_without_set = [
             phase["name"]

@@ -256,8 +256,9 @@ def dev(
     settings = DevConfig() if folder is None else load_project(folder).dev
     secrets, mocks = parse_secrets(secret or ()), parse_assignments(mock or ())
     index = INDEX_URL.require(index, "--index") if index else find_index(folder)
+    doubts: list[str] = []
 
-    def read_declarations() -> "tuple[tuple[OperatorSetRef, ...], list[Permissions], int, Outlines | None]":
+    def preview() -> "tuple[tuple[OperatorSetRef, ...], list[Permissions], int, Outlines | None, list[str]]":
         loaded = [load_workflow(spec) for spec in served]
         required, outlines = 0, None
         if folder is not None:
@@ -265,15 +266,17 @@ def dev(
             resolved, config = replace(resolved, is_local=True), resolved.config
             resolved.deployable_policies(lambda _: None)  # loads their outlines
             entries = *config.contracts, *(config.destination_contracts if chains > 1 else ())
-            check_project(resolved, (*entries, *(() if fork else config.stand_ins)), loaded)
+            check_project(resolved, (*entries, *(() if fork else config.stand_ins)), loaded, doubts.append)
             required = required_stake_of(loaded, config)
             outlines = replace(resolved.outlines, reuses_imports=False)
-        return operator_sets_of(served), [each.permissions for each in loaded], required, outlines
+        return operator_sets_of(served), [each.permissions for each in loaded], required, outlines, doubts
 
     # A project's addresses are not final yet, and a module that this process imported would keep its placeholders.
-    sets, declared, required, outlines = (
-        read_declarations() if folder is None else call_in_child(read_declarations)
-    )
+    try:
+        sets, declared, required, outlines, doubts = call_in_child(preview) if folder else preview()
+    finally:
+        for text in doubts:
+            warn(text)
     project = project and replace(project, outlines=outlines)
 
     async def plan(feed_url: str) -> "NetworkPlan":

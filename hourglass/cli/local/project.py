@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from hourglass.operations.payer import Payer
     from hourglass.operations.project.call_names import CallNames
     from hourglass.operations.project.outlines import Outlines
+    from hourglass.operations.project.settings import ProjectConfig
     from hourglass.testing.story import LocalChain
     from hourglass.workflow.authoring.workflow import Workflow
     from hourglass.workflow.identifiers import Address
@@ -43,12 +44,15 @@ class LocalProject:
     prices: dict[str, float] = field(default_factory=dict)
     """The prices that `story.py` has set for the mock price API, by pair."""
 
+    def _load(self) -> "ProjectConfig":
+        from hourglass.operations.project.settings import load_project
+
+        return load_project(self.folder)
+
     @property
     def specs(self) -> tuple[str, ...]:
         """The specs (FILE.py or FILE.py:NAME) of the project's workflows."""
-        from hourglass.operations.project.settings import load_project
-
-        return load_project(self.folder).specs(self.folder)
+        return self._load().specs(self.folder)
 
     async def prepare(self, network: "LocalNetwork") -> None:
         """Deploy the project's contracts and run `prepare` from `story.py`. Must run before the nodes read the
@@ -64,15 +68,11 @@ class LocalProject:
 
     def has_feeds_for(self, workflow: "Workflow") -> bool:
         """Return True if the project declares a feed for the workflow."""
-        from hourglass.operations.project.settings import load_project
-
-        return bool(load_project(self.folder).feeds_of(workflow.name))
+        return bool(self._load().feeds_of(workflow.name))
 
     def missing_feeds(self) -> list[str]:
         """Return the names of the declared feeds that `register` has deployed on no chain."""
-        from hourglass.operations.project.settings import load_project
-
-        return [name for name in load_project(self.folder).feeds if name not in self.feeds]
+        return [name for name in self._load().feeds if name not in self.feeds]
 
     async def register(self, payer: "Payer", workflow: "Workflow") -> "list[DeclaredFeed]":
         """Register a workflow, and deploy, connect and return its declared feeds. Raises ConfigError or ChainError."""
@@ -102,7 +102,6 @@ class LocalProject:
         """Watch the project's files until cancelled, and report contracts that differ from their deployment."""
         from hourglass.localnet.project.contracts import read_local_references, resolve_locally
         from hourglass.operations.project.changes import changed_contracts
-        from hourglass.operations.project.settings import load_project
 
         references = await read_local_references(network.anvil, network.deployment)
         first = await resolve_locally(self.folder, network.anvil, network.deployment, self.outlines)
@@ -118,7 +117,7 @@ class LocalProject:
                 self.say(f"{escape(path)} has changed: run `forge build`, and restart `hourglass dev`.")
             sources = self._modification_times("*.sol")
             with suppress(HourglassError, OSError, ValueError):  # a file may be only partly written
-                now = replace(first, config=load_project(self.folder))
+                now = replace(first, config=self._load())
                 changed = {*changed_contracts(self.folder, network.anvil.chain_id, references, now)}
                 before, feeds = first.config.feeds, now.config.feeds
                 changed |= {name for name in (*before, *feeds) if before.get(name) != feeds.get(name)}

@@ -99,10 +99,8 @@ async def validate(
     # Import lazily: only this command and `workflow register` need the code review modules.
     from hourglass.cli.workflow.review import as_json, print_review, review_workflow
 
-    triggers, network_config = (
-        tuple(map(parse_address_argument, trigger_source or ())),
-        load_network_if_any(network),
-    )
+    triggers = tuple(map(parse_address_argument, trigger_source or ()))
+    network_config = load_network_if_any(network)
     errors = 0
     for each in _project_specs(output) if spec is None else (spec,):
         report = await await_with_progress(

@@ -50,6 +50,7 @@ from hourglass.operations.schedules.renewals import explain_missing_cover
 from hourglass.operations.schedules.sponsoring import EARLIER_SCHEDULES_NOTE, can_sponsor_new
 from hourglass.project.contract_addresses import read_all_addresses
 from hourglass.project.workflow_files import load_workflow
+from hourglass.reasons import Reason
 from hourglass.workflow.authoring.stake_tolerance import (
     ManipulationMethod,
     StakeTolerance,
@@ -125,11 +126,16 @@ async def review_workflow(
         definition = workflow.compile()
     except DefinitionError as error:
         return WorkflowReview(name, None, [Finding(Severity.ERROR, error.rule, error.detail)])
+    except ConfigError as error:
+        if folder is None or spec not in project.specs(folder) or error.reason is not Reason.UNKNOWN_NAME:
+            raise
+        return WorkflowReview(name, None, [Finding(Severity.ERROR, PROJECT_RULE, error.detail)])
     findings = offline_findings(workflow, definition, triggers)
     findings += await _review_stakes(_find_policies(spec, name, folder, project), definition, network)
-    # A forwarder that does not fit its phase would be reported twice.
-    if folder is not None and all(finding.rule != FORWARDER_RULE for finding in findings):
-        findings += review_project(folder, workflow)
+    if folder is not None:
+        # The project's errors would repeat that of a forwarder.
+        repeated = PROJECT_RULE if any(each.rule == FORWARDER_RULE for each in findings) else None
+        findings += [each for each in review_project(folder, workflow) if each.rule != repeated]
     starts = len(workflow.schedules) + len(workflow.awaited) + len(workflow.awaited_results)
     tolerances: dict[int, StakeTolerance] = {
         phase.index: tolerance for phase in workflow.phases if (tolerance := stake_tolerance(phase))

@@ -360,10 +360,8 @@ def describe_late_updates(feed: DeclaredFeed, phase: PhaseDefinition) -> str:
     """
     if feed.config.stale_after is None or not phase.is_stream:
         return ""
-    plan, stale_s = (
-        decode_continuous_metadata(phase.metadata),
-        parse_period(feed.config.stale_after, "--stale-after"),
-    )
+    plan = decode_continuous_metadata(phase.metadata)
+    stale_s = parse_period(feed.config.stale_after, "--stale-after")
     if plan.deliver_when is None:
         return ""
     # An update waits for the first tick at or after the heartbeat.

@@ -50,15 +50,11 @@ def integer_phases(workflow: Workflow) -> set[str]:
 
 def require_prices(workflow: Workflow, name: str) -> None:
     """Raise ConfigError unless a phase's values are prices. A feed reads any value of 32 bytes as a price."""
-    for phase in workflow.phases:
-        is_price = phase.result_type.python_type is int or phase.value_type.python_type in (
-            int,
-            dict[str, int],
+    phase = next(each for each in workflow.phases if each.name == name)
+    if phase.result_type.python_type is not int and phase.value_type.python_type not in (int, dict[str, int]):
+        raise invalid_config_error(
+            f"A feed takes prices, so {name!r} must return int or dict[str, int], not {phase.value_type.name}."
         )
-        if phase.name == name and not is_price:
-            raise invalid_config_error(
-                f"A feed takes prices, so {name!r} must return int or dict[str, int], not {phase.value_type.name}."
-            )
 
 
 def choose_phase(config: FeedConfig, integers: Collection[str], definition: WorkflowDefinition) -> PhaseIndex:
@@ -171,10 +167,8 @@ async def _design_stream_feed(
     state, min_stake = await operator_set_state(chain, operator_set, with_members=False), config.min_stake
     if is_new:
         await find_verifier(chain, operator_set.avs, operator_set.number)
-        min_stake, threshold = (
-            choose_min_stake(min_stake, state, phase.required_stake),
-            phase.consensus_threshold,
-        )
+        min_stake = choose_min_stake(min_stake, state, phase.required_stake)
+        threshold = phase.consensus_threshold
         terms.append(Term("the phase's threshold", "threshold", threshold, f"{threshold / 100:g}%"))
     if min_stake is not None:
         terms.append(Term("min_stake", "minStake", min_stake, format_stake(min_stake)))

@@ -451,10 +451,8 @@ class _GasPlanner:
     async def note_low_limits(self, updates_per_day: int) -> None:
         """Warn if the limits would stop the payments at the current gas price, even if no price moves."""
         (per_day_wei, cap_wei), fees = self._limits, await self.site.target.chain.fees()
-        price_wei, label = (
-            fees.base_fee_wei + fees.priority_fee_wei,
-            f"The gas deposit on chain {self._chain_id}",
-        )
+        price_wei = fees.base_fee_wei + fees.priority_fee_wei
+        label = f"The gas deposit on chain {self._chain_id}"
         if price_wei > cap_wei:
             self.plan.notes.append(
                 f"! {label} pays nothing while gas costs {format_gwei(price_wei, 3)}: it pays at most "

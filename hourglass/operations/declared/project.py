@@ -351,7 +351,12 @@ class Declarations:
             earlier_vault = await FeeVault.find_or_raise(payer.chain)
             await plan_delivery_credit(plan, payer, earlier_vault, split.balance, deliveries)
         elif funding.deposit is None:
-            self._note_unpaid_results(plan, feeds)
+            plan.notes += [
+                f"The feed {feed.name} on chain {feed.chain_id} gets results, which no gas deposit pays for on the "
+                "source chain. To reimburse their delivery, declare `funding.deposit`, or use `hourglass fees allow`."
+                for feed in feeds
+                if feed.address is None and feed.destination_id is None and not feed.is_stream
+            ]
         elif not (split.schedules or split.renewals or split.gas):
             plan.notes.append(
                 "! `funding.deposit` is not applied, because there is no account to pay it into."
@@ -389,14 +394,6 @@ class Declarations:
             for name in (*unused, *(["gas"] if funding.gas and not funded else []))
         ]
         return amounts.get(self.payer.chain.chain_id)
-
-    def _note_unpaid_results(self, plan: Plan, feeds: Sequence[DeclaredFeed]) -> None:
-        plan.notes += [
-            f"The feed {feed.name} on chain {feed.chain_id} gets results, which no gas deposit pays for on the source "
-            "chain. To reimburse their delivery, declare `funding.deposit`, or use `hourglass fees allow`."
-            for feed in feeds
-            if feed.address is None and feed.destination_id is None and not feed.is_stream
-        ]
 
     async def _plan_schedules(self, draft: _Draft, split: Split, balance: BalancePlanner | None) -> None:
         plan, _, feeds, versions, _ = draft

@@ -128,7 +128,7 @@ async def deploy_project(
     entries = set(project.config.contracts if is_source else project.config.destination_contracts)
     with suppress(DefinitionError):  # a local network overwrites invalid entries
         entries -= read_addresses(folder, payer.chain.chain_id).keys()
-    check_project(project, entries, ())
+    check_project(project, entries, (), payer.progress.warn)
     deploying = deploy_contracts(folder, source, payer.sender, deliveries, outlines, options)
     label = f"{'Planning' if options.is_dry_run else 'Deploying'} the project's contracts"
     deployed = await payer.progress.during(label, deploying)

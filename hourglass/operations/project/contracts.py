@@ -15,7 +15,7 @@ from hourglass.chain.contracts.builds import FIRST_HALTING_RELEASE, GUARDED_FEED
 from hourglass.chain.contracts.create2 import FACTORY, compute_create2_address, deploy_if_missing
 from hourglass.chain.local_networks import is_network_contract
 from hourglass.common.keccak import keccak
-from hourglass.errors import ConfigError, DefinitionError
+from hourglass.errors import DefinitionError
 from hourglass.extensions.delivery.contracts.forwarder import RESULT_FORWARDER, STREAM_FORWARDER
 from hourglass.extensions.delivery.contracts.trust_policy import policy_at
 from hourglass.operations.feeds.decimals import find_unchecking_policy
@@ -31,7 +31,7 @@ from hourglass.operations.project.forwarder_checks import describe_missing_targe
 from hourglass.operations.project.mocks import clear_storage, constructing_at, mark_as_mock
 from hourglass.operations.project.outlines import Outlines
 from hourglass.operations.project.policies import policy_code, require_separate_owner, with_project_references
-from hourglass.operations.project.policy_terms import require_admission, require_no_relaxation
+from hourglass.operations.project.policy_terms import explain_rejection, require_no_relaxation
 from hourglass.operations.project.references import References, read_references
 from hourglass.operations.project.resolved import ResolvedProject, naming_entry
 from hourglass.operations.project.settings import CALLS_LIMIT, MAX_CREATION_BYTES, ContractSpec, is_forwarder
@@ -331,10 +331,8 @@ class _Deployer:
         self, name: str, spec: ContractSpec, contract: str, arguments: list[Any], references: References
     ) -> Creation:
         folder = self.project.folder
-        code, compiled = (
-            creation_code(folder, contract, arguments, references),
-            compiled_contract(folder, contract),
-        )
+        code = creation_code(folder, contract, arguments, references)
+        compiled = compiled_contract(folder, contract)
         if not self.project.is_local:
             warn_if_unguarded(self.sender.progress, self.chain.chain_id, name, compiled.contract)
         terms = []
@@ -371,12 +369,10 @@ class _Deployer:
                     require_no_relaxation(stated, definition, latest)
                     if not project.is_local:
                         require_plausible_stake(policy.min_stake or 0, stated)
-                try:
-                    require_admission(stated, definition)
-                except ConfigError as error:
+                if rejection := explain_rejection(stated, definition):
                     if not project.is_local:
-                        raise
-                    self.sender.progress.note(f"! {name}: {error.detail}")
+                        raise invalid_config_error(rejection)
+                    self.sender.progress.note(f"! {name}: {rejection}")
         terms = describe_policy(policy, references["owner"], project.is_local)
         return Creation(name, "TrustPolicy", code, terms)
 

@@ -59,8 +59,8 @@ def require_no_relaxation(
         )
 
 
-def require_admission(stated: PolicyConfig, definition: WorkflowDefinition) -> None:
-    """Raise ConfigError if a policy's stated terms would reject the workflow."""
+def explain_rejection(stated: PolicyConfig, definition: WorkflowDefinition) -> str:
+    """Return why a policy's stated terms would reject the workflow, with the remedy, or ""."""
     sets, threshold, stake = _quorum_of(definition)
     if unlisted := set(sets).difference(stated.operator_sets or sets):
         flaw = f"has operator set {min(unlisted)}, which the policy's `operator_sets` omits"
@@ -73,8 +73,8 @@ def require_admission(stated: PolicyConfig, definition: WorkflowDefinition) -> N
     ):
         flaw = "has trigger sources, and the policy lacks `allow_trigger_sources: true`"
     else:
-        return
-    raise invalid_config_error(
+        return ""
+    return (
         f"A phase of {definition.name!r} {flaw}, so the policy would reject the workflow. Change the policy, or "
         "the term in `Workflow(…)`."
     )

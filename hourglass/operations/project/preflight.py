@@ -10,10 +10,11 @@ from hourglass.errors import DefinitionError, HourglassError
 from hourglass.operations.declared.connected import check_feeds
 from hourglass.operations.project.artifacts import awaits_compiler
 from hourglass.operations.project.contracts import creation_code
+from hourglass.operations.project.doubtful_terms import find_doubtful_terms
 from hourglass.operations.project.forwarder_checks import NETWORK_CONTRACTS
 from hourglass.operations.project.outlines import Outlines
 from hourglass.operations.project.policies import with_project_references
-from hourglass.operations.project.policy_terms import require_admission
+from hourglass.operations.project.policy_terms import explain_rejection
 from hourglass.operations.project.resolved import ResolvedProject, naming_entry
 from hourglass.operations.project.settings import contract_name, is_forwarder
 from hourglass.operations.releases.building import prepare_release
@@ -28,12 +29,18 @@ def check_project(
     project: ResolvedProject,
     entries: Collection[str],
     workflows: Sequence[Workflow],
+    warn: Callable[[str], None],
     attempt: Callable[[], AbstractContextManager[None]] = nullcontext,
 ) -> None:
-    """Build the named contracts and the workflows' feeds, each inside `attempt`. Raises ConfigError."""
+    """Warn about doubtful terms, and build these contracts and feeds, each inside `attempt`. Raises ConfigError."""
     project, config = replace(project, is_preview=True), project.config
     known = {*NETWORK_CONTRACTS, *config.policies}
+    with suppress(HourglassError):  # only an entry that needs a workflow fails with it
+        if any(map(is_forwarder, (*config.contracts.values(), *config.destination_contracts.values()))):
+            project.outlines.of_project()
     with suppress(DefinitionError):  # a local network overwrites invalid entries
+        for text in find_doubtful_terms(project.folder, config):
+            warn(text)
         known |= set[str]().union(*read_all_addresses(project.folder)).difference(entries)
     network = with_project_references(config, {"source_chain_id": LOCAL_CHAIN}, LOCAL_CHAIN)
     for section in (config.all_contracts, config.destination_contracts):
@@ -52,7 +59,7 @@ def check_project(
 
 def review_project(folder: Path, workflow: Workflow) -> list[Finding]:
     """Return what any of the commands would reject in a workflow's project, whose files must be well-formed."""
-    findings, workflows = list[Finding](), [workflow]
+    findings, doubts, workflows = list[Finding](), list[str](), [workflow]
 
     @contextmanager
     def attempt(severity: Severity = Severity.ERROR) -> Iterator[None]:
@@ -68,16 +75,17 @@ def review_project(folder: Path, workflow: Workflow) -> list[Finding]:
     if "workflows" in config.model_fields_set or (folder / config.workflows[0]).exists():
         with attempt():
             workflows = prepare_release(folder)[1]
-    fed = {feed.policy for feed in config.feeds.values()}
     for name, policy in config.policies.items():
-        is_needed = name in fed or (
-            (config.contracts or config.destination_contracts) and name not in deployed
-        )
+        # Without contracts, a project needs no `deploy contracts`, which alone rejects a policy without a workflow.
+        is_needed = (config.contracts or config.destination_contracts) and name not in deployed
         with attempt(Severity.ERROR if is_needed else Severity.WARNING):
-            project.policy(name)
-            if policy.follows_workflow or name in fed:
-                with naming_entry(f"policies.{name}"):
-                    require_admission(policy, project.outlines.find(policy.workflow).definition)
+            guarded = project.policy(name).workflow
+            for each in (
+                *map(Workflow.compile, workflows),
+                *(each.definition for each in project.outlines.loaded),
+            ):
+                if each.name == guarded and (text := explain_rejection(policy, each)):
+                    findings.append(Finding(Severity.ERROR, PROJECT_RULE, f"`policies.{name}`: {text}"))
     entries = set()
     for name, spec in (*config.all_contracts.items(), *config.destination_contracts.items()):
         if is_forwarder(spec) or not awaits_compiler(folder, contract_name(spec)):
@@ -87,7 +95,10 @@ def review_project(folder: Path, workflow: Workflow) -> list[Finding]:
             findings.append(Finding(Severity.WARNING, "not_compiled", text))
     # Only a local network builds a mock, or a contract that a real network has already.
     local = entries & {*deployed, *config.stand_ins}
-    check_project(replace(project, is_local=True), local, (), attempt)
-    check_project(project, entries - local, workflows, attempt)
+    check_project(replace(project, is_local=True), local, (), doubts.append, attempt)
+    check_project(project, entries - local, workflows, doubts.append, attempt)
     problems = (text for outline in project.outlines.loaded for _, text in outline.call_problems)
-    return list(dict.fromkeys(findings + [Finding(Severity.ERROR, PROJECT_RULE, text) for text in problems]))
+    findings += [Finding(Severity.ERROR, PROJECT_RULE, text) for text in problems]
+    return list(
+        dict.fromkeys(findings + [Finding(Severity.WARNING, "doubtful_term", text) for text in doubts])
+    )

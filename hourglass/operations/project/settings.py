@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
 from difflib import get_close_matches
+from functools import lru_cache
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -158,12 +159,17 @@ def load_project(folder: Path) -> ProjectConfig:
     Constructor arguments are kept as strings, because YAML would parse 0x… as a number. The constructor's ABI
     determines their types later.
     """
-    with suppress(OSError):  # PyYAML would take many seconds for a huge list
-        text = re.sub("#.*", "", (folder / PROJECT).read_text("utf-8", "replace"))
-        count = max(len(LISTED_CALL.findall(part)) for part in re.split(r"\bcalls\W?:", text))
-        if count * CALL_BYTES > MAX_CREATION_BYTES:
-            raise invalid_config_error(f"`calls` in {PROJECT} has {count:,} entries. {CALLS_LIMIT}")
-    given = read_raw_settings(folder / PROJECT)
+    with suppress(OSError):
+        return _parse_project(folder / PROJECT, (folder / PROJECT).read_text("utf-8", "replace"))
+    return _parse_project(folder / PROJECT, "")  # reports why the file cannot be read
+
+
+@lru_cache(4)  # PyYAML is slow, and a command loads the file many times
+def _parse_project(file: Path, text: str) -> ProjectConfig:
+    lists = re.split(r"\bcalls\W?:", re.sub("#.*", "", text))
+    if (count := max(len(LISTED_CALL.findall(each)) for each in lists)) * CALL_BYTES > MAX_CREATION_BYTES:
+        raise invalid_config_error(f"`calls` in {PROJECT} has {count:,} entries. {CALLS_LIMIT}")
+    given = read_raw_settings(file)
     if isinstance(given.values, dict) and given.text is not None:
         keys = "contracts", "destination_contracts", "stand_ins"
         blocks = [key for key in keys if isinstance(given.values.get(key), dict)]

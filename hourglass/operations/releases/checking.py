@@ -70,10 +70,7 @@ async def check_bundle(
     Raises:
         ReleaseError: Operators could not install or load the bundle.
     """
-
-    def warn(text: str) -> None:
-        progress.note(f"! {text}")
-
+    warn = progress.warn
     config, lock = load_project(folder).release, read_lock(folder)
     python = config.python
     uses = find_uses(bundle.files, (entry.path for entry in bundle.manifest.workflows), python)

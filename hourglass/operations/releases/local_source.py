@@ -31,10 +31,8 @@ async def definition_on_network(
     """
     if creator is None:
         return definition
-    latest, releases = (
-        await chain.latest_workflow(creator, definition.name),
-        await open_releases(chain, config),
-    )
+    latest = await chain.latest_workflow(creator, definition.name)
+    releases = await open_releases(chain, config)
     released = None if latest is None else release_of(latest.definition)
     is_released = released is not None
     announced = {entry.digest for entry in await releases.announcements(creator)} if releases else set()

@@ -32,6 +32,7 @@ from hourglass.operations.declared.requested import RequestedDeposits
 from hourglass.operations.declared.split import has_own_deposit
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.changes import review_contracts
+from hourglass.operations.project.outlines import Outlines
 from hourglass.operations.project.preflight import check_project
 from hourglass.operations.project.resolved import ResolvedProject
 from hourglass.operations.project.settings import load_project
@@ -118,7 +119,8 @@ async def publish_project(
     releases = await require_releases(payer.chain, payer.network.chain)
     with fresh_imports(folder, payer.chain.chain_id) if isolates_imports else nullcontext():
         bundle, workflows = prepare_release(folder)
-        check_project(ResolvedProject.offline(folder), (), workflows)
+        resolved = ResolvedProject.offline(folder, Outlines(folder, reuses_imports=True))
+        check_project(resolved, (), workflows, payer.progress.warn)
     announced = await releases.announcements(payer.address)
     known = next((entry for entry in announced if entry.digest == bundle.digest), None)
     if known is None and len(announced) >= MAX_ANNOUNCEMENTS:

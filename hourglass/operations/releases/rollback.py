@@ -127,10 +127,8 @@ async def _with_settings(payer: Payer, versions: Sequence[RegisteredWorkflow]) -
     the newest version in which it is set.
     """
     chain, network, definition = payer.chain, payer.network, versions[-1].definition
-    deliveries, reports = (
-        await open_deliveries(chain, network.chain),
-        await open_reports(chain, network.chain),
-    )
+    deliveries = await open_deliveries(chain, network.chain)
+    reports = await open_reports(chain, network.chain)
     ids = [
         each.workflow_id
         for each in reversed(versions)

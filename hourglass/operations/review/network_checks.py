@@ -143,10 +143,8 @@ class PlannedRegistration:
         if (quoted := costs.prices) is not None:
             tariff = quoted.tariff
         if at_cost is not None:
-            tariff, gas_fees = (
-                tariff or Tariff.at_cost(await at_cost.terms(), prices),
-                await self.chain.fees(),
-            )
+            tariff = tariff or Tariff.at_cost(await at_cost.terms(), prices)
+            gas_fees = await self.chain.fees()
             account = None if self.creator is None else await at_cost.account(self.creator)
         delivery_gas = DELIVER.gas_at_prices(prices)
         return RegistrationReview(

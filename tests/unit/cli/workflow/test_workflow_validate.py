@@ -217,7 +217,7 @@ def test_every_command_about_fees_explains_itself(command: str) -> None:
 
 def test_a_misspelt_contract_of_the_project_is_found(author: Author) -> None:
     (author.folder / "hourglass.yaml").write_text(
-        "contracts:\n  Feed: [PriceFeed]\nstand_ins:\n  Vault: [Vault]\n"
+        "contracts:\n  Feed: [PriceFeed, $deliveries, $creator, w, 8, ETH]\nstand_ins:\n  Vault: [GasDeposits]\n"
     )
     (author.folder / "addresses.json").write_text('{"1": {"Token": "0x%s"}}' % ("11" * 20))
     asks = "from hourglass import contract_address\n" + "".join(
