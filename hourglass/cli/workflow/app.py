@@ -82,7 +82,8 @@ async def validate(
 ) -> None:
     """Check a workflow for errors and likely mistakes before you pay to register it.
 
-    Also scans the handlers' code for a missing `await`, and for nondeterminism that would keep operators from agreeing:
+    In a project, also reports whatever `dev`, `deploy contracts` or `release publish` would reject without a chain.
+    Scans the handlers' code for a missing `await`, and for nondeterminism that would keep operators from agreeing:
     clocks, random numbers, and network or file access in phases that require identical results. Add `# hourglass:
     ignore` to a line to suppress its warning.
 
