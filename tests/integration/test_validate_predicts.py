@@ -36,7 +36,7 @@ TOLERATED_LOCALLY = re.compile(r"is not deployed|would reject the workflow|lacks
 """A local network only reports these problems, and every other network rejects them."""
 GUESSED_LOCALLY = "no single phase"
 """A local network silently takes the last phase for a consumer that no phase names."""
-NEEDS_CHAIN = re.compile(r"constructor of \w+ fail|could not be simulated|operator set 2|the deposits there")
+NEEDS_CHAIN = re.compile(r"constructor of \w+ fail|the deposits there")
 
 
 class Outcome(NamedTuple):

@@ -16,7 +16,7 @@ class PolicyConfig(StrictModel):
 
     workflow: str = ""
     """The name of the workflow. Default: the project's only workflow, but the policy of a feed must state the name.
-    Without `operator_sets`, it may also be a file that `workflows` does not list, such as markets.py.
+    Any other policy may name a file that `workflows` does not list, such as markets.py.
     """
     operator_sets: tuple[Annotated[int, Field(ge=0, lt=2**32)], ...] | None = Field(
         default=None, min_length=1

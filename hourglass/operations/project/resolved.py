@@ -17,7 +17,7 @@ from hourglass.operations.project.artifacts import compiled_contract
 from hourglass.operations.project.implied_arguments import ImpliedArguments, SetKey
 from hourglass.operations.project.mocks import read_mock_origin
 from hourglass.operations.project.named_arguments import order_arguments
-from hourglass.operations.project.outlines import Outlines
+from hourglass.operations.project.outlines import WORKFLOW_FILE, Outlines
 from hourglass.operations.project.policy_settings import PolicyConfig
 from hourglass.operations.project.policy_terms import DeployedTerms, complete_policy
 from hourglass.operations.project.rehearsed import load_project_on
@@ -91,10 +91,10 @@ class ResolvedProject:
         if config.follows_workflow:
             with naming_entry(f"policies.{name}"):
                 return complete_policy(config, self.outlines.find(config.workflow), self.deployed.get(name))
-        if config.workflow:
+        if config.workflow and not WORKFLOW_FILE.fullmatch(config.workflow):
             return config
         with naming_entry(f"policies.{name}"):
-            return config.model_copy(update={"workflow": self.outlines.find("").definition.name})
+            return config.model_copy(update={"workflow": self.outlines.find(config.workflow).definition.name})
 
     def deployable_policies(self, note: Callable[[str], None]) -> list[str]:
         """Return the policies' names. A local network omits those whose workflow is still being written or renamed."""

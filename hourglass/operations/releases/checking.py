@@ -70,7 +70,6 @@ async def check_bundle(
     Raises:
         ReleaseError: Operators could not install or load the bundle.
     """
-    warn = progress.warn
     config, lock = load_project(folder).release, read_lock(folder)
     python = config.python
     uses = find_uses(bundle.files, (entry.path for entry in bundle.manifest.workflows), python)
@@ -89,7 +88,7 @@ async def check_bundle(
             for use in uses.unresolved_abis
         ),
     ):
-        warn(warning)
+        progress.warn(warning)
     if not loads:
         return
     packages = None
@@ -98,7 +97,7 @@ async def check_bundle(
             packages = await _install(folder, lock, python, progress)
         except (ReleaseError, OSError) as error:
             cause = error.detail if isinstance(error, ReleaseError) else f"{error.strerror}."
-            warn(
+            progress.warn(
                 f"The locked packages cannot be installed here, so the release was not test-loaded. {cause} "
                 "PIP_INDEX_URL chooses the package index."
             )
@@ -109,7 +108,7 @@ async def check_bundle(
     except OSError as error:  # for example, in a container without a writable folder
         failure = f"The release was not test-loaded: {error.strerror}."
     for warning in (*filter(None, [failure]), *_check_imports(uses.imports, packages)):
-        warn(warning)
+        progress.warn(warning)
 
 
 async def _install(folder: Path, lock: Lock, python: str, progress: Progress) -> Path:

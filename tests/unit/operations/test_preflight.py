@@ -60,6 +60,7 @@ def test_an_unedited_project_has_no_finding(folder: Path, template: str, is_earl
         ("keeper", "funding:", "release: {exclude: [abi]}\nfunding:", "which the bundle omits"),
         ("keeper", "funding:", "fundin:", "fundin"),
         ("keeper", "funding:", "workflows: [missing.py]\nfunding:", "missing.py"),
+        ("price-oracle", "markets.py,", "markets.py, operator_sets: [2],", "would reject the workflow"),
         ("blank", "delay: 2d", "operator_sets: [2]", "would reject the workflow"),
     ],
 )
