@@ -19,7 +19,7 @@ from hourglass.workflow.encoding.abi_values import NamedValues
 from hourglass.workflow.encoding.addresses import make_comparable
 from hourglass.workflow.encoding.comparable_bytes import ComparableBytes
 from hourglass.workflow.encoding.value_codecs import value_type_of
-from hourglass.workflow.handler.chain_reads import ChainReadError
+from hourglass.workflow.handler.chain_reads import ChainReadError, HasArguments
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
     WORD_BYTES,
@@ -176,7 +176,7 @@ class EventPosition(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class StartingEvent:
+class StartingEvent(HasArguments):
     """The contract event that started an execution, available to handlers as `ctx.event`.
 
     Attributes:

@@ -31,6 +31,8 @@ TRANSACTION_OPTIONS = (
     "blockTag",
 )
 """The options that Ape, web3.py and ethers take beside a call's arguments."""
+NAMESPACES = ("functions", "caller", "events", "filters", "callStatic")
+"""The attributes under which web3.py and ethers keep a contract's members."""
 
 
 @dataclass(frozen=True, slots=True, init=False, eq=False)
@@ -159,7 +161,8 @@ class Contract(ComparesAsAddress, HasAddress):
         try:
             return self[name]
         except ValueError as error:
-            raise AttributeError(str(error)) from None
+            remedy = ". Write the function or event directly after the contract, as in `token.totalSupply()`"
+            raise AttributeError(f"{error}{remedy * (name in NAMESPACES)}") from None
 
     def __dir__(self) -> list[str]:
         return ["address", *self._abi.functions, *self._abi.events]

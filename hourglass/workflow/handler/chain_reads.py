@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
-from typing import Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
@@ -39,8 +39,24 @@ WRONG_ABI_ADVICE = (
 )
 
 
+class HasArguments:
+    """A mixin for logs, whose errors show how to get the arguments that Ape and web3.py expose directly."""
+
+    __slots__ = ()
+    _REMEDY = "decode its arguments first, as in `log.args(token.Transfer).value`"
+
+    if not TYPE_CHECKING:  # Type checkers go on reporting these uses.
+        __iter__ = None
+
+        def __getattr__(self, name: str) -> Any:
+            raise AttributeError(f"a log has no attribute {name!r}: {self._REMEDY}")
+
+        def __getitem__(self, key: object) -> Any:
+            raise TypeError(f"a log has no item {key!r}: {self._REMEDY}")
+
+
 @dataclass(frozen=True, slots=True)
-class SeenEvent:
+class SeenEvent(HasArguments):
     """An event log of any contract, with its position on the chain.
 
     Attributes:

@@ -87,10 +87,20 @@ class _Finder:
                 | ast.Match()
             ):
                 return True
+            case ast.Attribute(attr=name):
+                return not hasattr(Call, name)  # It raises, but a handler may catch that as a failed read.
             case ast.Compare() | ast.Call(func=ast.Name(id="str")):
                 return is_view
-            case ast.Call(func=ast.Name(id="bool" | "gather") | ast.Attribute(attr="gather")):
+            case ast.Call(func=ast.Name(id="bool")):
                 return True
+        return self._is_gathered(node)
+
+    def _is_gathered(self, node: ast.expr) -> bool:
+        match self.parents[node]:
+            case ast.Starred() | ast.GeneratorExp() | ast.ListComp() as parent:
+                return self._is_gathered(parent)
+            case ast.Call(func=called):
+                return self.names.resolve(called).qualified_name == "asyncio.gather"
         return False
 
     def _type_of(self, owner: ast.expr) -> object:
