@@ -11,6 +11,7 @@ from hourglass.workflow.encoding.abi_declarations import Declaration, Kind
 from hourglass.workflow.encoding.abi_json import AbiSource, read_abi
 from hourglass.workflow.encoding.calls import Contract, chain_of
 from hourglass.workflow.encoding.contract_abi import ContractAbi
+from hourglass.workflow.encoding.unread import check_not_unread
 from hourglass.workflow.identifiers import Address, strip_chain_prefix, to_address
 
 MAX_ABI_FILE_BYTES = 16 * 2**20
@@ -56,6 +57,7 @@ def contract(
     else:
         name = name_or_address._abi.contract_name if isinstance(name_or_address, Contract) else ""
         try:
+            check_not_unread(name_or_address)
             address, chain_id = to_address(name_or_address), chain_of(name_or_address, chain_id)
         except ValueError as error:
             raise DefinitionError(f"contract(): {error}.") from error

@@ -62,24 +62,23 @@ class NamedValues(NegatesEquality, tuple[Any, ...]):
 
 
 class ReturnValues(NamedValues):
-    """The tuple that a call returns. Python treats `(False, b"")` as true, so such a truth value raises TypeError."""
+    """The tuple that a call returns. Python treats `(False, b"")` as true, so such a truth value raises TypeError.
+
+    A tuple of zeros stays true, because `if position:` is also how a handler tests for a failed read.
+    """
 
     __slots__ = ()
 
     def __bool__(self) -> bool:
-        if _looks_false(self):
+        if any(value is False for value in self):
             raise TypeError(
-                f"the call returned a tuple, which would count as true although it holds False or starts with zero: "
+                f"the call returned a tuple, which would count as true although it holds False: "
                 f"{self._describe_choice()}. To test for a missing result, write `is None`"
             )
         return True
 
     def __reduce__(self) -> tuple[Any, ...]:
         return _name_return_values, (self._names, tuple(self))
-
-
-def _looks_false(values: tuple[Any, ...]) -> bool:
-    return any(value is False for value in values) or (type(values[0]) is int and values[0] == 0)
 
 
 @lru_cache(1_024)
@@ -111,8 +110,9 @@ def decode_return_values(function: Declaration, data: bytes) -> Any:
     if len(outputs) == 1:
         outputs, values = outputs[0].components, values[0]
     names = tuple(output.name for output in outputs)
-    # Foundry's notation has always given a plain tuple, which stays wherever its truth value cannot mislead.
-    if not outputs or (function.kind is None and not any(names) and not _looks_false(values)):
+    has_flag = any(output.type == "bool" for output in outputs)
+    # Foundry's notation without names keeps its plain tuple, unless that could hide a False.
+    if not outputs or (function.kind is None and not any(names) and not has_flag):
         return values
     return _name_return_values(names, values)
 

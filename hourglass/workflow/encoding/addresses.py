@@ -14,7 +14,7 @@ import re
 from collections.abc import Callable
 from typing import Any
 
-from hourglass.workflow.encoding.comparable_bytes import ComparableBytes, number_in
+from hourglass.workflow.encoding.comparable_bytes import ComparableBytes, HexText, number_in
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, HasAddress, to_address
 
 ADDRESS_TEXT = re.compile(r"0[xX][0-9a-fA-F]{40}")
@@ -38,6 +38,8 @@ def _as_number(value: object) -> int | None:
         )
     if isinstance(value, ComparableBytes) and len(value) == WORD_BYTES:
         return int.from_bytes(value)
+    if isinstance(value, HexText):
+        return number_in(f"0x{value}")
     return None if isinstance(value, bool) else number_in(value)
 
 
@@ -75,10 +77,6 @@ class AddressText(ComparesAsAddress, str):
 
     __slots__ = ()
     __hash__ = str.__hash__
-
-    def lower(self) -> "AddressText":
-        """Return the address in lowercase, which still equals a checksummed constant."""
-        return AddressText(super().lower())
 
 
 class _IncludesEveryAddress(type):

@@ -8,7 +8,7 @@ from typing import Any
 from hourglass.workflow.encoding.abi import encode
 from hourglass.workflow.encoding.abi_declarations import ELEMENTARY_TYPE, Parameter
 from hourglass.workflow.encoding.abi_values import to_abi_tuple
-from hourglass.workflow.encoding.unread import Unread
+from hourglass.workflow.encoding.unread import Unread, check_not_unread
 
 
 def check_argument(parameter: Parameter, value: Any, position: int) -> None:
@@ -29,13 +29,12 @@ def encode_arguments(parameters: Sequence[Parameter], values: Any) -> bytes:
 
 def _check(parameter: Parameter, value: Any, path: str) -> None:
     try:
+        check_not_unread(value)
         encode([parameter.type], to_abi_tuple([parameter], [value]))
     except ValueError as error:
-        if isinstance(value, Unread) and value._unread_function() is not None:
-            raise ValueError(f"{path}: {value._describe_unread()}") from error
         for member, item, name in _members(parameter, value):
             _check(member, item, f"{name} of {path}")
-        remedy = _find_remedy(parameter, value)
+        remedy = "" if isinstance(value, Unread) else _find_remedy(parameter, value)
         raise ValueError(f"{path}: {error}" + f": {remedy}" * bool(remedy)) from error
 
 

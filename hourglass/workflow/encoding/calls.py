@@ -92,7 +92,7 @@ class Call(Unread):
         # Lists and dicts of calls need `==` between reads. They never use `!=`, so that compares results.
         if self == other:
             return False
-        if isinstance(other, Call) and self.function is not None and self.function.declaration.is_view:
+        if isinstance(other, Call) and self.function is not None and is_read(self.function.declaration):
             self._reject()
         return True
 
@@ -179,6 +179,11 @@ class Contract(ComparesAsAddress, HasAddress):
 
     def __repr__(self) -> str:
         return f"Contract({self.address})"
+
+
+def is_read(function: Declaration) -> bool:
+    """Return True for a view. Foundry's notation cannot declare one, and has return types in order to be read."""
+    return function.is_view or (function.kind is None and bool(function.outputs))
 
 
 def chain_of(account: object, chain_id: int | None = None) -> int | None:

@@ -41,9 +41,21 @@ class HexText(NegatesEquality, str):
     __hash__ = str.__hash__
 
     def __eq__(self, other: object) -> Any:
-        if isinstance(other, str) and (written := HEX_DIGITS.fullmatch(other)):
+        if isinstance(other, str) and (written := HEX_DIGITS.fullmatch(other)) and written["digits"]:
             return str.__eq__(self, written["digits"].lower())
         return str.__eq__(self, other)
+
+    def __getitem__(self, key: Any) -> str:
+        return (_HexPrefix if getattr(key, "stop", None) else HexText)(super().__getitem__(key))
+
+    def lower(self) -> str:
+        """Return the digits, which are in lowercase already."""
+        return self
+
+    def startswith(self, prefix: Any, *bounds: Any) -> bool:
+        """Return True if the digits start with the prefix, with or without `0x`. Alone, `0x` is no prefix."""
+        is_hex = isinstance(prefix, str) and number_in(prefix) is not None
+        return super().startswith(prefix[2:].lower() if is_hex else prefix, *bounds)
 
 
 class ComparableBytes(NegatesEquality, bytes):
@@ -63,12 +75,18 @@ class ComparableBytes(NegatesEquality, bytes):
 
     def __getitem__(self, key: Any) -> Any:
         part = super().__getitem__(key)
-        return ComparableBytes(part) if isinstance(key, slice) else part
+        if isinstance(key, slice):
+            return _BytesPrefix(part) if key.stop else ComparableBytes(part)
+        return part
 
     def hex(self, *arguments: Any, **named: Any) -> str:
         """Return the hexadecimal digits, without `0x`."""
         digits = super().hex(*arguments, **named)
         return digits if arguments or named else HexText(digits)
+
+    def lower(self) -> bytes:
+        """Return the bytes with ASCII letters in lowercase, which no longer have the original's hexadecimal text."""
+        return _LowercaseBytes(super().lower())
 
     def _equals_text(self, text: str) -> bool:
         written = HEX_DIGITS.fullmatch(text)
@@ -84,8 +102,46 @@ class ComparableBytes(NegatesEquality, bytes):
         )
 
 
+class _ChecksLength:
+    """A mixin for a slice with an end. In ethers, `data[:10] == "0xa9059cbb"` works because the data is text."""
+
+    __slots__ = ()
+
+    def __eq__(self: Any, other: object) -> Any:
+        if (
+            isinstance(other, str)
+            and len(other) == len(self) >= len("0xa9059cbb")
+            and number_in(other) is not None
+        ):
+            raise TypeError(
+                f"the slice is as long as the text, which stands for {len(other) // 2 - 1} bytes: slice the bytes "
+                'themselves, as in `data[:4] == "0xa9059cbb"`'
+            )
+        return super().__eq__(other)
+
+    def __hash__(self) -> int:
+        return super().__hash__()
+
+
+class _BytesPrefix(_ChecksLength, ComparableBytes):
+    __slots__ = ()
+
+
+class _HexPrefix(_ChecksLength, HexText):
+    __slots__ = ()
+
+
+class _LowercaseBytes(ComparableBytes):
+    __slots__ = ()
+
+    def _equals_text(self, _text: str) -> bool:
+        raise TypeError(
+            "`.lower()` changes the bytes: remove it, because bytes equal their text in any letter case"
+        )
+
+
 class UndecodedBytes(ComparableBytes):
-    """The data that a function without declared return types returned. Its first word may be a bool or a number.
+    """The data that a function without declared return types returned. One word may be a bool or a number.
 
     Python treats the 32 zero bytes of `false` as true, so the uses that would silently be wrong raise TypeError.
     """
@@ -95,7 +151,7 @@ class UndecodedBytes(ComparableBytes):
     REMEDY = 'add the return type to the signature, as in "paused()(bool)"'
 
     def __bool__(self) -> bool:
-        if self.startswith(bytes(WORD_BYTES)):
+        if len(self) == WORD_BYTES and not any(self):
             raise TypeError(
                 f"the call returned 32 undecoded zero bytes, which would count as true: {self.REMEDY}"
             )

@@ -11,6 +11,12 @@ SCALARS = (Number, str, bytes, HasAddress, Enum)
 """The types with which an author compares one result."""
 
 
+def check_not_unread(value: object) -> None:
+    """Raise ValueError if an argument is a call in place of its result."""
+    if isinstance(value, Unread) and value._unread_function() is not None:
+        raise ValueError(value._describe_unread())
+
+
 class Unread:
     """A mixin whose comparisons and arithmetic raise TypeError with the right spelling."""
 

@@ -19,6 +19,7 @@ from hourglass.workflow.encoding.addresses import address_text, make_comparable
 from hourglass.workflow.encoding.calls import Call, Contract
 from hourglass.workflow.encoding.comparable_bytes import ComparableBytes, with_comparable_bytes
 from hourglass.workflow.encoding.log_filters import Emitters, TopicFilter, encode_choice, is_choice
+from hourglass.workflow.encoding.unread import check_not_unread
 from hourglass.workflow.handler.block_header import BlockHeader
 from hourglass.workflow.handler.simulation import Outcome, Simulation, describe_failure, split_off_failing
 from hourglass.workflow.identifiers import (
@@ -636,6 +637,7 @@ class ChainReader:
             raise ValueError(
                 f"{account} is on another chain: use the reader from `ctx.chain.on({account._chain_id})`"
             )
+        check_not_unread(account)
         return to_address(account)
 
     async def _count_blocks(self, since: int | None, within: int | str | timedelta | None) -> int:

@@ -7,6 +7,7 @@ import pytest
 
 from hourglass import Context, Workflow, call_returns_true, chain_event, contract
 from hourglass.errors import DefinitionError
+from hourglass.project.contract_objects import loaded_declarations
 from hourglass.settings.abi_values import build_calldata
 from hourglass.testing.handlers import context_for
 from hourglass.workflow.encoding.abi_signatures import parse_event_signature
@@ -41,7 +42,8 @@ async def handler(ctx: Context) -> int:
 def rules(body: str) -> list[str]:
     source, module = HEAD + body.replace("\n", "\n    "), ModuleType("workflow_of_author")
     exec(compile(source, FILE, "exec"), vars(module))
-    return [finding.rule.name for finding in review_code(module.wf, {FILE: source}.get)]
+    findings = review_code(module.wf, {FILE: source}.get, None, loaded_declarations.values())
+    return [finding.rule.name for finding in findings]
 
 
 @pytest.mark.parametrize(
@@ -55,6 +57,10 @@ def rules(body: str) -> list[str]:
         ("vault.check()", "abi"),
         ("vault.check(height=1)", "abi"),
         ("vault['check'](256)", "abi"),
+        ("if await ctx.chain.call(V, 'paused()'): pass", "truth_value"),
+        ("paused = await ctx.chain.call(V, 'paused()')\nreturn not paused", "truth_value"),
+        ("return ctx.tick and 1 if await ctx.chain.call(V, 'count()') == 0 else 2", "truth_value"),
+        ("if ctx.tick and await ctx.chain.read(vault.check(1)): pass", "truth_value"),
         ("if vault.paused(): pass", "truth_value"),
         ("await vault.paused()", "truth_value"),
         ("await ctx.chain.events(V, 'Paid(uint256,address indexed)', None, USER, since=1)", "filter"),

@@ -6,6 +6,7 @@ from types import ModuleType
 import pytest
 
 from hourglass import Address, Transaction
+from hourglass.errors import DefinitionError
 from hourglass.project.contract_objects import loaded_declarations
 from hourglass.testing.handlers import context_for, logged
 from hourglass.workflow.encoding.value_codecs import encode_by_runtime_type
@@ -29,6 +30,8 @@ ABI = """
     function root() view returns (bytes32);
     function selector() view returns (bytes4);
     function reserves() view returns (uint112, uint112);
+    function position() view returns (uint256 debt, uint256 collateral);
+    function cancel();
     function status() view returns (Status);
     function isDue() returns (bool);
     function tidy();
@@ -80,12 +83,13 @@ STATE = {
     "root": ROOT,
     "selector": "0xa9059cbb",
     "reserves": (5, 7),
+    "position": (0, 0),
     "status": (9, False),
     "isDue": False,
     "checkUpkeep": (False, b""),
     "Granted": [(ROOT, ADMIN, "ETH", False)],
     "storage": {0: int(ADMIN, 16)},
-    "transactions": [Transaction(hash=bytes.fromhex(ROOT[2:]), data=bytes.fromhex("a9059cbb00"))],
+    "transactions": [Transaction(hash=bytes.fromhex(ROOT[2:]), data=bytes.fromhex("a9059cbb" + "00" * 64))],
 }
 LOG = "(await ctx.chain.events(vault, vault.Granted, since=1))[0]"
 
@@ -121,6 +125,7 @@ def rules(body):
         "await read(vault.owner()) != vault.pending()",
         "vault.owner() != vault.pending()",
         "vault.owner() not in [ADMIN]",
+        "(short := contract(V, ['owner()(address)', 'pending()(address)'])).owner() != short.pending()",
         "vault.owner != ADMIN",
         "vault.isDue() == True",
         "vault.checkUpkeep(b'') == (False, b'')",
@@ -168,13 +173,14 @@ async def test_a_method_of_another_library_raises_with_the_right_spelling(expres
         ("any(await asyncio.gather(*(read(each.checkUpkeep(b'')) for each in VAULTS)))", "upkeepNeeded"),
         ("not await read(vault.status())", "since"),
         ("not await ctx.chain.call(V, 'checkUpkeep(bytes)(bool,bytes)', b'')", r"result\[0\]"),
-        ("not await ctx.chain.call(V, 'paused()((uint256))')", r"result\[0\]"),
+        ("(await read(vault.root())).lower() == ROOT.lower()", "remove it"),
+        ("(await ctx.chain.transaction(ROOT)).data[:10] == '0xa9059cbb'", r"data\[:4\]"),
+        ("(await ctx.chain.transaction(ROOT)).data.hex()[:10] == '0xa9059cbb'", r"data\[:4\]"),
         ("await read(vault.checkUpkeep(b'')) == True", "upkeepNeeded, performData = "),
         ("await read(vault.reserves()) != 5", r"result\[0\]"),
         (f"{LOG}.args() != ADMIN", "result.role"),
         (f"{LOG}['args']", r"log\.args\("),
         ("not await ctx.chain.call(V, 'paused()')", "add the return type"),
-        ("bool(await ctx.chain.call(V, 'checkUpkeep(bytes)', b''))", "add the return type"),
         ("await ctx.chain.call(V, 'stage()') == 0", "add the return type"),
         ("await read(vault.root()) != 'ADMIN_ROLE'", "key_id"),
         (f"{LOG}.args().name == 'ETH'", "key_id"),
@@ -210,10 +216,13 @@ async def test_a_result_used_as_another_type_raises_with_the_right_spelling(expr
         ("(await ctx.chain.transaction(ROOT)).data[:4]", "'0xa9059cbb'", "'0x095ea7b3'"),
         ("(await ctx.chain.header()).hash", "'0x' + (await ctx.chain.header()).hash.hex()", "ROOT"),
         ("decode_struct(Root, bytes.fromhex(ROOT[2:])).value", "ROOT", "ADMIN"),
+        ("(await ctx.chain.transaction(ROOT)).data[58:]", "'0x' + '00' * 10", "'0x00000000'"),
         ("ctx.result(root)", "ROOT", "ADMIN"),
         ("ctx.event.topics[1]", "ROOT", "ADMIN"),
         ("ctx.awaited.topics[2]", "ADMIN", "V"),
-        ("(await read(vault.owner())).lower()", "ADMIN", "V"),
+        ("(await read(vault.root())).hex().lower()", "ROOT", "ADMIN"),
+        ("(await read(vault.root())).hex()[:8]", "ROOT[:10]", "'0xa9059cbb'"),
+        ("(await ctx.chain.storage(V, 0))[-20:].hex()", "await read(vault.owner())", "vault.address"),
         ("await read(vault.pending())", "0", "1"),
         ("await read(vault.pending())", "'0x0'", "'none'"),
     ],
@@ -241,7 +250,11 @@ async def test_a_result_compares_by_value_with_every_spelling(value, same, other
         "bool(await ctx.chain.storage(V, 1))",
         "{bytes.fromhex(ROOT[2:]): True}[await read(vault.root())]",
         "{ROOT[2:]: True}[(await read(vault.root())).hex()]",
-        "{ADMIN.lower(): True}[(await read(vault.owner())).lower()]",
+        "type((await read(vault.owner())).lower()) is str",
+        "bool(await read(vault.position())) and bool(await ctx.chain.call(V, 'position()'))",
+        "type(await ctx.chain.call(V, 'position()(uint256,uint256)')) is tuple",
+        "(await read(vault.selector())).hex().startswith('0xA905')",
+        "not (digits := (await read(vault.root())).hex()).startswith('0x') and digits[:2] != '0x'",
         "str(await read(vault.selector())) == str(bytes.fromhex('a9059cbb'))",
         "json.dumps((await read(vault.selector())).hex()) == '\"a9059cbb\"'",
         "(await read(vault.selector())).hex(' ') == 'a9 05 9c bb' and (await read(vault.selector()))[0] == 0xA9",
@@ -272,6 +285,14 @@ async def test_guarded_values_are_signed_as_plain_ones_and_keep_their_guards_in_
         ("receipt = vault.transfer(ADMIN, 1)", "discarded_call"),
         ("ctx.tick and vault.pause()", "discarded_call"),
         ("vault.pause() if ctx.tick else None", "discarded_call"),
+        ("for each in VAULTS:\n    each.update()", "discarded_call"),
+        ("calls = []\ncalls.append(vault.pause())", "discarded_call"),
+        ("return any(each.isDue() for each in VAULTS)", "truth_value"),
+        ("return [each for each in VAULTS if await ctx.chain.read(each.position())]", "truth_value"),
+        ("return await ctx.chain.call(V, 'reserves()(uint112,uint112)') != 5", "truth_value"),
+        ("return bool(await ctx.chain.call(V, 'checkUpkeep(bytes)', b''))", "truth_value"),
+        ("return (await ctx.chain.read(vault.owner())).lower() != ADMIN", "address_key"),
+        (f"return str(await ctx.chain.read(vault.owner())) != '{ADMIN.lower()}'", "address_key"),
         ("stop(vault)", "discarded_call"),
         ("pause_of(vault)", "discarded_call"),
         ("Call(vault, ctx.payload)", "discarded_call"),
@@ -305,6 +326,9 @@ def test_a_slip_that_no_value_can_notice_is_a_finding(body, rule):
         "calls = []\nfor each in VAULTS:\n    if each.pause() not in calls:\n        calls.append(each.pause())",
         "call = vault.pause() if ctx.tick else None\nif call:\n    return call",
         "return Call(vault.pause().to, vault.pause().data), await asyncio.gather(ctx.chain.read(vault.root()))",
+        "task = asyncio.create_task(asyncio.sleep(1))\ntask.cancel()",
+        "try:\n    held = await ctx.chain.read(vault.position())\nexcept Exception:\n    held = None\nreturn not held",
+        "owner = await ctx.chain.read(vault.owner())\nreturn owner.lower() == ADMIN.lower(), str(owner) == ADMIN",
         "call = vault.pause()\nawait ctx.chain.simulate(call)\nreturn call",
         "def merge(seen):\n    seen.update()\nfor each in [Root(b'')]:\n    each.tidy()",
         "return await ctx.chain.read(vault.root()) in [ROOT], ctx.payload.decode() in ROOTS",
@@ -341,3 +365,9 @@ def test_a_call_that_is_used_is_no_finding(body):
 async def test_a_wrong_argument_is_named_with_its_remedy(call, message):
     with pytest.raises(ValueError, match=message):
         await evaluate(f"vault.{call}")
+
+
+@pytest.mark.parametrize("use", ["await ctx.chain.balance(vault.owner())", "contract(vault.owner(), ABI)"])
+async def test_an_unread_call_is_no_address(use):
+    with pytest.raises((ValueError, DefinitionError), match=r"owner\(\) has not been read"):
+        await evaluate(use)

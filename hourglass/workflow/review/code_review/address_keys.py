@@ -18,7 +18,7 @@ from hourglass.workflow.review.code_review.address_forms import (
 )
 from hourglass.workflow.review.code_review.contract_uses import Violation
 from hourglass.workflow.review.code_review.names import NameResolver
-from hourglass.workflow.review.code_review.rules import ADDRESS_KEY, HEX_KEY
+from hourglass.workflow.review.code_review.rules import ADDRESS_CASE, ADDRESS_KEY, HEX_KEY
 
 HEX_KEY_TEXT = re.compile(r"0x([0-9a-fA-F]{8}|[0-9a-fA-F]{64})")
 """A selector or a word."""
@@ -32,6 +32,14 @@ def find_mixed_address_lookups(function: ast.AST, names: NameResolver) -> Iterat
     forms = FormInference(function, names)
     for node in ast.walk(function):
         match node:
+            case ast.Compare(
+                ast.Call(func=ast.Attribute(attr="lower") | ast.Name(id="str")) as key,
+                [ast.Eq() | ast.NotEq()],
+                [constant],
+            ):
+                if type(names.resolve_constant(constant)) is str and _can_miss(key, constant, forms, names):
+                    yield node, ADDRESS_CASE
+                continue
             case (
                 ast.Compare(key, [ast.In() | ast.NotIn()], [container])  # codespell:ignore
                 | ast.Subscript(value=container, slice=key)

@@ -106,6 +106,11 @@ NOT_READ = CodeRule(
     "only describes a call",
     "write `await ctx.chain.read(…)` around the call for its result, or return the call to have it sent",
 )
+ALWAYS_TRUE = CodeRule(
+    "truth_value",
+    "gives a tuple or undecoded bytes, which are always true and equal no number",
+    'test one of its values, or add the return type, as in "paused()(bool)"',
+)
 DISCARDED_CALL = CodeRule(
     "discarded_call",
     "only describes a call, and nothing uses it",
@@ -115,6 +120,11 @@ HEX_KEY = CodeRule(
     "address_key",
     "never finds bytes from the chain, because bytes and hexadecimal text have different hashes",
     "use a list, or `bytes.fromhex(…)` for the keys",
+)
+ADDRESS_CASE = CodeRule(
+    "address_key",
+    "compares plain strings whose letter case differs",
+    "compare the address itself, which ignores letter case",
 )
 ADDRESS_KEY = CodeRule(
     "address_key",

@@ -1,23 +1,28 @@
-"""Finds the misuses of a contract's call that the `Call` cannot notice, because Python runs none of its methods."""
+"""Finds the misuses of calls and their results that no value can notice, or tell from a right use."""
 
 import ast
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
+from types import ModuleType
 
-from hourglass.workflow.encoding.calls import Call, Contract
+from hourglass.workflow.encoding.abi_declarations import Declaration
+from hourglass.workflow.encoding.abi_signatures import parse_function_signature
+from hourglass.workflow.encoding.calls import Call, Contract, is_read
 from hourglass.workflow.handler.chain_reads import ChainReader
-from hourglass.workflow.review.code_review.contract_uses import Violation
+from hourglass.workflow.review.code_review.contract_uses import Violation, chain_method
 from hourglass.workflow.review.code_review.expressions import Parents, find_variable_reads
 from hourglass.workflow.review.code_review.names import NOTHING, NameResolver
-from hourglass.workflow.review.code_review.rules import DISCARDED_CALL, NOT_READ
+from hourglass.workflow.review.code_review.rules import ALWAYS_TRUE, DISCARDED_CALL, NOT_READ
 
-KnownFunctions = Mapping[str, bool]
-"""The names of the functions in a workflow's ABIs, each with True for a view."""
+KnownFunctions = Mapping[str, Declaration]
+"""The functions of a workflow's ABIs, by name."""
 COMMON_TYPES = (ChainReader, bytearray, dict, list, set, str)
+NEED_RESULTS = ("asyncio.gather", "builtins.all", "builtins.any", "builtins.bool")
 
 
 def find_unused_calls(function: ast.AST, names: NameResolver, known: KnownFunctions) -> Iterator[Violation]:
-    """Yield each call that is discarded, or that stands where only its result makes sense."""
+    """Yield each call that is discarded or stands for its result, and each test of a result that is always true."""
     parents = {child: node for node in ast.walk(function) for child in ast.iter_child_nodes(node)}
     classes = [
         value
@@ -25,21 +30,27 @@ def find_unused_calls(function: ast.AST, names: NameResolver, known: KnownFuncti
         if isinstance(value, type) and value.__module__ == names.function.__module__
     ]
     methods = {name for kind in (*COMMON_TYPES, *classes) for name in dir(kind)}
-    finder = _Finder(names, parents, frozenset(known.keys() - methods))
+    finder = _Finder(names, parents, known, frozenset(known.keys() - methods))
     for node in parents:
-        if not isinstance(node, ast.Call | ast.Name):
+        if not isinstance(node, ast.Call | ast.Name | ast.Await):
             continue
-        name = finder.called_function(names.follow_assignments(node))
-        if name and finder.needs_result(node, known.get(name, False)):
+        value = names.follow_assignments(node)
+        name = finder.called_function(value)
+        if name and finder.needs_result(node, name in known and is_read(known[name])):
             yield node, NOT_READ
         elif isinstance(node, ast.Call) and finder.is_discarded(node) and (name or finder.returns_call(node)):
             yield node, DISCARDED_CALL
+        elif (
+            isinstance(value, ast.Await) and finder.gives_no_scalar(value.value) and finder.needs_scalar(node)
+        ):
+            yield node, ALWAYS_TRUE
 
 
 @dataclass(frozen=True, slots=True)
 class _Finder:
     names: NameResolver
     parents: Parents
+    known: KnownFunctions
     distinctive: frozenset[str]
     """The function names that identify a contract object, such as a loop's variable or a helper's parameter."""
 
@@ -58,11 +69,29 @@ class _Finder:
         """Return True for `Call(…)`, and for a function with that return annotation."""
         return self.names.resolve(node).value is Call
 
+    def gives_no_scalar(self, read: ast.expr) -> bool:
+        """Return True if a read gives a tuple or undecoded bytes."""
+        function = None
+        match chain_method(read, self.names), read:
+            case "read" | "simulate", ast.Call(args=[call]):
+                function = self.known.get(self.called_function(self.names.follow_assignments(call)))
+            case "call", ast.Call(args=[_, signature, *_]):
+                with suppress(ValueError):  # The signature is computed, or the rule `abi` reports it.
+                    function = parse_function_signature(
+                        str(self.names.resolve_constant(signature))
+                    ).declaration
+        outputs = () if function is None else function.outputs
+        return outputs is None or len(outputs) > 1 or any(each.components for each in outputs)
+
     def is_discarded(self, node: ast.expr) -> bool:
         """Return True if nothing uses the expression's value."""
         match self.parents[node]:
             case ast.Assign(targets=[ast.Name(id=name)]) | ast.AnnAssign(target=ast.Name(id=name)):
                 return not any(find_variable_reads(name, self.parents))
+            case ast.Call(func=ast.Attribute(value=ast.Name(id=name) as calls, attr="append")):
+                uses = (self.parents[use] for use in find_variable_reads(name, self.parents))
+                is_own_list = isinstance(self.names.follow_assignments(calls), ast.List)
+                return is_own_list and all(getattr(use, "attr", "") == "append" for use in uses)
             case ast.Await(value=item) | ast.ListComp(elt=item) | ast.BoolOp(values=[*_, item]) as parent:
                 return item is node and self.is_discarded(parent)
             case ast.IfExp(test=test) as parent:
@@ -70,8 +99,28 @@ class _Finder:
             case parent:
                 return isinstance(parent, ast.Expr)
 
-    def needs_result(self, node: ast.expr, is_view: bool) -> bool:
+    def needs_result(self, node: ast.expr, is_read_call: bool) -> bool:
         """Return True where a call would stand for its result. A call that may change state is always true."""
+        match self.parents[node]:
+            case ast.Compare(ops=[ast.Is() | ast.IsNot()]) | ast.Await() | ast.Match():
+                return True
+            case ast.Attribute(attr=name):
+                return not hasattr(Call, name)  # It raises, but a handler may catch that as a failed read.
+            case ast.Compare() | ast.Call(func=ast.Name(id="str")):
+                return is_read_call
+        return self._is_tested(node)
+
+    def needs_scalar(self, node: ast.expr) -> bool:
+        """Return True where a result is a truth value, or is compared with a number or a bool."""
+        match self.parents[node]:
+            case (
+                ast.Compare(left=ast.Constant(value=int()))
+                | ast.Compare(comparators=[ast.Constant(value=int())])
+            ):
+                return True
+        return self._is_tested(node)
+
+    def _is_tested(self, node: ast.expr) -> bool:
         match self.parents[node]:
             case ast.If(test=test) | ast.While(test=test) | ast.IfExp(test=test) | ast.Assert(test=test):
                 return test is node
@@ -79,40 +128,28 @@ class _Finder:
                 return node in tests
             case ast.BoolOp(values=[*_, last]) as parent:
                 # The last operand is only passed on, as in `is_due and target.performUpkeep(data)`.
-                return last is not node or self.needs_result(parent, is_view)
-            case (
-                ast.Compare(ops=[ast.Is() | ast.IsNot()])
-                | ast.UnaryOp(op=ast.Not())
-                | ast.Await()
-                | ast.Match()
-            ):
-                return True
-            case ast.Attribute(attr=name):
-                return not hasattr(Call, name)  # It raises, but a handler may catch that as a failed read.
-            case ast.Compare() | ast.Call(func=ast.Name(id="str")):
-                return is_view
-            case ast.Call(func=ast.Name(id="bool")):
-                return True
-        return self._is_gathered(node)
-
-    def _is_gathered(self, node: ast.expr) -> bool:
-        match self.parents[node]:
-            case ast.Starred() | ast.GeneratorExp() | ast.ListComp() as parent:
-                return self._is_gathered(parent)
+                return last is not node or self._is_tested(parent)
+            case ast.GeneratorExp() | ast.ListComp() | ast.Starred() as parent:
+                return isinstance(self.parents[parent], ast.Call | ast.Starred) and self._is_tested(parent)
             case ast.Call(func=called):
-                return self.names.resolve(called).qualified_name == "asyncio.gather"
-        return False
+                return self.names.resolve(called).qualified_name in NEED_RESULTS
+            case parent:
+                return isinstance(parent, ast.UnaryOp) and isinstance(parent.op, ast.Not)
 
     def _type_of(self, owner: ast.expr) -> object:
-        """Resolve an expression, also if it is the variable of a loop over a comprehension."""
+        """Return an expression's type, or NOTHING if it may be a contract object."""
         for loop in self.parents:
-            match loop, owner:
-                case (
-                    ast.For(target=ast.Name(id=variable), iter=source)
-                    | ast.comprehension(target=ast.Name(id=variable), iter=source),
-                    ast.Name(id=name),
-                ) if name == variable and isinstance(
-                    items := self.names.follow_assignments(source), ast.ListComp
-                ):
-                    return self.names.resolve(items.elt).value
-        return self.names.resolve(owner).value
+            if isinstance(loop, ast.For | ast.comprehension) and ast.unparse(loop.target) == ast.unparse(
+                owner
+            ):
+                items = self.names.resolve_constant(loop.iter)
+                if isinstance(items, list | tuple) and items:
+                    return type(items[0])
+                if isinstance(source := self.names.follow_assignments(loop.iter), ast.ListComp):
+                    return self.names.resolve(source.elt).value
+        kind, origin = self.names.resolve(owner).value, self.names.follow_assignments(owner)
+        if kind is NOTHING and isinstance(origin, ast.Call) and isinstance(origin.func, ast.Attribute):
+            # A library's function, such as `asyncio.create_task`, returns no contract object.
+            is_library = isinstance(self.names.resolve(origin.func.value).value, ModuleType)
+            return object if is_library else NOTHING
+        return kind
