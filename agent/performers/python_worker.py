@@ -60,6 +60,7 @@ from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.conditions.trigger_conditions import Condition
 from hourglass.workflow.conditions.trigger_encoding import encode_filtered_condition, filtered_event_at
 from hourglass.workflow.definition import read_dependency_of
+from hourglass.workflow.encoding.return_values import checking_tested_tuples
 from hourglass.workflow.encoding.value_codecs import BYTES, INT, type_name
 from hourglass.workflow.handler.chain_reads import (
     ChainReader,
@@ -184,7 +185,8 @@ def _as_handler_error(code: Any, context: Context | TaskContext | None = None) -
     Only a handler may give up, and only its caller passes `context`.
     """
     try:
-        yield
+        with checking_tested_tuples():
+            yield
     except BaseException as error:  # includes non-Exception errors, such as panics in Rust extensions
         task = asyncio.current_task()
         if isinstance(error, asyncio.CancelledError) and task is not None and task.cancelling():

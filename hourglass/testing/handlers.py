@@ -21,6 +21,7 @@ from hourglass.workflow.authoring.authored_phase import CheckedContext, Handler,
 from hourglass.workflow.definition import MAX_RESULT_BYTES, PhaseDefinition
 from hourglass.workflow.encoding import abi_signatures
 from hourglass.workflow.encoding.calls import Contract
+from hourglass.workflow.encoding.return_values import checking_tested_tuples
 from hourglass.workflow.encoding.value_codecs import Struct, payload_bytes
 from hourglass.workflow.handler.chain_reads import ChainReader, SeenEvent
 from hourglass.workflow.handler.context import Context, EarlyStop
@@ -247,7 +248,8 @@ async def run_checked(phase: Phase[Any], context: Context, function: Handler[Any
             others = replace(others, source=source)
         context = replace(context, reader=replace(reader, source=source, failures=[], open_chain=others))
     try:
-        value = await function(context)
+        with checking_tested_tuples():
+            value = await function(context)
     except EarlyStop as early_stop:
         await _check_value(phase, context, early_stop.value, stop=True)
         raise

@@ -15,7 +15,6 @@ from hourglass.workflow.encoding.abi_declarations import Declaration, Kind, Para
 from hourglass.workflow.encoding.abi_json import AbiSource, read_declarations
 from hourglass.workflow.encoding.abi_values import (
     NamedValues,
-    decode_return_values,
     decode_values,
     name_values,
     position_of,
@@ -24,6 +23,7 @@ from hourglass.workflow.encoding.abi_values import (
 from hourglass.workflow.encoding.argument_errors import encode_arguments
 from hourglass.workflow.encoding.comparable_bytes import UndecodedBytes
 from hourglass.workflow.encoding.log_filters import TopicFilter, build_any_of_filter
+from hourglass.workflow.encoding.return_values import decode_return_values
 from hourglass.workflow.encoding.topics import decode_topic, encode_filter, encode_topic, with_both_readings
 
 SELECTOR_BYTES = 4

@@ -8,7 +8,7 @@ from operator import itemgetter
 from typing import Any, ClassVar, SupportsIndex, cast
 
 from hourglass.workflow.encoding.abi import RawString, decode_leniently
-from hourglass.workflow.encoding.abi_declarations import Declaration, Parameter
+from hourglass.workflow.encoding.abi_declarations import Parameter
 from hourglass.workflow.encoding.addresses import AddressText
 from hourglass.workflow.encoding.comparable_bytes import ComparableBytes, NegatesEquality
 from hourglass.workflow.encoding.contract_strings import ESCAPES, bytes_to_text, text_to_bytes
@@ -61,32 +61,13 @@ class NamedValues(NegatesEquality, tuple[Any, ...]):
         return f"take one of its values, as in `result{first}` or `{names} = await ctx.chain.read(…)`"
 
 
-class ReturnValues(NamedValues):
-    """The tuple that a call returns. Python treats `(False, b"")` as true, so such a truth value raises TypeError.
-
-    A tuple of zeros stays true, because `if position:` is also how a handler tests for a failed read.
-    """
-
-    __slots__ = ()
-
-    def __bool__(self) -> bool:
-        if any(value is False for value in self):
-            raise TypeError(
-                f"the call returned a tuple, which would count as true although it holds False: "
-                f"{self._describe_choice()}. To test for a missing result, write `is None`"
-            )
-        return True
-
-    def __reduce__(self) -> tuple[Any, ...]:
-        return _name_return_values, (self._names, tuple(self))
-
-
 @lru_cache(1_024)
-def _named_type(base: type[NamedValues], names: tuple[str, ...]) -> type[NamedValues]:
+def named_type(base: type[NamedValues], names: tuple[str, ...]) -> Any:
+    """Return a subclass with a property for each name."""
     getters = {
         name + "_" * keyword.iskeyword(name): property(itemgetter(index))
         for index, name in reversed(list(enumerate(names)))
-        if name and not name.startswith("__") and name not in (*vars(NamedValues), "_fields")
+        if name and not name.startswith("__") and name not in (*vars(NamedValues), *vars(base), "_fields")
     }
     return type(NamedValues.__name__, (base,), {"__slots__": (), "_names": names, **getters})
 
@@ -96,25 +77,7 @@ def name_values(names: tuple[str, ...], values: Sequence[Any]) -> NamedValues:
 
     Without any name the tuple is a plain one, as in earlier releases, because some serializers reject subclasses.
     """
-    return _named_type(NamedValues, names)(values) if any(names) else cast("NamedValues", tuple(values))
-
-
-def _name_return_values(names: tuple[str, ...], values: Sequence[Any]) -> NamedValues:
-    return _named_type(ReturnValues, names)(values)
-
-
-def decode_return_values(function: Declaration, data: bytes) -> Any:
-    """Decode return data to one value or a tuple. Raises ValueError if it does not match the declaration."""
-    outputs = function.outputs or ()
-    values: Any = decode_values(outputs, data)
-    if len(outputs) == 1:
-        outputs, values = outputs[0].components, values[0]
-    names = tuple(output.name for output in outputs)
-    has_flag = any(output.type == "bool" for output in outputs)
-    # Foundry's notation without names keeps its plain tuple, unless that could hide a False.
-    if not outputs or (function.kind is None and not any(names) and not has_flag):
-        return values
-    return _name_return_values(names, values)
+    return cast("NamedValues", named_type(NamedValues, names)(values) if any(names) else tuple(values))
 
 
 def decode_values(parameters: Sequence[Parameter], data: bytes) -> NamedValues:

@@ -16,7 +16,7 @@ from hourglass.workflow.encoding.addresses import ComparesAsAddress, address_tex
 from hourglass.workflow.encoding.comparable_bytes import UndecodedBytes
 from hourglass.workflow.encoding.contract_abi import ContractAbi
 from hourglass.workflow.encoding.topics import parse_bytes
-from hourglass.workflow.encoding.unread import Unread
+from hourglass.workflow.encoding.unread import Unread, check_not_unread
 from hourglass.workflow.identifiers import Address, HasAddress
 
 TRANSACTION_OPTIONS = (
@@ -31,6 +31,7 @@ TRANSACTION_OPTIONS = (
     "blockTag",
 )
 """The options that Ape, web3.py and ethers take beside a call's arguments."""
+ERC20_ACTIONS = ("approve", "transfer", "transferFrom")
 NAMESPACES = ("functions", "caller", "events", "filters", "callStatic")
 """The attributes under which web3.py and ethers keep a contract's members."""
 
@@ -70,6 +71,7 @@ class Call(Unread):
         if isinstance(to, Contract):
             chain_id, errors = chain_of(to, chain_id), errors or to._abi.errors
         assign = object.__setattr__
+        check_not_unread(to)
         assign(self, "to", author_address(to))
         assign(self, "data", bytes(parse_bytes(data, "calldata")))
         assign(self, "chain_id", chain_id)
@@ -78,7 +80,13 @@ class Call(Unread):
         assign(self, "_contract_name", to._abi.contract_name if isinstance(to, Contract) else "")
 
     def __bool__(self) -> bool:
-        if self.function is not None and self.function.declaration.is_view:
+        function = self._unread_function()
+        # An action in Foundry's notation may have a return type for `simulate`, but rarely a bool.
+        if (
+            function
+            and is_read(function)
+            and (function.is_view or (function.outputs or ())[0].type == "bool")
+        ):
             self._reject()
         return True
 
@@ -183,7 +191,9 @@ class Contract(ComparesAsAddress, HasAddress):
 
 def is_read(function: Declaration) -> bool:
     """Return True for a view. Foundry's notation cannot declare one, and has return types in order to be read."""
-    return function.is_view or (function.kind is None and bool(function.outputs))
+    return function.is_view or (
+        function.kind is None and bool(function.outputs) and function.name not in ERC20_ACTIONS
+    )
 
 
 def chain_of(account: object, chain_id: int | None = None) -> int | None:

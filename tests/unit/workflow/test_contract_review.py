@@ -7,7 +7,6 @@ import pytest
 
 from hourglass import Context, Workflow, call_returns_true, chain_event, contract
 from hourglass.errors import DefinitionError
-from hourglass.project.contract_objects import loaded_declarations
 from hourglass.settings.abi_values import build_calldata
 from hourglass.testing.handlers import context_for
 from hourglass.workflow.encoding.abi_signatures import parse_event_signature
@@ -42,8 +41,7 @@ async def handler(ctx: Context) -> int:
 def rules(body: str) -> list[str]:
     source, module = HEAD + body.replace("\n", "\n    "), ModuleType("workflow_of_author")
     exec(compile(source, FILE, "exec"), vars(module))
-    findings = review_code(module.wf, {FILE: source}.get, None, loaded_declarations.values())
-    return [finding.rule.name for finding in findings]
+    return [finding.rule.name for finding in review_code(module.wf, {FILE: source}.get)]
 
 
 @pytest.mark.parametrize(
@@ -59,6 +57,7 @@ def rules(body: str) -> list[str]:
         ("vault['check'](256)", "abi"),
         ("if await ctx.chain.call(V, 'paused()'): pass", "truth_value"),
         ("paused = await ctx.chain.call(V, 'paused()')\nreturn not paused", "truth_value"),
+        ("return bool(bytes(await ctx.chain.call(V, 'function paused() view')))", "truth_value"),
         ("return ctx.tick and 1 if await ctx.chain.call(V, 'count()') == 0 else 2", "truth_value"),
         ("if ctx.tick and await ctx.chain.read(vault.check(1)): pass", "truth_value"),
         ("if vault.paused(): pass", "truth_value"),

@@ -5,9 +5,9 @@ from types import ModuleType
 
 import pytest
 
+from agent.performers.python_worker import _as_handler_error
 from hourglass import Address, Transaction
-from hourglass.errors import DefinitionError
-from hourglass.project.contract_objects import loaded_declarations
+from hourglass.errors import DefinitionError, HandlerError
 from hourglass.testing.handlers import context_for, logged
 from hourglass.workflow.encoding.value_codecs import encode_by_runtime_type
 from hourglass.workflow.review.code_review.review import review_code
@@ -46,6 +46,7 @@ ABI = """
 V, ADMIN, ROOT = "0x" + "70" * 20, "{ADMIN}", "{ROOT}"
 vault = contract(V, ABI)
 VAULTS, ROOTS, STAGES = [vault], {{ROOT}}, {{1, 2}}
+VALUES, LIMIT = [], 5
 wf = Workflow("slips", operator_set=1, threshold="66.67%")
 
 def pause_of(target) -> Call:
@@ -70,7 +71,8 @@ async def root(ctx: Context) -> bytes:
 
 @wf.immediate(timeout=60, after=[root])
 async def handler(ctx: Context) -> int:
-    return await body(ctx)
+    VALUES.append(await body(ctx))
+    return 0
 
 async def body(ctx: Context):
     read = ctx.chain.read
@@ -104,14 +106,17 @@ async def evaluate(expression):
     module, _ = load(expression if "return " in expression else f"return {expression}")
     log = logged(module.vault, module.vault.Granted, *STATE["Granted"][0])
     results = {module.root: bytes.fromhex(ROOT[2:])}
-    return await module.body(
-        context_for(module.handler, results=results, chain={module.vault: STATE}, event=log, awaited=log)
+    context = context_for(
+        module.handler, results=results, chain={module.vault: STATE}, event=log, awaited=log
     )
+    await module.handler.handler(context)
+    return module.VALUES[0]
 
 
 def rules(body):
     module, source = load(body)
-    findings = review_code(module.wf, {FILE: source}.get, None, loaded_declarations.values())
+    declarations = [group[-1] for group in module.vault._abi.declarations.values()]
+    findings = review_code(module.wf, {FILE: source}.get, None, declarations)
     return [finding.rule.name for finding in findings]
 
 
@@ -125,6 +130,7 @@ def rules(body):
         "await read(vault.owner()) != vault.pending()",
         "vault.owner() != vault.pending()",
         "vault.owner() not in [ADMIN]",
+        "flags = [contract(V, 'paused()(bool)').paused()]\nreturn any(flags)",
         "(short := contract(V, ['owner()(address)', 'pending()(address)'])).owner() != short.pending()",
         "vault.owner != ADMIN",
         "vault.isDue() == True",
@@ -176,6 +182,8 @@ async def test_a_method_of_another_library_raises_with_the_right_spelling(expres
         ("(await read(vault.root())).lower() == ROOT.lower()", "remove it"),
         ("(await ctx.chain.transaction(ROOT)).data[:10] == '0xa9059cbb'", r"data\[:4\]"),
         ("(await ctx.chain.transaction(ROOT)).data.hex()[:10] == '0xa9059cbb'", r"data\[:4\]"),
+        ("result = await read(vault.checkUpkeep(b''))\nreturn result and result.performData", "checkUpkeep"),
+        ("try:\n    return bool(await read(vault.status()))\nexcept Exception:\n    pass", "since"),
         ("await read(vault.checkUpkeep(b'')) == True", "upkeepNeeded, performData = "),
         ("await read(vault.reserves()) != 5", r"result\[0\]"),
         (f"{LOG}.args() != ADMIN", "result.role"),
@@ -251,6 +259,12 @@ async def test_a_result_compares_by_value_with_every_spelling(value, same, other
         "{bytes.fromhex(ROOT[2:]): True}[await read(vault.root())]",
         "{ROOT[2:]: True}[(await read(vault.root())).hex()]",
         "type((await read(vault.owner())).lower()) is str",
+        "result = await read(vault.checkUpkeep(b''))\nreturn not (result and result.upkeepNeeded)",
+        "result = await ctx.chain.call(V, 'checkUpkeep(bytes)(bool,bytes)', b'')\nreturn not (result and result[0])",
+        "due, _ = await read(vault.checkUpkeep(b'')) or (True, b'')\nreturn not due",
+        "status = await read(vault.status())\nreturn (status.since if status else 0) == 9",
+        "bool(contract(V, 'approve(address,uint256)(bool)').approve(V, 1) and contract(V, 'f()(uint8)').f())",
+        "(await read(vault.selector())).hex().startswith(('0x095e', '0xa905'))",
         "bool(await read(vault.position())) and bool(await ctx.chain.call(V, 'position()'))",
         "type(await ctx.chain.call(V, 'position()(uint256,uint256)')) is tuple",
         "(await read(vault.selector())).hex().startswith('0xA905')",
@@ -263,6 +277,14 @@ async def test_a_result_compares_by_value_with_every_spelling(value, same, other
 )
 async def test_a_right_use_keeps_its_result(expression):
     assert await evaluate(expression) is True
+
+
+async def test_an_agent_signs_nothing_after_a_tuple_was_taken_for_its_flag():
+    module, _ = load("pass")
+    call = module.vault.checkUpkeep(b"")
+    result = call.decode_result(call.function.encode_return_data((False, b"")))
+    with pytest.raises(HandlerError, match=r"checkUpkeep.* was tested"), _as_handler_error(module.body):
+        assert result
 
 
 async def test_guarded_values_are_signed_as_plain_ones_and_keep_their_guards_in_another_process():
@@ -293,6 +315,12 @@ async def test_guarded_values_are_signed_as_plain_ones_and_keep_their_guards_in_
         ("return bool(await ctx.chain.call(V, 'checkUpkeep(bytes)', b''))", "truth_value"),
         ("return (await ctx.chain.read(vault.owner())).lower() != ADMIN", "address_key"),
         (f"return str(await ctx.chain.read(vault.owner())) != '{ADMIN.lower()}'", "address_key"),
+        ("calls = [vault.pause()]", "discarded_call"),
+        ("if due := vault.isDue():\n    return due", "truth_value"),
+        ("flags = [each.isDue() for each in VAULTS]\nreturn any(flags)", "truth_value"),
+        ("return await ctx.chain.call(V, 'reserves()(uint112,uint112)') != LIMIT", "truth_value"),
+        ("return ctx.event.topics[1] in ROOTS", "address_key"),
+        ("return ctx.payload[:4].hex() in {'0xa9059cbb'}", "address_key"),
         ("stop(vault)", "discarded_call"),
         ("pause_of(vault)", "discarded_call"),
         ("Call(vault, ctx.payload)", "discarded_call"),
@@ -367,7 +395,10 @@ async def test_a_wrong_argument_is_named_with_its_remedy(call, message):
         await evaluate(f"vault.{call}")
 
 
-@pytest.mark.parametrize("use", ["await ctx.chain.balance(vault.owner())", "contract(vault.owner(), ABI)"])
+@pytest.mark.parametrize(
+    "use",
+    ["await ctx.chain.balance(vault.owner())", "contract(vault.owner(), ABI)", "Call(vault.owner(), ROOT)"],
+)
 async def test_an_unread_call_is_no_address(use):
     with pytest.raises((ValueError, DefinitionError), match=r"owner\(\) has not been read"):
         await evaluate(use)

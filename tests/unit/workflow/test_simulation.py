@@ -60,8 +60,6 @@ async def test_failing_calls_are_omitted_unless_all_fail(
 async def test_a_simulation_returns_the_value_or_raises_the_contracts_error() -> None:
     chain = context_for(new_phase(Call | None, deliver_to=FORWARDER), chain=MOCKS).chain
     assert (await chain.simulate(VAULT.harvest(4))).amount == 40
-    with pytest.raises(TypeError, match=r"result\.amount"):
-        bool(await chain.simulate(VAULT.harvest(4)))
     with pytest.raises(ContractError, match=r"harvest\(pool=1\) on 0x70.* with Paused\(\)") as error:
         await chain.simulate(VAULT.harvest(1))
     assert error.value.data == PAUSED
@@ -141,7 +139,7 @@ async def test_the_agent_rejects_a_malformed_or_oversized_simulation(arguments: 
     assert (await serve_chain_read(source, ["simulate", *arguments]))["reason"] == "handler_failed"
 
 
-def test_validation_follows_calls_through_omit_failing() -> None:
+def test_validation_follows_calls_through_omit_failing_and_checks_a_simulations_result() -> None:
     def read(file: str) -> str:
         return Path(file).read_text("utf-8")
 
@@ -152,12 +150,14 @@ def test_validation_follows_calls_through_omit_failing() -> None:
 
     @(mistaken := new_workflow()).watch(every="1m", deliver_to=FORWARDER)
     async def slips(ctx: Context) -> list[Call]:
-        return ctx.chain.omit_failing([VAULT.harvest(0)])
+        if await ctx.chain.simulate(VAULT.harvest(0)):
+            return ctx.chain.omit_failing([VAULT.harvest(0)])
+        return []
 
     (returned,) = find_returned_calls(harvest.handler, read)
     assert (returned.chain_id, returned.functions[0].signature) == (None, "harvest(uint256)")
     assert review_code(correct, read) == ()
-    assert {finding.rule.name for finding in review_code(mistaken, read)} == {"not_awaited"}
+    assert {finding.rule.name for finding in review_code(mistaken, read)} == {"truth_value", "not_awaited"}
 
 
 async def test_an_empty_simulation_sends_no_request_that_a_limit_would_miss():

@@ -90,6 +90,8 @@ class FormInference:
                 return UNKNOWN if stored is None else stored
             case ast.Attribute(attr="emitter" | "operator"):
                 return _ADDRESS
+            case ast.Attribute(attr="topics" | "transaction_hash"):
+                return DECODED
             case ast.Attribute(value=owner) | ast.Subscript(value=owner):
                 return self._of_part(owner)
             case (
@@ -134,7 +136,7 @@ class FormInference:
         if found := self._names.resolve(node.func).qualified_names & _RESULTS.keys():
             return _RESULTS[min(found)]
         match node:
-            case ast.Call(func=ast.Attribute(attr="args")):
+            case ast.Call(func=ast.Attribute(attr="args" | "hex")):
                 return DECODED
             case ast.Call(func=ast.Attribute(value=ast.Name(id="Address"), attr="parse")):
                 return _ADDRESS

@@ -115,7 +115,10 @@ def review_code(
 
     If `hosts` is given, a request to any other host is a finding. `declarations` are those of the workflow's ABIs.
     """
-    known = {each.name: each for each in declarations if each.kind in ("function", None)}
+    known: dict[str, list[Declaration]] = {}
+    for each in declarations:
+        if each.kind in ("function", None):
+            known.setdefault(each.name, []).append(each)
     sources, findings = SourceCache(read), []
     for phase in workflow.phases:
         unreadable = _unreadable_phases(workflow, phase)

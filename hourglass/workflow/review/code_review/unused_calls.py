@@ -1,24 +1,24 @@
 """Finds the misuses of calls and their results that no value can notice, or tell from a right use."""
 
 import ast
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from types import ModuleType
 
 from hourglass.workflow.encoding.abi_declarations import Declaration
 from hourglass.workflow.encoding.abi_signatures import parse_function_signature
-from hourglass.workflow.encoding.calls import Call, Contract, is_read
+from hourglass.workflow.encoding.calls import Call, Contract, ContractFunction, is_read
 from hourglass.workflow.handler.chain_reads import ChainReader
-from hourglass.workflow.review.code_review.contract_uses import Violation, chain_method
+from hourglass.workflow.review.code_review.contract_uses import Violation, chain_method, constant_of
 from hourglass.workflow.review.code_review.expressions import Parents, find_variable_reads
 from hourglass.workflow.review.code_review.names import NOTHING, NameResolver
 from hourglass.workflow.review.code_review.rules import ALWAYS_TRUE, DISCARDED_CALL, NOT_READ
 
-KnownFunctions = Mapping[str, Declaration]
+KnownFunctions = Mapping[str, Sequence[Declaration]]
 """The functions of a workflow's ABIs, by name."""
 COMMON_TYPES = (ChainReader, bytearray, dict, list, set, str)
-NEED_RESULTS = ("asyncio.gather", "builtins.all", "builtins.any", "builtins.bool")
+NEED_RESULTS = ("asyncio.gather", "builtins.all", "builtins.any")
 
 
 def find_unused_calls(function: ast.AST, names: NameResolver, known: KnownFunctions) -> Iterator[Violation]:
@@ -36,7 +36,7 @@ def find_unused_calls(function: ast.AST, names: NameResolver, known: KnownFuncti
             continue
         value = names.follow_assignments(node)
         name = finder.called_function(value)
-        if name and finder.needs_result(node, name in known and is_read(known[name])):
+        if name and finder.needs_result(node, any(map(is_read, finder.declarations_of(value)))):
             yield node, NOT_READ
         elif isinstance(node, ast.Call) and finder.is_discarded(node) and (name or finder.returns_call(node)):
             yield node, DISCARDED_CALL
@@ -65,23 +65,32 @@ class _Finder:
                 return name if kind is Contract or (kind is NOTHING and name in self.distinctive) else ""
         return ""
 
+    def declarations_of(self, node: ast.expr) -> Sequence[Declaration]:
+        """Return the functions that an expression may call: its contract's overloads, or else all namesakes."""
+        if isinstance(node, ast.Call) and isinstance(
+            member := constant_of(node.func, self.names), ContractFunction
+        ):
+            return [function.declaration for function in member.functions]
+        return self.known.get(self.called_function(node), ())
+
     def returns_call(self, node: ast.Call) -> bool:
         """Return True for `Call(…)`, and for a function with that return annotation."""
         return self.names.resolve(node).value is Call
 
     def gives_no_scalar(self, read: ast.expr) -> bool:
         """Return True if a read gives a tuple or undecoded bytes."""
-        function = None
+        functions: Sequence[Declaration] = ()
         match chain_method(read, self.names), read:
             case "read" | "simulate", ast.Call(args=[call]):
-                function = self.known.get(self.called_function(self.names.follow_assignments(call)))
+                functions = self.declarations_of(self.names.follow_assignments(call))
             case "call", ast.Call(args=[_, signature, *_]):
                 with suppress(ValueError):  # The signature is computed, or the rule `abi` reports it.
-                    function = parse_function_signature(
-                        str(self.names.resolve_constant(signature))
-                    ).declaration
-        outputs = () if function is None else function.outputs
-        return outputs is None or len(outputs) > 1 or any(each.components for each in outputs)
+                    text = str(self.names.resolve_constant(signature))
+                    functions = [parse_function_signature(text).declaration]
+        return bool(functions) and all(
+            each.outputs is None or len(each.outputs) > 1 or any(part.components for part in each.outputs)
+            for each in functions
+        )
 
     def is_discarded(self, node: ast.expr) -> bool:
         """Return True if nothing uses the expression's value."""
@@ -94,6 +103,8 @@ class _Finder:
                 return is_own_list and all(getattr(use, "attr", "") == "append" for use in uses)
             case ast.Await(value=item) | ast.ListComp(elt=item) | ast.BoolOp(values=[*_, item]) as parent:
                 return item is node and self.is_discarded(parent)
+            case ast.List() as parent:
+                return self.is_discarded(parent)
             case ast.IfExp(test=test) as parent:
                 return test is not node and self.is_discarded(parent)
             case parent:
@@ -112,12 +123,9 @@ class _Finder:
 
     def needs_scalar(self, node: ast.expr) -> bool:
         """Return True where a result is a truth value, or is compared with a number or a bool."""
-        match self.parents[node]:
-            case (
-                ast.Compare(left=ast.Constant(value=int()))
-                | ast.Compare(comparators=[ast.Constant(value=int())])
-            ):
-                return True
+        if isinstance(parent := self.parents[node], ast.Compare):
+            operands = parent.left, *parent.comparators
+            return any(isinstance(self.names.resolve_constant(each), int) for each in operands)
         return self._is_tested(node)
 
     def _is_tested(self, node: ast.expr) -> bool:
@@ -129,12 +137,27 @@ class _Finder:
             case ast.BoolOp(values=[*_, last]) as parent:
                 # The last operand is only passed on, as in `is_due and target.performUpkeep(data)`.
                 return last is not node or self._is_tested(parent)
-            case ast.GeneratorExp() | ast.ListComp() | ast.Starred() as parent:
-                return isinstance(self.parents[parent], ast.Call | ast.Starred) and self._is_tested(parent)
+            case ast.NamedExpr() | ast.Call(func=ast.Name(id="bytes")) as parent:
+                return self._is_tested(parent)
+            case ast.UnaryOp(op=ast.Not()) | ast.Call(func=ast.Name(id="bool")):
+                return True
+        return self._is_passed_as_result(node)
+
+    def _is_passed_as_result(self, node: ast.expr) -> bool:
+        """Return True if the expression is an item that `any`, `all` or `gather` gets."""
+        match self.parents[node]:
+            case ast.GeneratorExp() | ast.ListComp() | ast.List() | ast.Starred() as parent:
+                return self._is_passed_as_result(parent)
+            case ast.Assign(targets=[ast.Name(id=name)], value=ast.ListComp() | ast.List()):
+                uses = (
+                    use
+                    for use in find_variable_reads(name, self.parents)
+                    if use.lineno > (node.end_lineno or 0)
+                )
+                return any(map(self._is_passed_as_result, uses))
             case ast.Call(func=called):
                 return self.names.resolve(called).qualified_name in NEED_RESULTS
-            case parent:
-                return isinstance(parent, ast.UnaryOp) and isinstance(parent.op, ast.Not)
+        return False
 
     def _type_of(self, owner: ast.expr) -> object:
         """Return an expression's type, or NOTHING if it may be a contract object."""
