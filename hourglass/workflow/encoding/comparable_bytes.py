@@ -41,11 +41,13 @@ class HexText(NegatesEquality, str):
     __hash__ = str.__hash__
 
     def __eq__(self, other: object) -> Any:
-        if isinstance(other, str) and (written := HEX_DIGITS.fullmatch(other)) and written["digits"]:
+        if isinstance(other, str) and (written := HEX_DIGITS.fullmatch(other)):
             return str.__eq__(self, written["digits"].lower())
         return str.__eq__(self, other)
 
     def __getitem__(self, key: Any) -> str:
+        if key == slice(2, None):
+            return _HexSuffix(super().__getitem__(key))
         return (_HexPrefix if getattr(key, "stop", None) else HexText)(super().__getitem__(key))
 
     def lower(self) -> str:
@@ -131,6 +133,18 @@ class _BytesPrefix(_ChecksLength, ComparableBytes):
 
 class _HexPrefix(_ChecksLength, HexText):
     __slots__ = ()
+
+
+class _HexSuffix(HexText):
+    __slots__ = ()
+    __hash__ = str.__hash__
+
+    def __eq__(self, other: object) -> Any:
+        if self and isinstance(other, str) and str.__eq__(self, other.lower().removeprefix("0x")[2:]):
+            raise TypeError(
+                "`.hex()` has no `0x`, so `[2:]` drops a byte: compare the bytes themselves with the text"
+            )
+        return super().__eq__(other)
 
 
 class _LowercaseBytes(ComparableBytes):

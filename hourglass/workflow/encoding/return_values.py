@@ -12,27 +12,27 @@ from typing import Any
 from hourglass.workflow.encoding.abi_declarations import Declaration
 from hourglass.workflow.encoding.abi_values import NamedValues, decode_values, named_type
 
-_tested: ContextVar[list["ReturnValues"] | None] = ContextVar("tested", default=None)
-"""The tuples with a False whose truth value the running handler has taken."""
+_tested: ContextVar[list["FlaggedValues"] | None] = ContextVar("tested", default=None)
+"""The tuples whose truth value the running handler has taken."""
 
 
-class ReturnValues(NamedValues):
-    """Several return values, or a returned struct."""
+class FlaggedValues(NamedValues):
+    """Several return values of which the first is False, as when a checker reports that nothing is due."""
 
     _function = ""
     _is_examined = False
-    """True once a value has been taken. If the first value is False, it must be that one."""
 
     def __bool__(self) -> bool:
-        if not self._is_examined and any(value is False for value in super().__iter__()):
-            if (tested := _tested.get()) is None:
-                raise self._truth_error()
+        if not self._is_examined and (tested := _tested.get()) is not None:
             tested.append(self)
+        elif not self._is_examined and self._is_checker():
+            raise self._truth_error()
         return True
 
     def __getitem__(self, key: Any) -> Any:
         value = super().__getitem__(key)
-        self._is_examined |= value is False or isinstance(key, slice) or super().__getitem__(0) is not False
+        # Another function's flag may be one field among others, such as `isLong`.
+        self._is_examined |= value is False or isinstance(key, slice) or not self._is_checker()
         return value
 
     def __iter__(self) -> Iterator[Any]:
@@ -46,19 +46,23 @@ class ReturnValues(NamedValues):
     __hash__ = tuple.__hash__
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return _name_results, (self._function, self._names, tuple(self))
+        return _flag_values, (self._function, self._names, tuple(self))
+
+    def _is_checker(self) -> bool:
+        """Return True for the `(bool, bytes)` of Chainlink's `checkUpkeep` and Gelato's `checker`."""
+        return len(self) == 2 and isinstance(super().__getitem__(1), bytes)
 
     def _truth_error(self) -> TypeError:
         return TypeError(
-            f"{self._function} returned a tuple that holds False, but the tuple itself was tested, which is always "
-            f"true: {self._describe_choice()}. To test for a missing result, write `is None`"
+            f"{self._function} returned a tuple that starts with False, but the tuple itself was tested, which is "
+            f"always true: {self._describe_choice()}. To test for a missing result, write `is None`"
         )
 
 
 @contextmanager
 def checking_tested_tuples() -> Iterator[None]:
     """Raise TypeError at the end if the enclosed code has tested a call's tuple instead of its flag."""
-    tested = list[ReturnValues]()
+    tested = list[FlaggedValues]()
     token = _tested.set(tested)
     try:
         yield
@@ -73,17 +77,17 @@ def decode_return_values(function: Declaration, data: bytes) -> Any:
     """Decode return data to one value or a tuple. Raises ValueError if it does not match the declaration."""
     outputs = function.outputs or ()
     values: Any = decode_values(outputs, data)
-    if len(outputs) == 1:
-        outputs, values = outputs[0].components, values[0]
     names = tuple(output.name for output in outputs)
-    has_flag = any(output.type == "bool" for output in outputs)
-    # Foundry's notation without names keeps its plain tuple, unless that could hide a False.
-    if not outputs or (function.kind is None and not any(names) and not has_flag):
-        return values
-    return _name_results(function.signature, names, values)
+    if len(outputs) == 1:
+        return values[0]
+    if outputs and values[0] is False:
+        return _flag_values(function.signature, names, values)
+    # Foundry's notation keeps the plain tuple of earlier releases if it has no names and no flag.
+    is_plain = not outputs or (function.kind is None and outputs[0].type != "bool")
+    return values if is_plain else named_type(NamedValues, names)(values)
 
 
-def _name_results(function: str, names: tuple[str, ...], values: Sequence[Any]) -> ReturnValues:
-    results: ReturnValues = named_type(ReturnValues, names)(values)
-    results._function = function
-    return results
+def _flag_values(function: str, names: tuple[str, ...], values: Sequence[Any]) -> FlaggedValues:
+    flagged: FlaggedValues = named_type(FlaggedValues, names)(values)
+    flagged._function = function
+    return flagged

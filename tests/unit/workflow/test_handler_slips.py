@@ -31,6 +31,7 @@ ABI = """
     function selector() view returns (bytes4);
     function reserves() view returns (uint112, uint112);
     function position() view returns (uint256 debt, uint256 collateral);
+    function side() view returns (bool isLong, uint256 size);
     function cancel();
     function status() view returns (Status);
     function isDue() returns (bool);
@@ -49,7 +50,7 @@ VAULTS, ROOTS, STAGES = [vault], {{ROOT}}, {{1, 2}}
 VALUES, LIMIT = [], 5
 wf = Workflow("slips", operator_set=1, threshold="66.67%")
 
-def pause_of(target) -> Call:
+def pause_of(target) -> Call | None:
     return target.pause()
 
 def stop(target):
@@ -86,6 +87,7 @@ STATE = {
     "selector": "0xa9059cbb",
     "reserves": (5, 7),
     "position": (0, 0),
+    "side": (False, 3),
     "status": (9, False),
     "isDue": False,
     "checkUpkeep": (False, b""),
@@ -177,13 +179,14 @@ async def test_a_method_of_another_library_raises_with_the_right_spelling(expres
     [
         ("[1 for each in VAULTS if await read(each.checkUpkeep(b''))]", "result.upkeepNeeded"),
         ("any(await asyncio.gather(*(read(each.checkUpkeep(b'')) for each in VAULTS)))", "upkeepNeeded"),
-        ("not await read(vault.status())", "since"),
+        ("[1 for held in await asyncio.gather(read(vault.side())) if held]", "isLong"),
         ("not await ctx.chain.call(V, 'checkUpkeep(bytes)(bool,bytes)', b'')", r"result\[0\]"),
         ("(await read(vault.root())).lower() == ROOT.lower()", "remove it"),
+        ("(await read(vault.root())).hex()[2:] == ROOT[2:]", "drops a byte"),
         ("(await ctx.chain.transaction(ROOT)).data[:10] == '0xa9059cbb'", r"data\[:4\]"),
         ("(await ctx.chain.transaction(ROOT)).data.hex()[:10] == '0xa9059cbb'", r"data\[:4\]"),
         ("result = await read(vault.checkUpkeep(b''))\nreturn result and result.performData", "checkUpkeep"),
-        ("try:\n    return bool(await read(vault.status()))\nexcept Exception:\n    pass", "since"),
+        ("try:\n    return bool(await read(vault.side()))\nexcept Exception:\n    pass", "isLong"),
         ("await read(vault.checkUpkeep(b'')) == True", "upkeepNeeded, performData = "),
         ("await read(vault.reserves()) != 5", r"result\[0\]"),
         (f"{LOG}.args() != ADMIN", "result.role"),
@@ -225,6 +228,7 @@ async def test_a_result_used_as_another_type_raises_with_the_right_spelling(expr
         ("(await ctx.chain.header()).hash", "'0x' + (await ctx.chain.header()).hash.hex()", "ROOT"),
         ("decode_struct(Root, bytes.fromhex(ROOT[2:])).value", "ROOT", "ADMIN"),
         ("(await ctx.chain.transaction(ROOT)).data[58:]", "'0x' + '00' * 10", "'0x00000000'"),
+        ("(await ctx.chain.code(ADMIN)).hex()", "'0x'", "'0x00'"),
         ("ctx.result(root)", "ROOT", "ADMIN"),
         ("ctx.event.topics[1]", "ROOT", "ADMIN"),
         ("ctx.awaited.topics[2]", "ADMIN", "V"),
@@ -259,6 +263,9 @@ async def test_a_result_compares_by_value_with_every_spelling(value, same, other
         "{bytes.fromhex(ROOT[2:]): True}[await read(vault.root())]",
         "{ROOT[2:]: True}[(await read(vault.root())).hex()]",
         "type((await read(vault.owner())).lower()) is str",
+        "held = await read(vault.side())\nreturn (held.size if held else 0) == 3",
+        "bool(await read(vault.status()))",
+        "(await read(vault.root())).hex()[2:] == ROOT[4:]",
         "result = await read(vault.checkUpkeep(b''))\nreturn not (result and result.upkeepNeeded)",
         "result = await ctx.chain.call(V, 'checkUpkeep(bytes)(bool,bytes)', b'')\nreturn not (result and result[0])",
         "due, _ = await read(vault.checkUpkeep(b'')) or (True, b'')\nreturn not due",
@@ -321,6 +328,9 @@ async def test_guarded_values_are_signed_as_plain_ones_and_keep_their_guards_in_
         ("return await ctx.chain.call(V, 'reserves()(uint112,uint112)') != LIMIT", "truth_value"),
         ("return ctx.event.topics[1] in ROOTS", "address_key"),
         ("return ctx.payload[:4].hex() in {'0xa9059cbb'}", "address_key"),
+        ("calls = []\ncalls.extend([vault.pause()])", "discarded_call"),
+        ("return not await ctx.chain.read(vault.status())", "truth_value"),
+        ("return not await ctx.chain.call(vault, vault.position)", "truth_value"),
         ("stop(vault)", "discarded_call"),
         ("pause_of(vault)", "discarded_call"),
         ("Call(vault, ctx.payload)", "discarded_call"),

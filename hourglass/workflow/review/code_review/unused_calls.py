@@ -1,6 +1,7 @@
 """Finds the misuses of calls and their results that no value can notice, or tell from a right use."""
 
 import ast
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -74,8 +75,10 @@ class _Finder:
         return self.known.get(self.called_function(node), ())
 
     def returns_call(self, node: ast.Call) -> bool:
-        """Return True for `Call(…)`, and for a function with that return annotation."""
-        return self.names.resolve(node).value is Call
+        """Return True for `Call(…)`, and for a function whose return annotation has a `Call`."""
+        called = self.names.resolve(node.func)
+        returned = getattr(called.python_function(), "__annotations__", {}).get("return")
+        return called.value is Call or re.search(r"\bCall\b", str(returned)) is not None
 
     def gives_no_scalar(self, read: ast.expr) -> bool:
         """Return True if a read gives a tuple or undecoded bytes."""
@@ -85,8 +88,7 @@ class _Finder:
                 functions = self.declarations_of(self.names.follow_assignments(call))
             case "call", ast.Call(args=[_, signature, *_]):
                 with suppress(ValueError):  # The signature is computed, or the rule `abi` reports it.
-                    text = str(self.names.resolve_constant(signature))
-                    functions = [parse_function_signature(text).declaration]
+                    functions = [parse_function_signature(constant_of(signature, self.names)).declaration]
         return bool(functions) and all(
             each.outputs is None or len(each.outputs) > 1 or any(part.components for part in each.outputs)
             for each in functions
@@ -97,10 +99,10 @@ class _Finder:
         match self.parents[node]:
             case ast.Assign(targets=[ast.Name(id=name)]) | ast.AnnAssign(target=ast.Name(id=name)):
                 return not any(find_variable_reads(name, self.parents))
-            case ast.Call(func=ast.Attribute(value=ast.Name(id=name) as calls, attr="append")):
+            case ast.Call(func=ast.Attribute(value=ast.Name(id=name) as calls, attr="append" | "extend")):
                 uses = (self.parents[use] for use in find_variable_reads(name, self.parents))
                 is_own_list = isinstance(self.names.follow_assignments(calls), ast.List)
-                return is_own_list and all(getattr(use, "attr", "") == "append" for use in uses)
+                return is_own_list and all(getattr(use, "attr", "") in ("append", "extend") for use in uses)
             case ast.Await(value=item) | ast.ListComp(elt=item) | ast.BoolOp(values=[*_, item]) as parent:
                 return item is node and self.is_discarded(parent)
             case ast.List() as parent:
