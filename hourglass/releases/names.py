@@ -44,7 +44,7 @@ def extract_names(files: Mapping[str, bytes]) -> dict[str, Any]:
             for source in _find_sources(path, files[path]):
                 with suppress(*UNREADABLE):
                     # A view function appears in no payload, result or error.
-                    for each in list(read_abi(source, [Path(path).name.partition(".")[0]])):
+                    for each in list(read_abi(source, names=None)):
                         if isinstance(each, Declaration) and not (each.is_view or each.unknown):
                             key = kind_of(each), each.signature
                             found[key] = max(found.get(key, each), each, key=_count_details)

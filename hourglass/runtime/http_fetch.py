@@ -11,6 +11,8 @@ from concurrent.futures import Future
 from dataclasses import dataclass, field
 from urllib.parse import urlsplit
 
+from hourglass.settings.urls import UrlRule
+
 MAX_RESPONSE_BYTES = 64 * 1024 * 1024
 """The maximum response size. An aggregator's largest responses (64 phases, hundreds of operators) are a few MB."""
 
@@ -79,7 +81,7 @@ async def _fetch(request: Request, connect_s: float, read_s: float, most_s: floa
             aiohttp.ClientSession(timeout=timeout) as session,
             session.request(
                 "GET" if request.data is None else "POST",
-                request.url,
+                UrlRule(())(request.url),
                 data=request.data,
                 headers={**content_type, **request.headers},
                 allow_redirects=False,

@@ -7,7 +7,7 @@ from urllib.parse import urlsplit
 
 from hourglass.settings.usage_errors import invalid_config_error
 
-HOST = r"(?:(?:[\w-]+\.)+[a-z][\w-]+|[0-9]+(?:\.[0-9]+){3}|localhost|\[[0-9a-f:]+\]|[\w-]+(?=:[0-9]))(?::[0-9]+)?"
+HOST = r"(?:(?:[\w-]+\.)+[a-z][\w-]+|[0-9]+(?:\.[0-9]+){3}|localhost|\[[0-9a-f:]+\]|[\w-]+(?=:[0-9]{2}))(?::[0-9]+)?"
 START = re.compile(rf"(?:[a-z]+://)?(?:(?!{HOST}[\"',;|\s])[^/?#@]*@)?", re.IGNORECASE)
 """Matches the scheme and the credentials. A password may contain a separator."""
 SECOND_URL = re.compile(
@@ -16,8 +16,11 @@ SECOND_URL = re.compile(
     re.IGNORECASE,
 )
 """Matches another scheme, a separator in the host, or a separator before credentials, a host's path or a subdomain."""
-EMBEDDED_SCHEME = re.compile(r"(?:\?|[?&][^=&?]*=)(?:http|ws)s?://", re.IGNORECASE)
-"""Matches the start of a URL that is a query parameter's value, as a gateway takes it."""
+GATEWAY_TARGET = re.compile(
+    rf"(?:^[^/?#,;|\s]*/|\?|[?&][^=&?]*=)(?:http|ws)s?://|[?&][^=&?]*=(?:[\w-]+\.)+[a-z]+(?:,{HOST})+(?=&|$)",
+    re.IGNORECASE,
+)
+"""Matches what a gateway takes: a scheme that starts the path or a parameter's value, or a list of hosts."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,8 +40,9 @@ class UrlRule:
         """Return the URL, as a validator of settings. Raises ValueError."""
         if self.is_path(url):
             return url
-        if SECOND_URL.search(EMBEDDED_SCHEME.sub("?", START.sub("", url.strip(), 1))):
-            raise ValueError(f"expected one URL, but found several: {self.if_several}")
+        if SECOND_URL.search(GATEWAY_TARGET.sub("?", START.sub("", url.strip(), 1))):
+            remedy = f"{self.if_several}. If it is one URL, percent-encode the part that looks like another"
+            raise ValueError(f"expected one URL, but found several: {remedy}")
         if self.schemes and not has_host(url, self.schemes):
             raise ValueError(f"expected {self.expected}")
         if self.if_credentials and ((parts := urlsplit(url)).username or parts.password or parts.query):

@@ -4,6 +4,8 @@ import asyncio
 import json
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -15,8 +17,11 @@ from hourglass.avs.values import ApiUrl, BusUrl
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
 from hourglass.chain.config import AgentChainConfig, ChainConfig, EigenLayerConfig, OtherChainConfig
+from hourglass.chain.endpoints.http import open_rpc
 from hourglass.chain.endpoints.urls import RPC_URL
+from hourglass.chain.endpoints.web3_provider import open_without_middleware
 from hourglass.chain.transactions.account_config import Web3SignerConfig
+from hourglass.cli.common.completion import complete_executions
 from hourglass.cli.devkit.context import DevkitChain
 from hourglass.cli.executions.replay import _parse_chain_urls
 from hourglass.cli.executions.services import open_webhook
@@ -37,6 +42,8 @@ FIRST_URLS = (
     "https://a.example.org/v2/KeyOne/",
     "https://a.example.org?apikey=KeyOne==",
     "https://user:KeyOne@a.example.org",
+    "https://gw.internal/https://a.example.org/KeyOne",
+    "http://geth:8545",
     "wss://KeyOne.a.example.org:8546",
 )
 WITHOUT_SCHEME = (
@@ -65,7 +72,7 @@ def test_a_second_url_is_found_after_any_separator(first: str) -> None:
         json.dumps([first, second]),
         f"[{first}, {second}]",
     ):
-        with pytest.raises(ValueError, match=r"several.*`fallback_rpc_urls`") as caught:
+        with pytest.raises(ValueError, match=r"several.*`fallback_rpc_urls`.*percent-encode") as caught:
             RPC_URL(text)
         assert "Key" not in str(caught.value)
 
@@ -81,6 +88,9 @@ def test_a_second_url_is_found_after_any_separator(first: str) -> None:
         "https://gateway.example.org/?https://rpc.example.org",
         "https://gateway.example.org/https%3A%2F%2Frpc.example.org",
         "https://user:pa,s;s|@rpc.example.org/Key",
+        "https://gw.internal/https://eth.io/KEY",
+        "https://a.io/?providers=a.b.io,c.d.io",
+        "https://u:9;x@a:4222",
         "http://[::1]:8545",
         "ipc:///run/my node/geth.ipc",
         "/run/a,b.example.org/geth.ipc",
@@ -156,6 +166,7 @@ def test_two_indexes_or_proxies_are_rejected(monkeypatch: pytest.MonkeyPatch) ->
 
 @pytest.mark.parametrize("url", ["a:KeyOne@one:4222 b:KeyTwo@two:4222", "nats://KeyOne@one;KeyTwo@two"])
 def test_only_commas_separate_bus_servers(url: str) -> None:
+    assert BusConfig(url="nats://u:9;x@a:4222").url == "nats://u:9;x@a:4222"
     with pytest.raises(ValidationError, match="separate them by commas"):
         BusConfig(url=url)
 
@@ -189,3 +200,17 @@ async def test_each_bus_server_receives_only_its_own_credentials() -> None:
     ]
     assert third_lines
     assert sent == [{b"KeyOne"}, {b"KeyTwo"}, set()]
+
+
+async def test_a_value_that_no_setting_has_checked_opens_no_connection(tmp_path: Path) -> None:
+    file = tmp_path / "network.yaml"
+    context: Any = SimpleNamespace(params={"network": str(file)})
+    async with recording_server() as (address, lines):
+        both = f"http://{address}/KeyOne,http://{address}/KeyTwo"
+        for url in (both, f"http://{address}/marker"):
+            file.write_text(json.dumps({"chain": CHAIN | {"rpc_url": url}}))
+            assert await asyncio.to_thread(complete_executions, context, "0x") == []
+        for opening in (open_rpc(both), open_without_middleware(both.replace("http", "ws"), 1, {}, None)):
+            with pytest.raises(ConfigError, match="found several"):
+                await opening.__aenter__()
+    assert [line.split()[1] for line in lines] == [b"/marker"]

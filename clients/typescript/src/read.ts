@@ -201,9 +201,12 @@ function parseAnswer(json: string, { verifier, keys, version }: ReadOptions): Re
 }
 
 // The rule of hourglass/settings/urls.py. If several URLs were taken for one, the first server would get all keys.
-const HOST = String.raw`(?:(?:[\w-]+\.)+[a-z][\w-]+|\d+(?:\.\d+){3}|localhost|\[[\da-f:]+\]|[\w-]+(?=:\d))(?::\d+)?`;
+const HOST = String.raw`(?:(?:[\w-]+\.)+[a-z][\w-]+|\d+(?:\.\d+){3}|localhost|\[[\da-f:]+\]|[\w-]+(?=:\d{2}))(?::\d+)?`;
 const URL_START = new RegExp(String.raw`^(?:[a-z]+://)?(?:(?!${HOST}["',;|\s])[^/?#@]*@)?`, "i");
-const EMBEDDED_SCHEME = /(?:\?|[?&][^=&?]*=)(?:http|ws)s?:\/\//gi;
+const GATEWAY_TARGET = new RegExp(
+  String.raw`(?:^[^/?#,;|\s]*/|\?|[?&][^=&?]*=)(?:http|ws)s?://|[?&][^=&?]*=(?:[\w-]+\.)+[a-z]+(?:,${HOST})+(?=&|$)`,
+  "gi",
+);
 const SECOND_URL = new RegExp(
   String.raw`://|^[^/?#]*[,;|\s]|[,;|\s]["']?(?:(?:http|ws)s?:?)?/{0,2}` +
     String.raw`(?:[\w.%-]+:[^,;|\s/@]*@|(?:[\w.%-]+@)?${HOST}[/?]|(?:[\w-]+\.){2,}[a-z]{2})`,
@@ -218,8 +221,10 @@ function checkOptions({ aggregators, keys, chain, version }: ReadOptions): void 
     throw new RangeError(`\`chain\` must be a chain ID, such as 8453, not ${chain}.`);
   }
   if (!aggregators.length) throw new RangeError("`aggregators` is empty: list at least one URL.");
-  if (aggregators.some((url) => SECOND_URL.test(url.trim().replace(URL_START, "").replace(EMBEDDED_SCHEME, "?")))) {
-    throw new RangeError("An entry of `aggregators` has several URLs: list each as its own entry.");
+  if (aggregators.some((url) => SECOND_URL.test(url.trim().replace(URL_START, "").replace(GATEWAY_TARGET, "?")))) {
+    throw new RangeError(
+      "An entry of `aggregators` has several URLs: list each as its own entry. If it is one URL, percent-encode the part that looks like another.",
+    );
   }
   if (keys && (!keys.length || keys.length > MAX_CHOSEN_KEYS || keys.some((key) => !key || key.includes(",")))) {
     throw new RangeError(`\`keys\` must list 1 to ${MAX_CHOSEN_KEYS} keys without commas, or be omitted.`);

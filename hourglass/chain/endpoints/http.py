@@ -24,7 +24,7 @@ from hourglass.chain.endpoints.rpc import (
     parse_retry_after,
     require_result,
 )
-from hourglass.chain.endpoints.urls import mask_url, redact_secrets
+from hourglass.chain.endpoints.urls import RPC_URL, mask_url, redact_secrets
 from hourglass.chain.loop_time import loop_time
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
@@ -319,7 +319,7 @@ async def open_rpc(
 ) -> AsyncIterator[Rpc]:
     """Open a JSON-RPC client for an HTTP endpoint, and close it on exit."""
     max_bytes = MAX_RESPONSE_BYTES if budget is None else budget.max_bytes
-    rpc = Rpc(url, timeout_s, HttpSession(headers or {}, max_bytes), budget)
+    rpc = Rpc(RPC_URL.require(url, "RPC endpoint"), timeout_s, HttpSession(headers or {}, max_bytes), budget)
     try:
         yield rpc
     finally:

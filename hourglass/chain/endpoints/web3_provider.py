@@ -24,7 +24,7 @@ from hourglass.chain.endpoints.rpc import (
     parse_retry_after,
     require_result,
 )
-from hourglass.chain.endpoints.urls import IPC_SCHEME, mask_url, socket_path
+from hourglass.chain.endpoints.urls import IPC_SCHEME, RPC_URL, mask_url, socket_path
 from hourglass.chain.transactions.plan import Transaction
 from hourglass.errors import ChainError, ConfigError, SignerError
 from hourglass.reasons import Reason
@@ -404,7 +404,7 @@ def _provider_for(
 ) -> Any:
     persistent: dict[str, Any] = {"request_timeout": timeout_s, "max_connection_retries": 1, "budget": budget}
     if url.startswith(("http://", "https://")):
-        return AsyncHTTPProvider(url, {"timeout": aiohttp.ClientTimeout(timeout_s)})
+        return AsyncHTTPProvider(RPC_URL.require(url, "RPC"), {"timeout": aiohttp.ClientTimeout(timeout_s)})
     if url.startswith(("ws://", "wss://")):
         connection = {
             "max_size": _max_response_bytes(budget),
@@ -413,7 +413,7 @@ def _provider_for(
             "ping_timeout": PING_S,
             "logger": SILENT_LOGGER,
         }
-        return _WebSocket(url, connection, **persistent)
+        return _WebSocket(RPC_URL.require(url, "RPC endpoint"), connection, **persistent)
     if (socket := socket_path(url)) is not None:
         return _Ipc(socket, _max_response_bytes(budget), **persistent)
     raise ConfigError(

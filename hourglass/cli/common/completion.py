@@ -165,7 +165,5 @@ def _find_workflow_names(path: Path) -> list[str]:
 
 
 def _is_workflow_call(value: ast.expr) -> bool:
-    if not isinstance(value, ast.Call):
-        return False
-    callee = value.func
+    callee = value.func if isinstance(value, ast.Call) else None
     return (callee.id if isinstance(callee, ast.Name) else getattr(callee, "attr", "")) == "Workflow"

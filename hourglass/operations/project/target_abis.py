@@ -13,7 +13,8 @@ from hourglass.operations.project.settings import ProjectConfig, contract_name, 
 from hourglass.project.contract_addresses import read_all_addresses, requested_names
 from hourglass.project.contract_objects import loaded_abis
 from hourglass.workflow.encoding.abi_json import read_abi
-from hourglass.workflow.encoding.contract_abi import ContractAbi
+from hourglass.workflow.encoding.abi_signatures import parse_function_signature
+from hourglass.workflow.encoding.contract_abi import ContractAbi, kind_of
 
 TOKEN_CALLS = "transfer(address,uint256)", "approve(address,uint256)", "transferFrom(address,address,uint256)"
 """Authors list these to move a forwarder's tokens, and rarely declare or mock them."""
@@ -23,22 +24,27 @@ JSON_WORD = re.compile(r"""["'](inputs|constructor)\\*["']""")
 def explain_mismatch(entry: object, folder: Path, project: ProjectConfig, *, is_source: bool) -> str:
     """Return why a valid entry of `calls` probably cannot act, as a sentence without its subject, or ""."""
     ((target, (signature, *_)),) = parse_allowed_calls([entry], CALLS_KEY)
-    views, is_complete = dict[str, bool](), False
+    listed = parse_function_signature(signature).declaration
+    views, is_complete, may_be_declared = dict[str, bool](), False, False
     for abi, members, is_mock in _find_abis(target, folder, project, is_source):
         functions = {each.signature: each.declaration.is_view for each in chain(*members.functions.values())}
-        if is_mock and not views.keys() <= functions.keys():
+        lacks_listed = may_be_declared and listed.name not in members.functions
+        if is_mock and (views.keys() - functions.keys() or lacks_listed):
             continue  # It lacks a declared function, so it is a template's leftover.
         # Solidity declarations usually cover only what the handlers use, and a fallback function may accept any call.
         words, views = set(JSON_WORD.findall(str(abi))), functions | views
         is_proof = signature not in TOKEN_CALLS or ("constructor" in words and not is_mock)
         is_complete |= is_proof and "inputs" in words and "fallback" not in members.omitted
-        if any(signature.startswith(f"{each.name}(") for each in members.unresolved):
-            return ""  # Its types are imported, so its signature is unknown.
+        for each in (each for each in members.unresolved if kind_of(each) == "function"):
+            if any(parameter.unknown for parameter in each.inputs):
+                may_be_declared |= (each.name, len(each.inputs)) == (listed.name, len(listed.inputs))
+            else:
+                views.setdefault(each.signature, each.is_view)
     if views.get(signature):
         return f"lists the view function {signature}, whose call changes nothing: list the function that acts"
     acting = {each for each, is_view in views.items() if not is_view}
     similar = sorted(each for each in acting.union(TOKEN_CALLS) if _is_slip(signature, each))
-    if signature in views or not (similar or is_complete):
+    if signature in views or not (is_complete or (similar and not may_be_declared)):
         return ""
     hint = " or ".join(similar or get_close_matches(signature, acting, 1))
     advice = "If the contract has this function, declare it in the `abi` of a `contract()`"

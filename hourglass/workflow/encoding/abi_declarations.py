@@ -70,13 +70,14 @@ class Declaration:
         return f"{self.name}({','.join(parameter.type for parameter in self.inputs)})"
 
 
-def require_known_types(items: Iterable[Parameter | Declaration], subject: str = "") -> None:
+def require_known_types(items: Iterable[Parameter | Declaration], subject: str = "", cause: str = "") -> None:
     """Raise ValueError with all unknown types. A guess such as `address` gives the wrong selector for a struct."""
     if unknown := sorted({part for item in items for part in item.unknown}):
         raise ValueError(
-            f"{subject}unknown {', '.join(unknown)}. Imports are not followed: use the compiled ABI, or add "
-            "`interface NAME {}` for a contract, and the `struct`, `enum` or `type` declaration of any other type, "
-            "inside its library or interface if it has one. Write an array length as a decimal number"
+            f"{subject}unknown {', '.join(unknown)}. {cause}Correct the spelling, use the compiled ABI, or add "
+            "`interface NAME {}` for a contract, and the `struct`, `enum` or `type` declaration of any other type. "
+            "For `Lib.Name`, put it inside `library Lib {}`, or delete `Lib.` if that is a file's alias. Write an "
+            "array length as a decimal number"
         )
 
 

@@ -29,10 +29,10 @@ def read_declarations(source: object) -> tuple[Declaration, ...]:
     return found
 
 
-def read_abi(source: object, names: Sequence[str] = (), depth: int = 0) -> Iterator[Declaration | str]:
-    """Yield an ABI's declarations, and what it omits: the name of each missing base, "import" and "fallback".
+def read_abi(source: object, names: Sequence[str] | None = (), depth: int = 0) -> Iterator[Declaration | str]:
+    """Yield an ABI's declarations, and what it omits: each missing base, "import" and "fallback". Raises ValueError.
 
-    If a compiler's output has several contracts, the first of `names` that it has selects one. Raises ValueError.
+    If a compiler's output has several contracts, the first of `names` that it has selects one, and None selects all.
     """
     if depth > MAX_NESTING:
         raise ValueError(f"the JSON nests more than {MAX_NESTING} levels")
@@ -54,7 +54,8 @@ def read_abi(source: object, names: Sequence[str] = (), depth: int = 0) -> Itera
             raise ValueError(f"the explorer returned an error instead of an ABI: {_quote(source[key])}")
         yield from read_abi(source[key], names, depth + 1)
     elif artifacts := list(find_artifacts(source)):
-        yield from read_abi(_choose(artifacts, names).abi, names, depth + 1)
+        for artifact in artifacts if names is None else [_choose(artifacts, names)]:
+            yield from read_abi(artifact.abi, names, depth + 1)
     else:
         yield from ["fallback"] if source.get("type") == "fallback" else read_entry(source)
 

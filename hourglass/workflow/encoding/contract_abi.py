@@ -75,7 +75,8 @@ class ContractAbi:
         for each in (each for each in self.unresolved if each.name == name and each.kind != "error"):
             if signature in (None, each.signature) or not usable:
                 other = f'target["{usable[0]}"] is usable, but ' if usable and not signature else ""
-                require_known_types([each], f"{other}{each.signature} has the ")
+                cause = "Imports are not followed. " * ("import" in self.omitted)
+                require_known_types([each], f"{other}{each.signature} has the ", cause)
         if functions:
             self._check_conflicts("function", functions)
             return Overloads(tuple(functions))

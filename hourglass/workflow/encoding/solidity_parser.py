@@ -61,6 +61,7 @@ class TypeTable:
 
     bases: dict[str, list[str]] = field(default_factory=dict)
     """The contracts from which each contract inherits."""
+    has_imports: bool = False
     _types: dict[tuple[str, str], TypeName] = field(default_factory=dict)
     _resolved: dict[tuple[str, str], Parameter] = field(default_factory=dict)
     _owners: list[str] = field(default_factory=list)
@@ -144,12 +145,11 @@ class TypeTable:
         """Return the key of the nearest declaration in the scope or its ancestors, or else the key at file level."""
         owner, _, short = name.rpartition(".")
         scope = owner or scope
-        if not (visible := self._declarers.get(short, 0) & self._lineages.get(scope, -1)):
-            return "", short
+        visible = self._declarers.get(short, 0) & self._lineages.get(scope, -1)
         if scope in self._lineages and visible.bit_count() == 1:
             return self._owners[visible.bit_length() - 1], short
         # Only a cycle or a redeclared type, which no compiler accepts, makes this search visit any base.
-        scopes, seen = [scope], {scope}
+        scopes, seen = [scope] if visible else [], {scope}
         for each in scopes:
             if (each, short) in self._types:
                 return each, short
@@ -159,7 +159,8 @@ class TypeTable:
             self._searched_bases += len(bases)
             if self._searched_bases > MAX_SEARCHED_BASES:
                 raise ValueError(f"{scope} inherits {short} twice, or `is` forms a cycle: remove that")
-        return "", short
+        # An author may paste `Lib.Key` at file level. But beside imports, or as a contract, that is another type.
+        return "", name if self.has_imports or short in self.bases else short
 
 
 def parse_solidity(text: str) -> list[Declaration | str]:
@@ -168,9 +169,13 @@ def parse_solidity(text: str) -> list[Declaration | str]:
     while parser.tokens.peek():
         parser.parse_item("")
     parser.types.index_inheritance()
-    omitted = {base for bases in parser.types.bases.values() for base in bases} - parser.types.bases.keys()
-    omitted |= parser.leading_words & {"import", "fallback"}
-    return [*(resolve() for resolve in parser.items), *sorted(omitted)]
+    parser.types.has_imports = "import" in parser.leading_words
+    found, bases = [resolve() for resolve in parser.items], parser.types.bases
+    omitted = set[str]().union(*bases.values()) - bases.keys()
+    if not (omitted or parser.types.has_imports):
+        # A contract is often copied without its imports, but a lowercase name is a misspelled elementary type.
+        require_known_types(each for each in found if not bases or any(map(str.islower, each.unknown)))
+    return [*found, *sorted(omitted | parser.leading_words & {"import", "fallback"})]
 
 
 def parse_type_name(text: str) -> Parameter:
@@ -201,6 +206,12 @@ class _Parser:
             return
         if is_call and word in SPECIAL_FUNCTIONS and (scope or self._is_special_function()):
             self._parse_callable(scope, "function", is_kept=False)
+        elif scope and (word, is_call, tokens.peek(2)) == ("function", True, ")"):
+            # The fallback function before Solidity 0.6, or a variable of a function type, which has no codec.
+            tokens.skip_to(";", "{")
+            if tokens.peek() == "{" or tokens.peek(-1) in (")", *FUNCTION_ATTRIBUTES):
+                self.leading_words.add("fallback")
+            tokens.skip_group()
         elif is_call and word not in ("mapping", "function"):
             self._parse_callable(scope, None)
         elif word in ("pragma", "import", "using"):
@@ -235,6 +246,8 @@ class _Parser:
         self.library = name if keyword == "library" else None
         self.types.define("", name, TypeName("address"))
         bases = self.types.bases.setdefault(name, [])
+        if tokens.accept("layout"):
+            tokens.skip_to("is", "{")
         while tokens.accept("is", ","):
             bases.append(tokens.name())
             tokens.skip_to(",", "{", "")
@@ -269,10 +282,7 @@ class _Parser:
         name, inputs = tokens.name(), self._parse_parameters(0)
         outputs = self._parse_parameters(0) if tokens.peek() == "(" else None
         attributes: set[str] = set()
-        has_modifier = False
         while self._is_at_attribute(scope, kind):
-            if tokens.peek() not in FUNCTION_ATTRIBUTES:
-                has_modifier = True
             attributes.add(attribute := tokens.take())
             if attribute == "returns" and outputs is None:
                 outputs = self._parse_parameters(0)
@@ -280,10 +290,9 @@ class _Parser:
                 tokens.skip_group()
         if tokens.peek() == "{":
             tokens.skip_group()
-        elif has_modifier:
+        elif modifiers := attributes.difference(FUNCTION_ATTRIBUTES):
             # Without a body, the word is more likely a typo such as `return (bool)`, which would lose the types.
-            unknown = min(attributes.difference(FUNCTION_ATTRIBUTES))
-            raise ValueError(f"unexpected word {unknown!r} after the parameters of {name}")
+            raise ValueError(f"unexpected word {min(modifiers)!r} after the parameters of {name}")
         elif tokens.peek() not in ("", ";", "}", *ITEM_KEYWORDS) and not tokens.is_at_line_start():
             raise tokens.error(
                 f"unexpected text after the {'parameters' if outputs is None else 'return types'}"
@@ -344,9 +353,11 @@ class _Parser:
             tokens.expect("=>")
             value = self._parse_parameter(depth + 1).type
             tokens.expect(")")
-            if tokens.peek() == "[":
-                raise tokens.error("an array of mappings is not supported: declare its getter instead")
-            return replace(value, keys=(key, *value.keys))
+            keys = [key, *value.keys]
+            while tokens.peek() == "[":  # The getter of an array of mappings takes the indices first.
+                tokens.skip_group()
+                keys.insert(0, Variable(TypeName("uint256")))
+            return replace(value, keys=tuple(keys))
         base, lengths = self._parse_base_type(depth), []
         while tokens.accept("["):
             length = ""

@@ -198,7 +198,8 @@ def test_ordinary_entries_and_a_partial_abi_get_no_warning(tmp_path: Path) -> No
     )
     declare(
         folder,
-        '"Token", abi="function pause(); function pause(IPool); function getFee() view returns (uint256)"',
+        '"Token", abi="import \'a\'; function pause(); function pause(IPool); '
+        'function getFee() view returns (uint256)"',
     )
     assert warnings_of(folder) == []
 
@@ -255,3 +256,15 @@ def test_a_flag_without_a_unit_gets_a_warning(capsys: pytest.CaptureFixture[str]
     assert change.startswith("! --max-change 10%/5 has no unit")
     assert "`10%/5s`" in change
     assert delay.startswith("! --delay 2 has no unit")
+
+
+def test_only_a_function_with_as_many_arguments_and_an_unknown_one_is_exempt(tmp_path: Path) -> None:
+    slips = "$Token.a(uint8)", "$Token.b(uint8)", "$Token.c(uint8,uint8)", "$Target.performUpkeep(address)"
+    folder = listing(tmp_path, *slips, "$Token.b(bool)", "$Token.c(uint8)")
+    imports = "import 'T.sol';"
+    members = "event a(T); function a(bool); function b(bool) returns (T); function c(T); function c();"
+    declare(folder, f'"Token", abi="{imports} {members}"')
+    declare(folder, f'"Target", abi="{imports} function performUpkeep(T);"')
+    warnings = warnings_of(folder)
+    assert len(warnings) == len(slips)
+    assert all(f"lists {slip.partition('.')[2]}," in text for slip, text in zip(slips, warnings, strict=True))

@@ -280,3 +280,59 @@ def test_a_type_is_that_of_the_nearest_ancestor_in_any_hierarchy() -> None:
                 order += [base for base in bases[each] if base not in order]
             expected[f"f{n}"] = next((f"bytes{each + 1}" for each in order if each in declarers), "bool")
         assert {each.name: each.inputs[0].type for each in read_declarations(text)} == expected
+
+
+@pytest.mark.parametrize(
+    ("imports", "name"), [('import "T.sol";', "Order"), ('import "T.sol";', "Vault"), ("", "Vault")]
+)
+def test_a_qualified_type_is_not_taken_for_another_of_its_name(imports: str, name: str) -> None:
+    text = f"{imports} struct Order {{ uint id; }} interface Vault {{ f(Types.{name} a); g(); }}"
+    with pytest.raises(AttributeError, match=f"unknown type Types.{name}.*`library Lib"):
+        contract(VAULT, text).f((1,))
+    pasted = contract(VAULT, f"{text} library Types {{ struct {name} {{ uint8 a; }} }}")
+    assert pasted.f((1,)).data[:4] == selector("f((uint8))")
+
+
+def test_without_imports_a_qualified_type_may_be_pasted_at_file_level() -> None:
+    vault = contract(VAULT, "struct Order { uint id; } function f(Types.Order a);")
+    assert vault.f((1,)).data[:4] == selector("f((uint256))")
+
+
+@pytest.mark.parametrize(
+    "text", ["a(unit256 x); b();", "a(Order x); b();", "interface I { a(unit8[] x); b(); }"]
+)
+def test_an_unknown_type_that_nothing_explains_is_rejected_at_load(text: str) -> None:
+    with pytest.raises(DefinitionError, match=r"unknown type .* spelling") as caught:
+        contract(VAULT, text)
+    assert "import" not in str(caught.value).lower()
+
+
+@pytest.mark.parametrize(
+    "start",
+    [
+        "contract X layout at 151 is Base {",
+        "contract X is Base layout at 2**8 + 1 {",
+        "contract X { mapping(uint => bool)[2][] private seen;",
+        "contract X { function() external payable { revert(); }",
+        "interface X { function () external payable;",
+        "contract X { function() internal returns (uint) hook;",
+    ],
+)
+def test_unused_syntax_is_skipped(start: str) -> None:
+    assert dir(contract(VAULT, start + " function f() external; }")) == ["address", "f"]
+
+
+def test_the_getter_of_an_array_of_mappings_takes_the_index_first() -> None:
+    (getter,) = read_declarations("contract X { mapping(bool => mapping(address => uint8)[])[2] public m; }")
+    assert getter.signature == "m(uint256,bool,uint256,address)"
+
+
+@pytest.mark.parametrize("file", ["all.json", "Till.json"])
+def test_names_come_from_every_contract_of_a_compilers_output(file: str) -> None:
+    output = {
+        "contracts": {"a.sol:Coin": {"abi": functions("mint")}, "a.sol:Till": {"abi": functions("pay")}}
+    }
+    assert [entry["name"] for entry in extract_names({file: json.dumps(output).encode()})["abi"]] == [
+        "mint",
+        "pay",
+    ]
