@@ -219,8 +219,7 @@ async def switch_to(
         await last_check()
     for definition in definitions:
         # Read again, because the trigger sources may have changed during a long wait.
-        latest = await chain.latest_workflow(payer.address, definition.name)
-        sources = options.sources_after(latest)
+        sources = options.sources_after(await chain.latest_workflow(payer.address, definition.name))
         switch.registrations[definition.name] = await register(
             payer, definition, trigger_sources=sources, max_fee=options.max_fee
         )
