@@ -34,8 +34,8 @@ pytestmark = pytest.mark.usefixtures("cached_reads")
 
 TOLERATED_LOCALLY = re.compile(r"is not deployed|would reject the workflow|lacks the forwarder|may not make")
 """A local network only reports these problems, and every other network rejects them."""
-GUESSED_LOCALLY = "no single phase"
-"""A local network silently takes the last phase for a consumer that no phase names."""
+UNNOTICED = re.compile(r"no single phase|'service-markets' .* would reject")
+"""A local network guesses the phase of a consumer that no phase names, and markets.py is not published."""
 NEEDS_CHAIN = re.compile(r"constructor of \w+ fail|the deposits there")
 
 
@@ -119,7 +119,7 @@ async def find_disagreements(author: Author, template: str, count: int, *publish
             json.dumps([template, name, errors, has_failed, messages])
         )
         if errors and not (
-            has_failed or TOLERATED_LOCALLY.search(messages) or all(GUESSED_LOCALLY in e for e in errors)
+            has_failed or TOLERATED_LOCALLY.search(messages) or all(map(UNNOTICED.search, errors))
         ):
             found.append(f"{name}: deploys, but validate says {errors}")
         elif has_failed and not (errors or NEEDS_CHAIN.search(messages)):
