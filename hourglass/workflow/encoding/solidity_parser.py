@@ -61,7 +61,7 @@ class TypeTable:
 
     bases: dict[str, list[str]] = field(default_factory=dict)
     """The contracts from which each contract inherits."""
-    has_imports: bool = False
+    lacks_imported_types: bool = False
     _types: dict[tuple[str, str], TypeName] = field(default_factory=dict)
     _resolved: dict[tuple[str, str], Parameter] = field(default_factory=dict)
     _owners: list[str] = field(default_factory=list)
@@ -117,6 +117,11 @@ class TypeTable:
                 scope, values = key[0], [each for each in members if not each.type.lengths + each.type.keys]
         return Declaration("function", variable.name, inputs, self.resolve(values, scope), is_view=True)
 
+    def require_qualified_names(self) -> None:
+        """Stop taking a type at file level for an imported `Lib.Type` of the same name."""
+        self.lacks_imported_types = True
+        self._resolved.clear()
+
     def _resolve(self, written: TypeName, scope: str, depth: int) -> Parameter:
         if depth > 2 * MAX_NESTING:
             raise ValueError(f"a struct contains itself, or types nest more than {MAX_NESTING} levels")
@@ -159,8 +164,8 @@ class TypeTable:
             self._searched_bases += len(bases)
             if self._searched_bases > MAX_SEARCHED_BASES:
                 raise ValueError(f"{scope} inherits {short} twice, or `is` forms a cycle: remove that")
-        # An author may paste `Lib.Key` at file level. But beside imports, or as a contract, that is another type.
-        return "", name if self.has_imports or short in self.bases else short
+        # An author may paste `Lib.Key` at file level. Where nothing was pasted, that is another type.
+        return "", name if self.lacks_imported_types or short in self.bases else short
 
 
 def parse_solidity(text: str) -> list[Declaration | str]:
@@ -169,10 +174,13 @@ def parse_solidity(text: str) -> list[Declaration | str]:
     while parser.tokens.peek():
         parser.parse_item("")
     parser.types.index_inheritance()
-    parser.types.has_imports = "import" in parser.leading_words
     found, bases = [resolve() for resolve in parser.items], parser.types.bases
+    has_imports = "import" in parser.leading_words
+    if has_imports and any(each.unknown for each in found):
+        parser.types.require_qualified_names()
+        found = [resolve() for resolve in parser.items]
     omitted = set[str]().union(*bases.values()) - bases.keys()
-    if not (omitted or parser.types.has_imports):
+    if not (omitted or has_imports):
         # A contract is often copied without its imports, but a lowercase name is a misspelled elementary type.
         require_known_types(each for each in found if not bases or any(map(str.islower, each.unknown)))
     return [*found, *sorted(omitted | parser.leading_words & {"import", "fallback"})]

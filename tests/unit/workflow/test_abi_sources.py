@@ -283,7 +283,8 @@ def test_a_type_is_that_of_the_nearest_ancestor_in_any_hierarchy() -> None:
 
 
 @pytest.mark.parametrize(
-    ("imports", "name"), [('import "T.sol";', "Order"), ('import "T.sol";', "Vault"), ("", "Vault")]
+    ("imports", "name"),
+    [('import "T.sol"; error Bad(Imported a);', "Order"), ('import "T.sol";', "Vault"), ("", "Vault")],
 )
 def test_a_qualified_type_is_not_taken_for_another_of_its_name(imports: str, name: str) -> None:
     text = f"{imports} struct Order {{ uint id; }} interface Vault {{ f(Types.{name} a); g(); }}"
@@ -293,8 +294,9 @@ def test_a_qualified_type_is_not_taken_for_another_of_its_name(imports: str, nam
     assert pasted.f((1,)).data[:4] == selector("f((uint8))")
 
 
-def test_without_imports_a_qualified_type_may_be_pasted_at_file_level() -> None:
-    vault = contract(VAULT, "struct Order { uint id; } function f(Types.Order a);")
+@pytest.mark.parametrize("imports", ["", 'import "T.sol";'])
+def test_a_text_with_all_its_types_may_have_a_qualified_one_at_file_level(imports: str) -> None:
+    vault = contract(VAULT, imports + "struct Order { uint id; } function f(Types.Order a);")
     assert vault.f((1,)).data[:4] == selector("f((uint256))")
 
 
