@@ -23,6 +23,7 @@ from hourglass.operations.feeds.subscribing import PolicyOptions
 from hourglass.operations.payer import Payer
 from hourglass.operations.schedules.account import open_schedule_account
 from hourglass.operations.schedules.creating import ScheduleCreator, WorkflowStartRules, parse_limits
+from hourglass.settings.doubts import explain_bare_duration
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.authoring.authored_phase import Phase
 from hourglass.workflow.authoring.workflow import Workflow
@@ -285,6 +286,9 @@ class ServiceMethods(ABC):
         accepted = payload_bytes(payload)
         max_age_s = None if max_age is None else parse_period(max_age, "`max_age`")
         bounds = BoundOptions(max_change, stale_after, allow_non_positive)
+        for name, given in (("max_change", max_change), ("max_age", max_age), ("stale_after", stale_after)):
+            if isinstance(given, str) and (problem := explain_bare_duration(given)):
+                self._payer.progress.warn(f"`{name}` {problem}.")
         payer, registered = self._payer, await self._require_registered(workflow, creator)
         definition = registered.definition.phases[index]
         if not definition.is_stream and phase.result_type.python_type is not int:

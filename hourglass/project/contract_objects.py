@@ -2,6 +2,7 @@
 
 import os
 import sys
+from contextvars import ContextVar
 from pathlib import Path
 
 from hourglass.errors import DefinitionError
@@ -22,6 +23,7 @@ loaded_declarations: dict[tuple[Kind, str], Declaration] = {}
 """Each declaration that `contract` has read, by kind and signature. Commands decode messages with them."""
 loaded_abis: dict[tuple[str, int, str], tuple[Address, int | None, object, ContractAbi]] = {}
 """The address, chain, ABI and members of each contract, by its file, its line, and its name or address."""
+is_loading_workflow = ContextVar("is_loading_workflow", default=False)
 
 
 def contract(
@@ -71,9 +73,8 @@ def contract(
     except ValueError as error:
         raise DefinitionError(f"{label}: {error}.") from error
     loaded_declarations.update((key, group[-1]) for key, group in members.declarations.items())
-    # A handler may create objects for any number of addresses.
-    if (caller := sys._getframe(1)).f_code.co_name == "<module>" or name:
-        key = caller_file or "", caller.f_lineno, name or str(address)
+    if is_loading_workflow.get():  # a handler may create objects for any number of addresses
+        key = caller_file or "", sys._getframe(1).f_lineno, name or str(address)
         loaded_abis[key] = address, chain_id, abi, members
     return Contract(address, members, chain_id)
 

@@ -20,7 +20,7 @@ from types import ModuleType
 
 from hourglass.errors import ConfigError, HourglassError
 from hourglass.project.contract_addresses import CHAIN, PROJECT, project_folder, requested_contracts
-from hourglass.project.contract_objects import requested_abi_files
+from hourglass.project.contract_objects import is_loading_workflow, requested_abi_files
 from hourglass.project.executed_files import ExecutedFiles, UncachedLoader
 from hourglass.project.handler_sources import exception_text
 from hourglass.project.name_clashes import INTERNAL_PACKAGES
@@ -39,6 +39,7 @@ def load_workflow(spec: str) -> Workflow:
     location, name = _parse_spec(spec)
     requested_contracts.clear()
     requested_abi_files.clear()
+    loading = is_loading_workflow.set(True)
     try:
         # Keep import-time prints out of stdout, which scripts may parse.
         with redirect_stdout(sys.stderr):
@@ -47,6 +48,8 @@ def load_workflow(spec: str) -> Workflow:
         raise
     except Exception as error:
         raise ConfigError(Reason.CODE_DOES_NOT_LOAD, describe_import_error(location, error)) from error
+    finally:
+        is_loading_workflow.reset(loading)
     return _select_workflow(module, location, name)
 
 

@@ -3,6 +3,7 @@
 No Solidity toolchain is required.
 """
 
+import sys
 from collections.abc import Awaitable, Callable
 from typing import Annotated, Any
 
@@ -17,6 +18,7 @@ from hourglass.cli.common.arguments import (
     resolve_workflow,
 )
 from hourglass.cli.common.completion import complete_workflows
+from hourglass.cli.common.confirmation import require_consent
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.cli.common.policy_options import (
@@ -350,7 +352,8 @@ async def contracts(
         deliveries_address = None if deliveries_contract is None else deliveries_contract.address
     else:
         deliveries_address = parse_address_argument(context.destination_chain(chain).deliveries)
-    options = DeployOptions(published, shows_terms=True, is_dry_run=dry_run)
+    confirm = (lambda question: require_consent(question, yes=False)) if sys.stdin.isatty() else None
+    options = DeployOptions(published, shows_terms=True, is_dry_run=dry_run, confirm_doubts=confirm)
     deployed = await deploy_project(payer, source, folder, deliveries_address, options)
     rows = [
         {"contract": contract.name, "address": str(contract.address), "gas used": contract.gas_used}

@@ -260,6 +260,7 @@ def dev(
 
     def preview() -> "tuple[tuple[OperatorSetRef, ...], list[Permissions], int, Outlines | None, list[str]]":
         loaded = [load_workflow(spec) for spec in served]
+        doubts.extend(text for each in loaded for text in each._doubts)
         required, outlines = 0, None
         if folder is not None:
             resolved = ResolvedProject.offline(folder, Outlines(folder, reuses_imports=True))

@@ -129,9 +129,7 @@ async def deploy_project(
     with suppress(DefinitionError):  # a local network overwrites invalid entries
         entries -= read_addresses(folder, payer.chain.chain_id).keys()
     check_project(project, entries, (), payer.progress.warn)
-    deploying = deploy_contracts(folder, source, payer.sender, deliveries, outlines, options)
-    label = f"{'Planning' if options.is_dry_run else 'Deploying'} the project's contracts"
-    deployed = await payer.progress.during(label, deploying)
+    deployed = await deploy_contracts(folder, source, payer.sender, deliveries, outlines, options)
     if is_source and project.config.destination_contracts:
         payer.progress.note(
             "→ Run this command with --chain ID for each chain that needs the `destination_contracts`."

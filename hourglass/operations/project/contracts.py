@@ -21,12 +21,14 @@ from hourglass.extensions.delivery.contracts.trust_policy import policy_at
 from hourglass.operations.feeds.decimals import find_unchecking_policy
 from hourglass.operations.feeds.unguarded import warn_if_unguarded
 from hourglass.operations.payer import ReportingSender
+from hourglass.operations.progress import AskConsent
 from hourglass.operations.project.allowed_calls import CALLS_KEY, encode_prefix, parse_allowed_calls
 from hourglass.operations.project.artifacts import compiled_contract
 from hourglass.operations.project.call_names import CallNames
 from hourglass.operations.project.creations import Creation, check_callers, create2_salt
 from hourglass.operations.project.descriptions import describe_arguments, describe_policy
-from hourglass.operations.project.feed_settings import HASHED_TEXT
+from hourglass.operations.project.doubtful_terms import find_doubtful_terms
+from hourglass.operations.project.feed_settings import HASHED_TEXT, SELECTOR
 from hourglass.operations.project.forwarder_checks import describe_missing_target
 from hourglass.operations.project.mocks import clear_storage, constructing_at, mark_as_mock
 from hourglass.operations.project.outlines import Outlines
@@ -51,7 +53,6 @@ from hourglass.workflow.encoding.abi import AbiType, parse_type
 from hourglass.workflow.encoding.abi_signatures import parse_function_signature
 from hourglass.workflow.identifiers import Address, to_address
 
-SELECTOR = re.compile(r"selector\((.*)\)")
 RELAYED_FEEDS = ("GuardedStreamFeed", "KeyedFeed")
 OCTAL = re.compile(r"[+-]?0[0-9_]+")
 
@@ -74,6 +75,7 @@ class DeployOptions:
     """The policies that `release publish` has deployed on the chain, by name."""
     shows_terms: bool = False
     is_dry_run: bool = False
+    confirm_doubts: AskConsent | None = None
 
 
 async def deploy_contracts(
@@ -124,22 +126,27 @@ class _Deployer:
         await self._check_forwarders(
             {name: contracts[name] for name in creations if name in contracts}, known | addresses
         )
-        for name, creation in creations.items():
-            if self.options.shows_terms and await self._is_new(creation, addresses[name]):
-                note(f"→ {name} will be a {creation.contract} at {addresses[name]}, deployed with:")
-                for term in creation.terms:
-                    note(f"    {term}")
+        new = [name for name, each in creations.items() if await self._is_new(each, addresses[name])]
+        for name in new if self.options.shows_terms else ():
+            note(f"→ {name} will be a {creations[name].contract} at {addresses[name]}, deployed with:")
+            for term in creations[name].terms:
+                note(f"    {term}")
         if self.options.is_dry_run:
             note("This was a dry run. Nothing was sent.")
             return [DeployedProjectContract(name, address, 0) for name, address in addresses.items()]
+        if (confirm := self.options.confirm_doubts) and new:
+            section = "contracts" if chain is self.source else "destination_contracts"
+            entry = re.compile(rf"`(policies|{section})\.({'|'.join(map(re.escape, new))})[.\[`]")
+            with suppress(DefinitionError):  # a local network overwrites invalid entries
+                if doubts := "\n! ".join(filter(entry.search, find_doubtful_terms(self.project))):
+                    confirm(f"! {doubts}\nDeploy with these doubtful terms?")
         deployed = []
         saved = {name: address for name, address in recorded.items() if name in known or name in addresses}
         for name, address in addresses.items():
             gas_used = 0
             if name in creations:
-                gas_used = await self._create(
-                    creations[name], addresses, recorded.get(name), name in in_place
-                )
+                creating = self._create(creations[name], addresses, recorded.get(name), name in in_place)
+                gas_used = await self.sender.progress.during(f"Deploying {name}", creating)
                 if name in warnings:
                     add_caveat(chain.chain_id, warnings[name])
             if name not in known:

@@ -2,13 +2,14 @@
 
 import re
 from collections.abc import Iterator
-from pathlib import Path
+from contextlib import suppress
 
 from hourglass.common.keccak import keccak
 from hourglass.operations.project.allowed_calls import CALLS_KEY, explain_open_arguments, listed_functions
 from hourglass.operations.project.argument_units import takes_bare_seconds
-from hourglass.operations.project.feed_settings import HASHED_TEXT
+from hourglass.operations.project.feed_settings import HASHED_TEXT, SELECTOR
 from hourglass.operations.project.named_arguments import setting_name
+from hourglass.operations.project.resolved import ResolvedProject
 from hourglass.operations.project.settings import ProjectConfig
 from hourglass.operations.project.target_abis import explain_mismatch
 from hourglass.project.contract_addresses import PROJECT, read_all_addresses
@@ -22,17 +23,21 @@ OMITTED = {"max_change": "the price may move without limit", "stale_after": "no 
 NOT_PLAIN_TEXT = re.compile(r"""["'`“”„‘’«»]|^\s|\s$|^\$|^0x""")
 
 
-def find_doubtful_terms(folder: Path, project: ProjectConfig) -> Iterator[str]:
+def find_doubtful_terms(project: ResolvedProject) -> Iterator[str]:
     """Yield a warning for each doubtful term. The project's workflows must be loaded, because they supply the ABIs."""
-    given = read_raw_settings(folder / PROJECT)
+    given = read_raw_settings(project.folder / PROJECT)
     assert given.text is not None
-    yield from find_doubts(given, project) + explain_misread_numbers(given, ("policies",))
-    for path, problem in _explain_terms(folder, project, given.text):
+    yield from find_doubts(given, project.config)
+    for name in project.config.policies:
+        for text in explain_misread_numbers(given, ("policies", name)):
+            yield f"`policies.{name}` in {text}"
+    for path, problem in _explain_terms(project, given.text):
         if problem:
             yield f"`{format_setting_path(path)}` in {PROJECT} {problem}."
 
 
-def _explain_terms(folder: Path, project: ProjectConfig, text: YamlText) -> Iterator[tuple[SettingPath, str]]:
+def _explain_terms(resolved: ResolvedProject, text: YamlText) -> Iterator[tuple[SettingPath, str]]:
+    folder, project = resolved.folder, resolved.config
     for path, value in iter_leaves(text.values):
         if path[0] in ("policies", "feeds", "funding"):
             yield path, _explain_setting(path, value)
@@ -48,11 +53,15 @@ def _explain_terms(folder: Path, project: ProjectConfig, text: YamlText) -> Iter
                 is_duration = CALLS_KEY not in path and takes_bare_seconds(names)
                 explain = explain_bare_duration if is_duration else _explain_hash
                 yield (section, name, *path), explain(str(value))
+                if len(path) == 1 and (function := SELECTOR.fullmatch(str(value))):
+                    target = spec.get("target") if isinstance(spec, dict) else spec[int(path[0]) - 1]
+                    with suppress(ValueError):  # it has no target, or the deployment rejects the signature
+                        yield (section, name), explain_mismatch(f"{target}.{function[1]}", resolved, section)
             calls = spec.get(CALLS_KEY, ()) if isinstance(spec, dict) else ()
             for index, entry in enumerate(calls if listed_functions(calls) else ()):
                 path = section, name, CALLS_KEY, index
                 yield from ((path, problem) for problem in explain_open_arguments(entry, known))
-                yield path, explain_mismatch(entry, folder, project, is_source=section == "contracts")
+                yield path, explain_mismatch(entry, resolved, section)
 
 
 def _explain_setting(path: SettingPath, value: object) -> str:

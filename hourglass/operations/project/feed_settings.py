@@ -10,6 +10,7 @@ from hourglass.settings.quantities import Duration, DurationWithUnit, Stake
 from hourglass.settings.types import ChecksummedAddress, StrictModel
 from hourglass.workflow.definition import DEFAULT_CONSUMER_GAS, MAX_CONSUMER_GAS
 
+SELECTOR = re.compile(r"selector\((.*)\)")
 HASHED_TEXT = re.compile(r"keccak\((.*)\)")
 
 

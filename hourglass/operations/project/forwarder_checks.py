@@ -112,7 +112,7 @@ def _find_missing_entries(
             chain_id = consumers_of(phases[0])[0].chain_id
             known = _read_known_addresses(folder, project, chain_id, [f"${each}" for each in requested])
             calls = dict.fromkeys(
-                _entry_of(call, known) for phase in phases for call in _returned_calls(phase)
+                _entry_of(call, known) for phase in phases for call in returned_calls(phase)
             )
             section = "contracts" if chain_id is None else "destination_contracts"
             lines = "".join(f"\n      - {call}" for call in calls or [EXAMPLE])
@@ -121,7 +121,8 @@ def _find_missing_entries(
             yield phases[0].index, f"{text}\n  {name}:\n    {CALLS_KEY}:{lines}\n"
 
 
-def _returned_calls(phase: Phase[Any]) -> Iterable[ReturnedCall]:
+def returned_calls(phase: Phase[Any]) -> Iterable[ReturnedCall]:
+    """Return the calls that a phase's handler returns, as far as its source names them."""
     return find_returned_calls(phase.handler, lambda file: "".join(linecache.getlines(file)))
 
 
@@ -157,7 +158,7 @@ def _compare_with_list(
         yield f"`{name}` in {PROJECT}: {error}."
         return
     known = _read_known_addresses(folder, project, chain_id, [target for target, _ in listed])
-    for call in _returned_calls(phase):
+    for call in returned_calls(phase):
         signatures = [function.signature for function in call.functions]
         returned = f"{call.line}: {phase.name!r} returns a call of {' or '.join(signatures)}"
         if chain_id is not None and call.chain_id != chain_id:

@@ -6,7 +6,7 @@ from contextlib import nullcontext
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from hourglass.operations.project.forwarder_checks import find_call_problems
+from hourglass.operations.project.forwarder_checks import find_call_problems, returned_calls, returns_calls
 from hourglass.operations.project.settings import ProjectConfig, load_project, resolve_spec
 from hourglass.project.contract_addresses import (
     LOCAL_CHAIN,
@@ -38,6 +38,7 @@ class Outline:
     """The phases that do not fit the forwarder to which they deliver, each with a message."""
     call_lifetimes: Mapping[int, int | None] = field(default_factory=dict)
     """Each phase's `calls_expire`, in seconds."""
+    returned_signatures: frozenset[str] = frozenset()
 
     @classmethod
     def of(cls, workflow: Workflow, folder: Path, project: ProjectConfig) -> "Outline":
@@ -54,7 +55,10 @@ class Outline:
                 deliveries[name] = (*deliveries.get(name, ()), index)
         problems = tuple(find_call_problems(workflow, folder, project))
         lifetimes = {int(phase.index): phase.settings.calls_expire_s for phase in workflow.phases}
-        return cls(definition, workflow._payloads, deliveries, count_triggers(workflow), problems, lifetimes)
+        calls = (call for phase in filter(returns_calls, workflow.phases) for call in returned_calls(phase))
+        returned = frozenset(function.signature for call in calls for function in call.functions)
+        triggers = count_triggers(workflow)
+        return cls(definition, workflow._payloads, deliveries, triggers, problems, lifetimes, returned)
 
 
 def count_triggers(workflow: Workflow) -> int:

@@ -36,10 +36,11 @@ def check_project(
     project, config = replace(project, is_preview=True), project.config
     known = {*NETWORK_CONTRACTS, *config.policies}
     with suppress(HourglassError):  # only an entry that needs a workflow fails with it
-        if any(map(is_forwarder, (*config.contracts.values(), *config.destination_contracts.values()))):
+        specs = *config.contracts.values(), *config.destination_contracts.values()
+        if any(is_forwarder(spec) or "selector(" in str(spec) for spec in specs):
             project.outlines.of_project()
     with suppress(DefinitionError):  # a local network overwrites invalid entries
-        for text in find_doubtful_terms(project.folder, config):
+        for text in find_doubtful_terms(project):
             warn(text)
         known |= set[str]().union(*read_all_addresses(project.folder)).difference(entries)
     network = with_project_references(config, {"source_chain_id": LOCAL_CHAIN}, LOCAL_CHAIN)

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from hourglass.operations.project.allowed_calls import CALLS_KEY, parse_allowed_calls
 from hourglass.operations.project.artifacts import compiled_contract
+from hourglass.operations.project.resolved import ResolvedProject
 from hourglass.operations.project.settings import ProjectConfig, contract_name, is_forwarder
 from hourglass.project.contract_addresses import read_all_addresses, requested_names
 from hourglass.project.contract_objects import loaded_abis
@@ -21,12 +22,12 @@ TOKEN_CALLS = "transfer(address,uint256)", "approve(address,uint256)", "transfer
 JSON_WORD = re.compile(r"""["'](inputs|constructor)\\*["']""")
 
 
-def explain_mismatch(entry: object, folder: Path, project: ProjectConfig, *, is_source: bool) -> str:
+def explain_mismatch(entry: object, project: ResolvedProject, section: str) -> str:
     """Return why a valid entry of `calls` probably cannot act, as a sentence without its subject, or ""."""
     ((target, (signature, *_)),) = parse_allowed_calls([entry], CALLS_KEY)
     listed = parse_function_signature(signature).declaration
     views, is_complete, may_be_declared = dict[str, bool](), False, False
-    for abi, members, is_mock in _find_abis(target, folder, project, is_source):
+    for abi, members, is_mock in _find_abis(target, project.folder, project.config, section == "contracts"):
         functions = {each.signature: each.declaration.is_view for each in chain(*members.functions.values())}
         lacks_listed = may_be_declared and listed.name not in members.functions
         if is_mock and (views.keys() - functions.keys() or lacks_listed):
@@ -44,7 +45,9 @@ def explain_mismatch(entry: object, folder: Path, project: ProjectConfig, *, is_
         return f"lists the view function {signature}, whose call changes nothing: list the function that acts"
     acting = {each for each, is_view in views.items() if not is_view}
     similar = sorted(each for each in acting.union(TOKEN_CALLS) if _is_slip(signature, each))
-    if signature in views or not (is_complete or (similar and not may_be_declared)):
+    is_returned = any(signature in outline.returned_signatures for outline in project.outlines.loaded)
+    is_doubtful = similar or (views and signature not in TOKEN_CALLS and not is_returned)
+    if signature in views or not (is_complete or (is_doubtful and not may_be_declared)):
         return ""
     hint = " or ".join(similar or get_close_matches(signature, acting, 1))
     advice = "If the contract has this function, declare it in the `abi` of a `contract()`"

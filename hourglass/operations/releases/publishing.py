@@ -119,8 +119,8 @@ async def publish_project(
     releases = await require_releases(payer.chain, payer.network.chain)
     with fresh_imports(folder, payer.chain.chain_id) if isolates_imports else nullcontext():
         bundle, workflows = prepare_release(folder)
-        resolved = ResolvedProject.offline(folder, Outlines(folder, reuses_imports=True))
-        check_project(resolved, (), workflows, payer.progress.warn)
+        resolved, doubts = ResolvedProject.offline(folder, Outlines(folder, reuses_imports=True)), list[str]()
+        check_project(resolved, (), workflows, doubts.append)
     announced = await releases.announcements(payer.address)
     known = next((entry for entry in announced if entry.digest == bundle.digest), None)
     if known is None and len(announced) >= MAX_ANNOUNCEMENTS:
@@ -181,6 +181,7 @@ async def publish_project(
         async with open_listings(payer, connected, plan.starters) as (found, _):
             listings.extend(found)
         plan.steps += [each.to_step() for each in listings]
+        plan.notes += [f"! {text}" for text in doubts]  # shown next to the question
 
     async def apply_declarations() -> None:
         if declarations.removed:  # Another project may have taken a workflow over during the wait.

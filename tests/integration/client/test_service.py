@@ -156,3 +156,19 @@ async def test_a_safe_sets_up_streams_with_their_feeds_and_renewals_in_one_block
     assert await network.read(keyed, "policy", "maxAge", "interval") == [policy.address, 60, 5]
     assert await network.chain.balance(schedule.address) == ETHER
     assert await network.chain.balance(safe.address) == 7 * ETHER
+
+
+async def test_a_feeds_period_without_a_unit_gets_a_warning(
+    network: Network, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    notes = list[str]()
+    async with Client.from_network(network.file, network.deployed.admin) as client:
+        await client.register(shop)
+        policy = await client.deploy_policy(shop, owner=network.anvil.accounts[3].address, delay="2d")
+        monkeypatch.setattr(
+            "hourglass.client.progress.ClientProgress.note", lambda _, text: notes.append(text)
+        )
+        await client.deploy_feed(shop, quote, policy=policy.address, max_change="10%/5", stale_after="2d")
+    (warning,) = (text for text in notes if "has no unit" in text)
+    assert warning.startswith("! `max_change`")
+    assert "`10%/5s`" in warning

@@ -5,6 +5,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+import yaml
 
 import hourglass
 from hourglass.cli.common.policy_options import require_policy_for, warn_without_unit
@@ -16,6 +17,8 @@ from hourglass.operations.project.doubtful_terms import find_doubtful_terms
 from hourglass.operations.project.resolved import ResolvedProject
 from hourglass.operations.project.templates import write_project
 from hourglass.project.contract_addresses import write_addresses
+from hourglass.project.contract_objects import loaded_abis
+from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.identifiers import Address
 
 TEMPLATES = Path(hourglass.__file__).parent / "templates"
@@ -56,7 +59,7 @@ def edit(file: Path, old: str, new: str) -> None:
 def warnings_of(folder: Path) -> list[str]:
     project = ResolvedProject.offline(folder)
     project.outlines.of_project()
-    return list(find_doubtful_terms(folder, project.config))
+    return list(find_doubtful_terms(project))
 
 
 def terms_of(folder: Path) -> list[object]:
@@ -199,7 +202,7 @@ def test_ordinary_entries_and_a_partial_abi_get_no_warning(tmp_path: Path) -> No
     declare(
         folder,
         '"Token", abi="import \'a\'; function pause(); function pause(IPool); '
-        'function getFee() view returns (uint256)"',
+        'function unpause(); function setFee((uint256,bytes32)); function getFee() view returns (uint256)"',
     )
     assert warnings_of(folder) == []
 
@@ -221,10 +224,8 @@ def test_a_target_is_recognized_by_name_and_by_address(tmp_path: Path, declared:
     assert "Did you mean harvest()?" in warning
 
 
-@pytest.mark.parametrize(("kind", "count"), [("receive", 1), ("constructor", 2), ("fallback", 0)])
-def test_a_json_abi_is_complete_unless_it_has_a_fallback_and_only_a_compiled_one_rules_out_a_transfer(
-    tmp_path: Path, kind: str, count: int
-) -> None:
+@pytest.mark.parametrize(("kind", "count"), [("receive", 1), ("constructor", 2), ("fallback", 1)])
+def test_only_a_compiled_abi_rules_out_a_transfer(tmp_path: Path, kind: str, count: int) -> None:
     folder = listing(tmp_path, "$Token.sweep()", TRANSFER)
     abi = [{"type": "function", "name": "harvest", "inputs": []}, {"type": kind}]
     declare(folder, f'"Token", abi={json.dumps(abi)!r}')
@@ -238,9 +239,10 @@ def test_a_mock_counts_only_if_it_has_the_declared_functions(tmp_path: Path) -> 
     edit(
         folder / "workflow.py",
         "function performUpkeep(bytes)",
-        "function checker() view returns (bool, bytes)",
+        "function checker() view returns (bool, bytes); function increaseCount(uint256)",
     )
-    assert warnings_of(folder) == []
+    (warning,) = warnings_of(folder)
+    assert "lists performUpkeep(bytes)," in warning
 
 
 @pytest.mark.soak
@@ -268,3 +270,57 @@ def test_only_a_function_with_as_many_arguments_and_an_unknown_one_is_exempt(tmp
     warnings = warnings_of(folder)
     assert len(warnings) == len(slips)
     assert all(f"lists {slip.partition('.')[2]}," in text for slip, text in zip(slips, warnings, strict=True))
+
+
+def test_the_guides_keeper_names_each_listed_function_that_it_does_not_declare(tmp_path: Path) -> None:
+    guide = (TEMPLATES.parents[1] / "docs/developers/keepers.md").read_text()
+    slips = "increaseCuont", "increaseCounter", "sweep"  # codespell:ignore
+    entries = "".join(f"      - $Target.{name}(uint)\n" for name in ("increaseCount", *slips))
+    folder = create(tmp_path / "k", "keeper", LISTED, f"{entries}      - $Target.transfer(address,uint256)\n")
+    (folder / "workflow.py").write_text(guide.split("# workflow.py\n")[1].partition("```")[0])
+    warnings = warnings_of(folder)
+    assert all(f"lists {slip}(uint256)," in text for slip, text in zip(slips, warnings, strict=True))
+    assert "Did you mean increaseCount(uint256)?" in warnings[1]
+    assert "declare it in the `abi`" in warnings[2]
+
+
+def test_a_function_that_a_handler_returns_needs_no_declaration(tmp_path: Path) -> None:
+    folder = listing(tmp_path, "$Token.performUpkeep(bytes)", "$Token.sweep()")
+    declare(folder, '"Token", abi="function harvest()"')
+    (warning,) = warnings_of(folder)
+    assert "lists sweep()" in warning
+
+
+@pytest.mark.parametrize("form", ["[{} for at in [TOKEN]]", "(lambda at: {})(TOKEN)"])
+def test_an_abi_counts_wherever_the_import_loads_it(tmp_path: Path, form: str) -> None:
+    folder = listing(tmp_path, f"{TOKEN}.harvets()")
+    loading = form.format('contract(at, abi="function harvest()")').replace("TOKEN", f'"{TOKEN}"')
+    edit(folder / "workflow.py", "keeper = ", f"pools = {loading}\nkeeper = ")
+    (warning,) = warnings_of(folder)
+    assert "Did you mean harvest()?" in warning
+
+
+def test_contracts_created_after_the_import_are_not_recorded(tmp_path: Path) -> None:
+    load_workflow(str(listing(tmp_path) / "workflow.py"))
+    before = dict(loaded_abis)
+    hourglass.contract(TOKEN, abi="function harvest()")
+    assert loaded_abis == before
+
+
+def guard(folder: Path, spec: str) -> Path:
+    project = yaml.safe_load((create(folder, "security-monitor") / "hourglass.yaml").read_text())
+    del project["contracts"]
+    (folder / "hourglass.yaml").write_text(f"{yaml.safe_dump(project)}contracts:\n  Guard: {spec}\n")
+    return folder
+
+
+@pytest.mark.parametrize(
+    "spec",
+    [
+        "{contract: GuardedFixedCall, target: $Vault, data: selector(puase())}",
+        "[GuardedFixedCall, [$deliveries, $creator, k, $Policy, 1, $no_payload, 60], $Vault, selector(puase())]",
+    ],
+)
+def test_a_selector_is_compared_with_its_target(tmp_path: Path, spec: str) -> None:
+    (warning,) = warnings_of(guard(tmp_path / "k", spec))
+    assert "Did you mean pause()?" in warning

@@ -5,8 +5,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from typer.testing import CliRunner
 
 from hourglass import Context, Workflow, moved_by, stake_weighted_median
+from hourglass.cli.app import app
 from hourglass.errors import DefinitionError
 from hourglass.project.workflow_files import executed_files, load_for_handlers
 from hourglass.workflow.review.definition_warnings import find_definition_warnings
@@ -59,3 +61,16 @@ def test_other_mappings_keep_their_definition_and_get_a_warning() -> None:
     assert [text.split("`")[1] for text in texts] == ["hosts", "secrets", "after", "of"]
     assert none == []
     assert "hunter2" not in str(texts)
+
+
+def test_dev_warns_before_it_starts_a_network(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def stop(text: str) -> None:
+        raise InterruptedError(text)
+
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("hourglass.cli.local.dev.load_workflow", lambda _: build(dict))
+    for name in ("operator_sets_of", "preload", "_require_free_port"):
+        monkeypatch.setattr(f"hourglass.cli.local.dev.{name}", lambda *_: ())
+    monkeypatch.setattr("hourglass.cli.local.dev.warn", stop)
+    with pytest.raises(InterruptedError, match="hosts"):
+        CliRunner().invoke(app, ["dev", "--workflow", "w.py"], catch_exceptions=False)
