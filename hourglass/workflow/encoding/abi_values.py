@@ -58,7 +58,10 @@ class NamedValues(NegatesEquality, tuple[Any, ...]):
     def _describe_choice(self) -> str:
         first = f".{self._names[0]}" if self._names[0] else "[0]"
         names = ", ".join(name or f"value{index}" for index, name in enumerate(self._names))
-        return f"take one of its values, as in `result{first}` or `{names} = await ctx.chain.read(…)`"
+        return (
+            f"take one of its values, as in `result{first}` or `{names} = await ctx.chain.read(…)`. To test for a "
+            "missing result, use `is`, as in `result is None`"
+        )
 
 
 @lru_cache(1_024)
@@ -67,7 +70,9 @@ def named_type(base: type[NamedValues], names: tuple[str, ...]) -> Any:
     getters = {
         name + "_" * keyword.iskeyword(name): property(itemgetter(index))
         for index, name in reversed(list(enumerate(names)))
-        if name and not name.startswith("__") and name not in (*vars(NamedValues), *vars(base), "_fields")
+        if name
+        and not name.startswith("__")
+        and name not in (*vars(NamedValues), *vars(base), "_fields", "_function")
     }
     return type(NamedValues.__name__, (base,), {"__slots__": (), "_names": names, **getters})
 

@@ -15,6 +15,7 @@ from hourglass.workflow.encoding.abi_values import bind_arguments
 from hourglass.workflow.encoding.addresses import ComparesAsAddress, address_text, author_address
 from hourglass.workflow.encoding.comparable_bytes import UndecodedBytes
 from hourglass.workflow.encoding.contract_abi import ContractAbi
+from hourglass.workflow.encoding.return_values import is_checker
 from hourglass.workflow.encoding.topics import parse_bytes
 from hourglass.workflow.encoding.unread import Unread, check_not_unread
 from hourglass.workflow.identifiers import Address, HasAddress
@@ -80,13 +81,11 @@ class Call(Unread):
         assign(self, "_contract_name", to._abi.contract_name if isinstance(to, Contract) else "")
 
     def __bool__(self) -> bool:
-        function = self._unread_function()
+        if (function := self._unread_function()) is None:
+            return True
         # An action in Foundry's notation may have a return type for `simulate`, but rarely a bool.
-        if (
-            function
-            and is_read(function)
-            and (function.is_view or (function.outputs or ())[0].type == "bool")
-        ):
+        is_flag = is_read(function) and any(output.type == "bool" for output in function.outputs or ())
+        if function.is_view or is_flag or is_checker(function):
             self._reject()
         return True
 

@@ -1,93 +1,113 @@
-"""Decodes a call's return data to a tuple that notices when a handler takes it for the flag that it holds.
+"""Decodes a call's return data to a tuple that notices when a handler takes it for the flag with which it starts.
 
 Python treats `(False, b"")` as true. `if result:` is therefore a slip, unless it tests for a failed read, as in
-`if result and result.upkeepNeeded:`. Only what follows tells the two apart, so the handler fails when it ends.
+`if result and result.upkeepNeeded:`. Only the rest of the handler tells the two apart, so it fails when it ends.
 """
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
+from dataclasses import dataclass, field
 from typing import Any
 
 from hourglass.workflow.encoding.abi_declarations import Declaration
 from hourglass.workflow.encoding.abi_values import NamedValues, decode_values, named_type
 
-_tested: ContextVar[list["FlaggedValues"] | None] = ContextVar("tested", default=None)
-"""The tuples whose truth value the running handler has taken."""
+CHECKER_TYPES = ("bool", "bytes")
+"""The return types of Chainlink's `checkUpkeep` and Gelato's `checker`."""
+
+
+@dataclass(slots=True)
+class _Uses:
+    """A handler's uses of flagged results. They count by function, because a loop may end before its last result."""
+
+    tested: dict[str, "FlaggedValues"] = field(default_factory=dict)
+    examined: set[str] = field(default_factory=set)
+
+
+_uses: ContextVar[_Uses | None] = ContextVar("uses", default=None)
+
+
+def is_checker(function: Declaration) -> bool:
+    """Return True if a function reports whether an action is due, and with which data."""
+    return tuple(output.type for output in function.outputs or ()) == CHECKER_TYPES
 
 
 class FlaggedValues(NamedValues):
-    """Several return values of which the first is False, as when a checker reports that nothing is due."""
+    """Several return values, of which the first is a bool."""
 
-    _function = ""
-    _is_examined = False
+    _function: Declaration
+    __hash__ = tuple.__hash__
 
     def __bool__(self) -> bool:
-        if not self._is_examined and (tested := _tested.get()) is not None:
-            tested.append(self)
-        elif not self._is_examined and self._is_checker():
+        if super().__getitem__(0):
+            return True
+        if (uses := _uses.get()) is not None:
+            uses.tested[self._function.signature] = self
+        elif is_checker(self._function):
             raise self._truth_error()
         return True
 
     def __getitem__(self, key: Any) -> Any:
         value = super().__getitem__(key)
         # Another function's flag may be one field among others, such as `isLong`.
-        self._is_examined |= value is False or isinstance(key, slice) or not self._is_checker()
+        if isinstance(value, bool | tuple) or not is_checker(self._function):
+            self._record_examination()
         return value
 
     def __iter__(self) -> Iterator[Any]:
-        self._is_examined = True
+        self._record_examination()
         return super().__iter__()
 
     def __eq__(self, other: object) -> Any:
-        self._is_examined |= other is not None
+        if other is not None:
+            self._record_examination()
         return super().__eq__(other)
 
-    __hash__ = tuple.__hash__
-
     def __reduce__(self) -> tuple[Any, ...]:
-        return _flag_values, (self._function, self._names, tuple(self))
+        return _flag_values, (self._function, tuple(self))
 
-    def _is_checker(self) -> bool:
-        """Return True for the `(bool, bytes)` of Chainlink's `checkUpkeep` and Gelato's `checker`."""
-        return len(self) == 2 and isinstance(super().__getitem__(1), bytes)
+    def _record_examination(self) -> None:
+        if (uses := _uses.get()) is not None:
+            uses.examined.add(self._function.signature)
 
     def _truth_error(self) -> TypeError:
         return TypeError(
-            f"{self._function} returned a tuple that starts with False, but the tuple itself was tested, which is "
-            f"always true: {self._describe_choice()}. To test for a missing result, write `is None`"
+            f"{self._function.signature} returned a tuple that starts with False, but the tuple itself was tested, "
+            f"which is always true: {self._describe_choice()}"
         )
 
 
 @contextmanager
 def checking_tested_tuples() -> Iterator[None]:
-    """Raise TypeError at the end if the enclosed code has tested a call's tuple instead of its flag."""
-    tested = list[FlaggedValues]()
-    token = _tested.set(tested)
+    """Raise TypeError at the end if the enclosed code has tested a function's tuples instead of their flags."""
+    token = _uses.set(uses := _Uses())
     try:
         yield
     finally:
-        _tested.reset(token)
-    for values in tested:
-        if not values._is_examined:
+        _uses.reset(token)
+    for signature, values in uses.tested.items():
+        if signature not in uses.examined:
             raise values._truth_error()
 
 
 def decode_return_values(function: Declaration, data: bytes) -> Any:
     """Decode return data to one value or a tuple. Raises ValueError if it does not match the declaration."""
     outputs = function.outputs or ()
-    values: Any = decode_values(outputs, data)
-    names = tuple(output.name for output in outputs)
+    values = decode_values(outputs, data)
     if len(outputs) == 1:
         return values[0]
-    if outputs and values[0] is False:
-        return _flag_values(function.signature, names, values)
-    # Foundry's notation keeps the plain tuple of earlier releases if it has no names and no flag.
-    is_plain = not outputs or (function.kind is None and outputs[0].type != "bool")
-    return values if is_plain else named_type(NamedValues, names)(values)
+    if outputs and outputs[0].type == "bool":
+        return _flag_values(function, values)
+    # Foundry's notation without names keeps the plain tuple of earlier releases.
+    return values if function.kind is None or not outputs else _name(NamedValues, function, values)
 
 
-def _flag_values(function: str, names: tuple[str, ...], values: Sequence[Any]) -> FlaggedValues:
-    flagged: FlaggedValues = named_type(FlaggedValues, names)(values)
+def _flag_values(function: Declaration, values: Sequence[Any]) -> Any:
+    flagged = _name(FlaggedValues, function, values)
     flagged._function = function
     return flagged
+
+
+def _name(base: type[NamedValues], function: Declaration, values: Sequence[Any]) -> Any:
+    return named_type(base, tuple(output.name for output in function.outputs or ()))(values)
