@@ -202,7 +202,10 @@ def _publish_tables(
     for operator_set in sets:
         script.call(TABLE, table, SETUP_GAS, "configureOperatorSet", _as_tuple(operator_set), max_staleness_s)
     for registration, reference in members:
-        _register_operator(script, table, registration, reference)
+        key, weights = registration.key(reference), registration.weights[reference]
+        _register_operator(
+            script, table, registration.address, key, local_operator_set_id(reference), weights
+        )
     for operator_set in sets:
         gas = SETUP_GAS + PUBLISH_GAS_PER_OPERATOR * len(registrations)
         script.call(TABLE, table, gas, "publishTable", _as_tuple(operator_set))
@@ -237,14 +240,29 @@ def _as_tuple(operator_set: OperatorSetId) -> tuple[str, int]:
 
 
 def _register_operator(
-    script: "DeploymentScript", table: Address, registration: OperatorRegistration, reference: OperatorSetRef
+    script: "DeploymentScript",
+    table: Address,
+    operator: Address,
+    key: SecretKey,
+    operator_set: OperatorSetId,
+    weights: tuple[int, ...],
 ) -> None:
-    operator, key, backend = registration.address, registration.key(reference), default_backend()
-    operator_set, key_data = local_operator_set_id(reference), key.public_key(backend).key_data
-    digest = key_registration_digest(table, ChainId(script.chain.chain_id), operator, operator_set, key_data)
-    proof, weights = sign(key, digest, backend).to_bytes(), list(registration.weights[reference])
-    arguments = _as_tuple(operator_set), str(operator), key_data, proof, weights
-    script.call(TABLE, table, SETUP_GAS, "registerOperator", *arguments)
+    backend = default_backend()
+    key_data = key.public_key(backend).key_data
+    chain_id = ChainId(script.chain.chain_id)
+    digest = key_registration_digest(table, chain_id, operator, operator_set, key_data)
+    proof = sign(key, digest, backend).to_bytes()
+    script.call(
+        TABLE,
+        table,
+        SETUP_GAS,
+        "registerOperator",
+        _as_tuple(operator_set),
+        str(operator),
+        key_data,
+        proof,
+        list(weights),
+    )
 
 
 async def republish_operator_table(

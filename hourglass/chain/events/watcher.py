@@ -81,8 +81,6 @@ class HeadAdvanced:
 E = TypeVar("E")
 """An event of any contract, with its position in the chain."""
 
-"""Anything that `watch` yields for a state machine."""
-
 
 async def watch(
     chain: EventSource[E],
