@@ -20,6 +20,7 @@ from hourglass.runtime.cpu_budget import Steps
 from hourglass.secrets.files import decode_secret_text, read_key_file
 from hourglass.secrets.known import KNOWN, MIN_DISTINCT, MIN_LENGTH_IN_RESULTS, KnownSecrets, Secret
 from hourglass.settings.secret_binding import SecretBinding
+from hourglass.settings.usage_errors import unusable_key_error
 from hourglass.workflow.handler.permissions import covers, placeholder_for
 
 MAX_LENGTH = 4_096
@@ -89,7 +90,7 @@ class BoundSecret:
         except Exception as error:
             # The error's text may quote the value.
             detail = f"The value of {self.name} cannot be scrubbed from responses ({type(error).__name__})."
-            raise ConfigError(Reason.KEY_UNUSABLE, detail) from None
+            raise unusable_key_error(detail) from None
 
     def admit(self, value: str) -> Mapping[WireForm, str]:
         """Add a value to the history and the registry, and return its encodings. Raises ValueError."""
@@ -165,25 +166,23 @@ def _read_file(path: Path) -> str:
     try:
         is_file = path.is_file()  # opening a pipe would block the agent
     except OSError as error:
-        raise ConfigError(Reason.KEY_UNUSABLE, f"{path}: {error.strerror}.") from None
+        raise unusable_key_error(f"{path}: {error.strerror}.") from None
     if not is_file:
-        raise ConfigError(Reason.KEY_UNUSABLE, f"{path} does not exist or is not a regular file.")
+        raise unusable_key_error(f"{path} does not exist or is not a regular file.")
     value = decode_secret_text(path, read_key_file(path))
     if not MIN_LENGTH_IN_RESULTS <= len(value) <= MAX_LENGTH or not PRINTABLE.fullmatch(value):
-        raise ConfigError(
-            Reason.KEY_UNUSABLE,
-            f"{path} must contain one line of {MIN_LENGTH_IN_RESULTS} to {MAX_LENGTH:,} printable ASCII characters.",
+        raise unusable_key_error(
+            f"{path} must contain one line of {MIN_LENGTH_IN_RESULTS} to {MAX_LENGTH:,} printable ASCII characters."
         )
     if len(set(SCHEME.sub("", value).lower())) < MIN_DISTINCT:
-        raise ConfigError(Reason.KEY_UNUSABLE, f"{path} has fewer than {MIN_DISTINCT} distinct characters.")
+        raise unusable_key_error(f"{path} has fewer than {MIN_DISTINCT} distinct characters.")
     if value.count("\\") > MAX_BACKSLASHES:
-        raise ConfigError(Reason.KEY_UNUSABLE, f"{path} has more than {MAX_BACKSLASHES} backslashes.")
+        raise unusable_key_error(f"{path} has more than {MAX_BACKSLASHES} backslashes.")
     if len(SYMBOL.findall(value)) > MAX_SYMBOLS:
-        raise ConfigError(Reason.KEY_UNUSABLE, f"{path} has more than {MAX_SYMBOLS} punctuation characters.")
+        raise unusable_key_error(f"{path} has more than {MAX_SYMBOLS} punctuation characters.")
     parts = Counter(value[start : start + REPEAT_LENGTH].lower() for start in range(len(value)))
     if max(parts.values()) > MAX_REPEATS:
-        raise ConfigError(
-            Reason.KEY_UNUSABLE,
-            f"{path} repeats the same {REPEAT_LENGTH} characters more than {MAX_REPEATS} times. Use a random key.",
+        raise unusable_key_error(
+            f"{path} repeats the same {REPEAT_LENGTH} characters more than {MAX_REPEATS} times. Use a random key."
         )
     return value

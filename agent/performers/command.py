@@ -11,8 +11,7 @@ from pathlib import Path
 from agent.performers.avs_process import child_environment, describe_exit, finish_log, log_lines
 from agent.performers.config import PerformerConfig
 from agent.performers.end_with_agent import GRACE_S, NOT_STARTED
-from hourglass.errors import ConfigError
-from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error
 
 WRAPPER_SCRIPT = Path(__file__).with_name("end_with_agent.py")
 SIGNAL_EXIT_BASE = 128
@@ -37,9 +36,7 @@ class CommandProcess:
 async def launch_command(config: PerformerConfig) -> AsyncIterator[CommandProcess]:
     """Start the performer's command. On exit, terminate the process, and kill it if it outlasts the grace period."""
     if config.address is None:
-        raise ConfigError(
-            Reason.INVALID_CONFIG, "A performer `command` needs the `address` where it listens."
-        )
+        raise invalid_config_error("A performer `command` needs the `address` where it listens.")
     output_read_fd, output_write_fd = os.pipe()
     output = asyncio.create_task(log_lines("performer", output_read_fd))
     try:

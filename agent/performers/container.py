@@ -17,9 +17,10 @@ import structlog
 from aiodocker.containers import DockerContainer
 
 from agent.performers.config import ContainerConfig
-from hourglass.errors import ConfigError, HandlerError
+from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.secrets.redaction import LOOKAHEAD, split_outside_secrets, truncate
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
 
 OWNER_LABEL = "hourglass.operator"
@@ -148,9 +149,7 @@ async def open_docker_engine(config: ContainerConfig, operator: Address) -> Asyn
                 async with asyncio.timeout(ENGINE_TIMEOUT_S):
                     await engine.remove_leftover_containers()
         except HandlerError as error:
-            raise ConfigError(
-                Reason.INVALID_CONFIG, f"The Docker engine is unreachable: {error.detail}"
-            ) from error
+            raise invalid_config_error(f"The Docker engine is unreachable: {error.detail}") from error
         yield engine
 
 
@@ -182,7 +181,7 @@ def connect() -> aiodocker.Docker:
     except (AssertionError, ValueError) as error:
         # aiodocker raises an AssertionError without a message if it finds no Docker socket.
         message = str(error) or "no Docker socket was found and DOCKER_HOST is not set"
-        raise ConfigError(Reason.INVALID_CONFIG, f"No Docker engine is available: {message}.") from error
+        raise invalid_config_error(f"No Docker engine is available: {message}.") from error
 
 
 @contextmanager

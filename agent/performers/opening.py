@@ -20,8 +20,9 @@ from agent.sandbox.config import SandboxConfig
 from agent.sandbox.confinement import Confinement, protected_paths
 from agent.sandbox.quota import Quota
 from hourglass.certificate.slots import ContractKind
-from hourglass.errors import ConfigError, HandlerError
+from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.conditions.trigger_conditions import Condition
 from hourglass.workflow.handler.chain_reads import SeenEvent
 from hourglass.workflow.identifiers import Address, PhaseIndex
@@ -54,15 +55,12 @@ async def open_performer(
         )
         with_task_handler = [python for python in pythons if python.has_task_handler]
         if grpc_performer is not None and with_task_handler:
-            raise ConfigError(
-                Reason.INVALID_CONFIG,
+            raise invalid_config_error(
                 "TaskMailbox tasks go to the `performer`, but one of the `workflows` also has a task handler: "
-                "remove one.",
+                "remove one."
             )
         if len(with_task_handler) > 1:
-            raise ConfigError(
-                Reason.INVALID_CONFIG, "Only one task handler is allowed, but several `workflows` have one."
-            )
+            raise invalid_config_error("Only one task handler is allowed, but several `workflows` have one.")
         # Build a routing chain. The last performer in the chain receives the TaskMailbox tasks.
         candidates: list[Performer] = [*with_task_handler, *pythons, NoPerformer()]
         performer = grpc_performer if grpc_performer is not None else candidates[0]
@@ -128,7 +126,7 @@ async def _open_grpc_performer(config: PerformerConfig, operator: Address) -> As
         from agent.performers.restarts import open_launcher, supervise_performer
     except ImportError as error:
         detail = f"`performer` needs {error.name}: install hourglass-workflow[grpc]."
-        raise ConfigError(Reason.INVALID_CONFIG, detail) from error
+        raise invalid_config_error(detail) from error
     async with GrpcPerformer.open(config) as performer:
         if config.command or config.container is not None:
             async with (

@@ -50,6 +50,7 @@ from hourglass.runtime.timeouts import SharedTimeouts
 from hourglass.secrets.host_paths import make_relative
 from hourglass.secrets.known import KNOWN, KnownSecrets
 from hourglass.secrets.redaction import ConfinedText, redact, shorten_untrusted, truncate
+from hourglass.settings.usage_errors import unknown_name_error
 from hourglass.workflow.conditions.trigger_conditions import Condition
 from hourglass.workflow.conditions.trigger_encoding import decode_filtered_condition
 from hourglass.workflow.handler.chain_reads import (
@@ -528,9 +529,7 @@ class PythonPerformer:
         ]
         if len(task_handlers) > 1:
             both = " and ".join(self.specs[index] for index in task_handlers)
-            raise ConfigError(
-                Reason.UNKNOWN_NAME, f"Only one task handler is allowed, but {both} each have one."
-            )
+            raise unknown_name_error(f"Only one task handler is allowed, but {both} each have one.")
         loaded = dict(zip(self.specs, hello.loaded, strict=True))
         definitions = {spec: workflow.definition for spec, workflow in loaded.items() if workflow.definition}
         if self.release is not None and self.definitions and definitions != self.definitions:

@@ -14,10 +14,9 @@ from aggregator.api.stream_routes import StreamRoutes
 from aggregator.api.table_routes import TableRoutes
 from aggregator.config import PublicStreamsConfig
 from hourglass.chain.tables.copies import ROUTE as TABLE_ROUTE
-from hourglass.errors import ConfigError
 from hourglass.monitoring.status_server import MAX_CONNECTIONS, Listener, RequestHandler, serve_application
-from hourglass.reasons import Reason
 from hourglass.runtime.open_files import NODE_FILES, raise_open_file_limit
+from hourglass.settings.usage_errors import invalid_config_error
 
 SEND_BUFFER_BYTES = 64 * 1024
 """The kernel's buffer for each connection. By default, it grows to megabytes for a reader that has stalled."""
@@ -100,4 +99,4 @@ def _allow_open_files(needed: int) -> None:
             f"`public_streams.max_readers` needs {needed:,} open files, but the process may open {allowed:,}. "
             "Lower the setting, or raise the limit with `ulimit -n` or systemd's LimitNOFILE."
         )
-        raise ConfigError(Reason.INVALID_CONFIG, detail)
+        raise invalid_config_error(detail)

@@ -16,10 +16,9 @@ from enum import Enum
 from hashlib import sha256
 from pathlib import Path
 
-from hourglass.errors import ConfigError
 from hourglass.monitoring.status_server import host_name, is_loopback
-from hourglass.reasons import Reason
 from hourglass.secrets.files import read_plaintext_secret
+from hourglass.settings.usage_errors import unusable_key_error
 
 CONTENT_SECURITY_POLICY = (
     "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; connect-src 'self'; "
@@ -67,10 +66,9 @@ class ConsoleAccess:
             return cls()
         token = read_plaintext_secret(file).encode()
         if len(token) < MIN_TOKEN_LENGTH:
-            raise ConfigError(
-                Reason.KEY_UNUSABLE,
+            raise unusable_key_error(
                 f"`console.token_file`: {file} has fewer than {MIN_TOKEN_LENGTH} characters. Generate a token with "
-                f"`openssl rand -hex 32 > {file}`.",
+                f"`openssl rand -hex 32 > {file}`."
             )
         return cls(token)
 

@@ -15,9 +15,9 @@ from pathlib import Path
 import nkeys
 
 from hourglass.errors import ConfigError
-from hourglass.reasons import Reason
 from hourglass.secrets.files import read_plaintext_secret
 from hourglass.secrets.known import KNOWN, Secret
+from hourglass.settings.usage_errors import unusable_key_error
 
 SEED_BYTES = 32
 PUBLIC_BYTES = 35
@@ -62,7 +62,7 @@ def public_key(seed_file: Path) -> str:
     except (nkeys.NkeysError, ValueError):
         # No `from error`: the cause may contain the seed.
         detail = f"{seed_file} does not contain a user's NKEY seed: 58 letters and digits that start with SU."
-        raise ConfigError(Reason.KEY_UNUSABLE, detail) from None
+        raise unusable_key_error(detail) from None
 
 
 @dataclass(slots=True)
@@ -88,7 +88,7 @@ class Credentials:
         except (nkeys.NkeysError, ValueError):
             # No `from error`: the cause may contain the seed.
             detail = f"{file} is not a complete .creds file: it needs a NATS user's JWT and NKEY seed. Create it again."
-            raise ConfigError(Reason.KEY_UNUSABLE, detail) from None
+            raise unusable_key_error(detail) from None
         # Register both values for redaction: they stay in use while a renewal leaves the file incomplete.
         KNOWN.register(f"the credentials in {file}", [Secret(found[1]), Secret(found[2])])
         return cls(file, found[1], Seed(found[2]))

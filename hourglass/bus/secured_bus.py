@@ -28,8 +28,7 @@ from hourglass.bus.server_files import SEED, ServerFiles, server_folder, write_a
 from hourglass.bus.server_settings import AUTHORITY
 from hourglass.bus.server_users import LeafNodeSite, User, render_cluster_users, render_leaf_users
 from hourglass.bus.topology import Topology
-from hourglass.errors import ConfigError
-from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error
 
 SETTINGS, NODES = "bus.yaml", "nodes.yaml"
 
@@ -97,7 +96,7 @@ def write_bus_config(
             _delete_node_files(folder / "nodes" / name)
     except OSError as error:
         # The error of a full disk does not name the file.
-        raise ConfigError(Reason.INVALID_CONFIG, f"{error.filename or folder}: {error.strerror}.") from error
+        raise invalid_config_error(f"{error.filename or folder}: {error.strerror}.") from error
     return BusChanges(
         added=tuple(sorted(keys.keys() - known.keys())),
         rekeyed=tuple(sorted(changed)),
@@ -113,7 +112,7 @@ def has_operators(folder: Path) -> bool:
     try:
         return any(str(name).startswith("agent-") for name in _read_node_keys(folder))
     except OSError as error:
-        raise ConfigError(Reason.INVALID_CONFIG, f"{error.filename or folder}: {error.strerror}.") from error
+        raise invalid_config_error(f"{error.filename or folder}: {error.strerror}.") from error
 
 
 def _read_node_keys(folder: Path) -> dict[str, str]:
@@ -121,7 +120,7 @@ def _read_node_keys(folder: Path) -> dict[str, str]:
     nodes = folder / NODES
     found = yaml.safe_load(nodes.read_text("utf-8")) if nodes.exists() else {}
     if not isinstance(found, dict):
-        raise ConfigError(Reason.INVALID_CONFIG, f"{nodes} does not map names to public keys.")
+        raise invalid_config_error(f"{nodes} does not map names to public keys.")
     return found
 
 
@@ -136,7 +135,7 @@ def _require_overlapping_members(
             f"None of the operators and aggregators in {folder} would remain, so the folder may belong to another "
             f"network. If the change is intended, move {folder / NODES} away."
         )
-        raise ConfigError(Reason.INVALID_CONFIG, detail)
+        raise invalid_config_error(detail)
 
 
 def _resolve_key(seed: Path, supplied_key: str | None, current_key: str | None) -> str:
@@ -160,7 +159,7 @@ def _check_that_keys_differ(keys: Mapping[str, str]) -> None:
             detail = (
                 f"{holders[public]} and {name} have the same key for the bus. Give each node its own key."
             )
-            raise ConfigError(Reason.INVALID_CONFIG, detail)
+            raise invalid_config_error(detail)
         holders[public] = name
 
 

@@ -30,8 +30,8 @@ from hourglass.bus.server_settings import (
 from hourglass.bus.server_users import has_new_accounts
 from hourglass.bus.topology import Server, Topology
 from hourglass.errors import ConfigError
-from hourglass.reasons import Reason
 from hourglass.secrets.files import copy_permissions
+from hourglass.settings.usage_errors import invalid_config_error
 
 MAIN_CONFIG, AUTHORITY_KEY, SEED = "nats.conf", "authority.key", "bus.nk"
 CA_VALIDITY = timedelta(days=3_650)
@@ -75,7 +75,7 @@ class ServerFiles:
                 f"{server_certificate} is your own certificate, but linked servers need a shared CA: move "
                 "it away."
             )
-            raise ConfigError(Reason.INVALID_CONFIG, detail)
+            raise invalid_config_error(detail)
         return cls(
             folder,
             place,
@@ -114,13 +114,13 @@ class ServerFiles:
         """Issue new certificates for all servers and return their paths. Raises ConfigError without the CA key."""
         if self.authority is None:
             detail = f"{self.folder / CERTIFICATE} is your own certificate: get a new one from the CA that issued it."
-            raise ConfigError(Reason.INVALID_CONFIG, detail)
+            raise invalid_config_error(detail)
         if self.authority_key is None:
             detail = (
                 f"Restore {self.folder / AUTHORITY_KEY} for this run: the CA key is needed to sign the "
                 "certificates."
             )
-            raise ConfigError(Reason.INVALID_CONFIG, detail)
+            raise invalid_config_error(detail)
         for server in self.topology.servers:
             self._issue_certificate(server, in_cluster=bool(server.name))
         for leaf in self.topology.leaves:
@@ -158,7 +158,7 @@ class ServerFiles:
                     f"{certificate} must be reissued. Restore the CA key {self.folder / AUTHORITY_KEY} for this "
                     "run."
                 )
-                raise ConfigError(Reason.INVALID_CONFIG, detail)
+                raise invalid_config_error(detail)
         elif not is_valid or expires_soon(certificate.read_bytes(), self.now):
             self._issue_certificate(server, in_cluster=in_cluster)
 

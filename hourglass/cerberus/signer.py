@@ -18,10 +18,11 @@ from hourglass.cerberus.config import CerberusConfig
 from hourglass.cerberus.wire.signer_pb2 import SignGenericRequest, SignGenericResponse
 from hourglass.certificate.certificates import is_same_key
 from hourglass.common.keccak import keccak
-from hourglass.errors import ConfigError, PointError, SignerError
+from hourglass.errors import PointError, SignerError
 from hourglass.reasons import Reason
 from hourglass.secrets.files import read_key_file, read_plaintext_secret
 from hourglass.secrets.redaction import truncate
+from hourglass.settings.usage_errors import unusable_key_error
 
 METHOD = "/signer.v1.Signer/SignGeneric"
 UNREACHABLE = frozenset(
@@ -65,9 +66,8 @@ class CerberusSigner:
             _read_optional_secret(config.password_file),
         )
         if not (api_key.isascii() and api_key.isprintable()):
-            raise ConfigError(
-                Reason.KEY_UNUSABLE,
-                f"{config.api_key_file} has no valid API key: it contains unprintable characters.",
+            raise unusable_key_error(
+                f"{config.api_key_file} has no valid API key: it contains unprintable characters."
             )
         with _open_channel(config) as channel:
             yield cls(config.address, public_key, backend, config.timeout_s, channel, api_key, password)
@@ -144,11 +144,7 @@ def _parse_public_key(text: str, backend: Backend) -> PublicKey:
     try:
         key = PublicKey(G1Point.from_bytes(data[:G1_BYTES]), G2Point.from_bytes(data[G1_BYTES:], backend))
     except PointError as error:
-        raise ConfigError(
-            Reason.KEY_UNUSABLE, f"The configured public key is invalid. {error.detail}"
-        ) from error
+        raise unusable_key_error(f"The configured public key is invalid. {error.detail}") from error
     if not is_same_key(key.g1, key.g2, backend):
-        raise ConfigError(
-            Reason.KEY_UNUSABLE, "The configured public key's G1 and G2 points belong to different keys."
-        )
+        raise unusable_key_error("The configured public key's G1 and G2 points belong to different keys.")
     return key

@@ -4,8 +4,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import Account, SigningAccount
-from hourglass.errors import ConfigError
-from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import unusable_key_error
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address
 
 if TYPE_CHECKING:
@@ -34,7 +33,6 @@ def resolve_account(given: Any, requests: "Web3Requests | None") -> SigningAccou
             return Account(address_of(raw), raw)
     except (TypeError, ValueError):
         pass
-    raise ConfigError(
-        Reason.KEY_UNUSABLE,
-        "`account` must be a private key (32 bytes), an account object, or an address that web3.py signs for.",
+    raise unusable_key_error(
+        "`account` must be a private key (32 bytes), an account object, or an address that web3.py signs for."
     )

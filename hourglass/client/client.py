@@ -40,6 +40,7 @@ from hourglass.reasons import Reason
 from hourglass.records.sources import Sources
 from hourglass.releases.bundle import parse_digest
 from hourglass.settings.urls import UrlRule
+from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.workflow.authoring.authored_phase import Phase
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
@@ -123,9 +124,8 @@ class Client(ReleaseMethods, ServiceMethods):
         reports: str | None = None,
     ) -> None:
         if confirmations < 0 or min(poll_interval_s, request_timeout_s, transaction_timeout_s) <= 0:
-            raise ConfigError(
-                Reason.INVALID_CONFIG,
-                "The poll interval and the timeouts must be positive, and `confirmations` must be at least 0.",
+            raise invalid_config_error(
+                "The poll interval and the timeouts must be positive, and `confirmations` must be at least 0."
             )
         self._rpc = RPC_URL.require(rpc, "`rpc` is not a valid endpoint") if isinstance(rpc, str) else rpc
         self._state_machine = Address.parse(state_machine)
@@ -241,11 +241,9 @@ class Client(ReleaseMethods, ServiceMethods):
     def w3(self) -> "AsyncWeb3[Any]":
         """The underlying `AsyncWeb3`, for other calls on the same chain. Raises ConfigError if not connected."""
         if self._network is not None:
-            raise ConfigError(
-                Reason.INVALID_CONFIG, "A client from a network file has no `w3`: create an `AsyncWeb3`."
-            )
+            raise invalid_config_error("A client from a network file has no `w3`: create an `AsyncWeb3`.")
         if self._requests is None:
-            raise ConfigError(Reason.INVALID_CONFIG, NOT_CONNECTED_MESSAGE)
+            raise invalid_config_error(NOT_CONNECTED_MESSAGE)
         return self._requests.w3
 
     def as_safe(
@@ -405,7 +403,7 @@ class Client(ReleaseMethods, ServiceMethods):
         except ValueError:
             raw = b""
         if len(raw) != WORD_BYTES:
-            raise ConfigError(Reason.UNKNOWN_NAME, f"{execution_id!r} is not an execution's id.")
+            raise unknown_name_error(f"{execution_id!r} is not an execution's id.")
         return Execution(ExecutionId(raw), workflow, self._connection)
 
     async def results(
@@ -569,9 +567,7 @@ class Client(ReleaseMethods, ServiceMethods):
                 collected enough signatures.
         """
         if self._deliveries is None:
-            raise ConfigError(
-                Reason.INVALID_CONFIG, "Pass the address of the Deliveries contract as `deliveries`."
-            )
+            raise invalid_config_error("Pass the address of the Deliveries contract as `deliveries`.")
         deliveries = EvmDeliveries(self._connection.chain, self._deliveries)
         index = resolve_phase_index(execution.workflow, phase)
         result = await deliveries.read_phase_result(execution.id, index)
@@ -643,7 +639,7 @@ class Client(ReleaseMethods, ServiceMethods):
     @property
     def _connection(self) -> Connection:
         if self._opened is None:
-            raise ConfigError(Reason.INVALID_CONFIG, NOT_CONNECTED_MESSAGE)
+            raise invalid_config_error(NOT_CONNECTED_MESSAGE)
         return self._opened
 
     @property
@@ -671,10 +667,10 @@ class Client(ReleaseMethods, ServiceMethods):
             detail = (
                 f"{definition.name!r} has consumer contracts: set the address of the Deliveries contract."
             )
-            raise ConfigError(Reason.INVALID_CONFIG, detail)
+            raise invalid_config_error(detail)
         if definition.remote_consumers and self._reports is None:
             detail = f"{definition.name!r} has consumers on another chain: set the address of the Reports contract."
-            raise ConfigError(Reason.INVALID_CONFIG, detail)
+            raise invalid_config_error(detail)
 
     async def _require_registered(
         self, workflow: Workflow, creator: str | None, version: int | None = None
@@ -684,8 +680,7 @@ class Client(ReleaseMethods, ServiceMethods):
         chain = connection.chain
         registered = await chain.latest_workflow(creator_address, workflow.name)
         if registered is None:
-            detail = f"{creator_address} has registered no workflow {workflow.name!r}."
-            raise ConfigError(Reason.UNKNOWN_NAME, detail)
+            raise unknown_name_error(f"{creator_address} has registered no workflow {workflow.name!r}.")
         if version is not None:
             latest, identity = registered.version, (chain.chain_id, chain.state_machine, creator_address)
             exists = type(version) is int and 1 <= version <= latest
@@ -694,11 +689,11 @@ class Client(ReleaseMethods, ServiceMethods):
             )
             if registered is None:
                 detail = f"{workflow.name!r} has no version {version!r}: choose one from 1 to {latest}."
-                raise ConfigError(Reason.UNKNOWN_NAME, detail)
+                raise unknown_name_error(detail)
         if definition_hash(with_release(registered.definition, None)) != definition_hash(workflow.compile()):
             detail = (
                 f"Version {registered.version} of {workflow.name!r} has a different definition: register the "
                 "workflow first."
             )
-            raise ConfigError(Reason.UNKNOWN_NAME, detail)
+            raise unknown_name_error(detail)
         return registered

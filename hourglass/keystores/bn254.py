@@ -30,8 +30,8 @@ from hourglass.keystores.encryption import (
     encrypt_v3,
     parse_keystore_json,
     scrypt_parameters,
-    unusable_key_error,
 )
+from hourglass.settings.usage_errors import unusable_key_error
 
 CURVE = "bn254"
 VERSION = 4

@@ -15,8 +15,7 @@ from enum import Enum
 from typing import Any, cast
 
 from hourglass.common.keccak import keccak
-from hourglass.errors import ConfigError
-from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import unusable_key_error
 
 SCRYPT_N = 2**18
 SCRYPT_R = 8
@@ -193,11 +192,6 @@ def check_supported(part: str, value: Any, supported: str | int) -> None:
         raise unusable_key_error(
             f"The keystore's {part} is {value!r}, but this release only reads {supported!r}."
         )
-
-
-def unusable_key_error(detail: str) -> ConfigError:
-    """Build a ConfigError(KEY_UNUSABLE) with this message."""
-    return ConfigError(Reason.KEY_UNUSABLE, detail)
 
 
 def from_hex(text: str) -> bytes:

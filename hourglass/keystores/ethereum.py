@@ -23,8 +23,8 @@ from hourglass.keystores.encryption import (
     lowercase_keys,
     parse_integer,
     parse_keystore_json,
-    unusable_key_error,
 )
+from hourglass.settings.usage_errors import unusable_key_error
 from hourglass.workflow.identifiers import Address
 
 VERSION = 3

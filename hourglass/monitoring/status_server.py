@@ -25,7 +25,6 @@ from typing import Any, Protocol
 from aiohttp import web
 from aiohttp.http_exceptions import HttpProcessingError
 
-from hourglass.errors import ConfigError
 from hourglass.monitoring.config import ApiConfig
 from hourglass.monitoring.event_loop import LoopThrottle
 from hourglass.monitoring.metrics import CONTENT_TYPE, MetricsExporter
@@ -37,8 +36,8 @@ from hourglass.monitoring.request_limits import (
     refuse_complex_targets,
     release_answered,
 )
-from hourglass.reasons import Reason
 from hourglass.secrets.redaction import redact_json
+from hourglass.settings.usage_errors import invalid_config_error
 
 RequestHandler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 MAX_CONNECTIONS = 512
@@ -192,7 +191,7 @@ async def serve_application(application: web.Application, listener: Listener) ->
                 stack.callback(accepting.cancel)
         except OSError as error:
             detail = f"`{listener.setting}`: can't listen on {host}:{port}: {error.strerror}."
-            raise ConfigError(Reason.INVALID_CONFIG, detail) from error
+            raise invalid_config_error(detail) from error
         yield listening.sockets[0].getsockname()[1]
 
 

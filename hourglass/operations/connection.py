@@ -9,12 +9,13 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.endpoints.rpc import RpcConnection
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.common.logger import Logger
-from hourglass.errors import ChainError, ConfigError
+from hourglass.errors import ChainError
 from hourglass.operations.payer import Payer
 from hourglass.operations.safe.sender import SafeSender
 from hourglass.operations.safe_mode import is_for_safe
 from hourglass.reasons import RETRYABLE_RPC_REASONS, Reason
 from hourglass.records.sources import Sources
+from hourglass.settings.usage_errors import unusable_key_error
 
 T = TypeVar("T")
 MAX_BACKOFF_S = 5.0
@@ -58,15 +59,12 @@ class Connection:
     def required_sender(self) -> TransactionSender:
         """The transaction sender. Raises ConfigError(KEY_UNUSABLE) if the client has no usable account."""
         if is_for_safe() and not isinstance(self.sender, SafeSender):
-            raise ConfigError(
-                Reason.KEY_UNUSABLE,
+            raise unusable_key_error(
                 "This client cannot send a transaction inside another client's `as_safe` block. Use the client "
-                "that opened the block, or make the call outside the block.",
+                "that opened the block, or make the call outside the block."
             )
         if self.sender is None:
-            raise ConfigError(
-                Reason.KEY_UNUSABLE, "This client is read-only: pass an `account` to send transactions."
-            )
+            raise unusable_key_error("This client is read-only: pass an `account` to send transactions.")
         return self.sender
 
     async def poll_until(self, read: Callable[[], Awaitable[T | None]]) -> T:

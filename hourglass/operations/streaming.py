@@ -22,9 +22,10 @@ from hourglass.chain.port import PhaseView
 from hourglass.chain.tables.acceptance import TableChecker, TableId
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.common.logger import Logger
-from hourglass.errors import ConfigError, RefusedError
+from hourglass.errors import RefusedError
 from hourglass.operations.connection import Connection
 from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow
 from hourglass.workflow.encoding.value_codecs import ValueType
 from hourglass.workflow.identifiers import Attempt, ChainTime, ExecutionId, PhaseIndex
@@ -278,13 +279,13 @@ def chosen_keys(phase: PhaseDefinition, keys: Sequence[str] | None) -> dict[byte
         return None
     if keyed_plan_of(phase) is None:
         detail = f"Phase {phase.name!r} has no keys: its handler does not return dict[str, int]."
-        raise ConfigError(Reason.INVALID_CONFIG, detail)
+        raise invalid_config_error(detail)
     if isinstance(keys, str):
-        raise ConfigError(Reason.INVALID_CONFIG, f"`keys` must be a list, such as [{keys!r}].")
+        raise invalid_config_error(f"`keys` must be a list, such as [{keys!r}].")
     try:
         return parse_chosen_keys(keys)
     except ValueError as error:
-        raise ConfigError(Reason.INVALID_CONFIG, f"The keys cannot be read: {error}.") from error
+        raise invalid_config_error(f"The keys cannot be read: {error}.") from error
 
 
 async def verified_proofs(
@@ -314,17 +315,16 @@ async def verified_proofs(
     definition, urls = registered.definition.phases[phase_index], connection.sources.aggregators
     if not definition.is_stream:
         detail = f'Phase {definition.name!r} is not a stream: it needs keep="latest".'
-        raise ConfigError(Reason.INVALID_CONFIG, detail)
+        raise invalid_config_error(detail)
     if len(payload) > MAX_STREAM_PAYLOAD_BYTES:
         detail = f"A stream's payload has up to {MAX_STREAM_PAYLOAD_BYTES:,} bytes, not {len(payload):,}."
-        raise ConfigError(Reason.INVALID_CONFIG, detail)
+        raise invalid_config_error(detail)
     if chain is not None and (type(chain) is not int or chain < 1):
-        raise ConfigError(Reason.INVALID_CONFIG, f"`chain` must be a chain ID, such as 8453, not {chain!r}.")
+        raise invalid_config_error(f"`chain` must be a chain ID, such as 8453, not {chain!r}.")
     if max_age is not None and not (type(max_age) in (int, float) and max_age > 0):
-        detail = f"`max_age` must be a positive number of seconds, not {max_age!r}."
-        raise ConfigError(Reason.INVALID_CONFIG, detail)
+        raise invalid_config_error(f"`max_age` must be a positive number of seconds, not {max_age!r}.")
     if not urls:
-        raise ConfigError(Reason.INVALID_CONFIG, "Streams need at least one URL in `aggregators`.")
+        raise invalid_config_error("Streams need at least one URL in `aggregators`.")
     token, latest = connection.sources.token, _LatestValue(registered.version)
     # A small compressed response can take seconds to inflate.
     headers = {"Accept-Encoding": "identity"} | ({"Authorization": f"Bearer {token}"} if token else {})
@@ -377,10 +377,9 @@ class _Readers:
     def require_same_decimals(self, version: int) -> None:
         """Raise ConfigError if a version's integers have another scale than the reader expects."""
         if (stated := self._stated.get(version)) not in (None, self._decimals):
-            raise ConfigError(
-                Reason.INVALID_CONFIG,
+            raise invalid_config_error(
                 f"Version {version} changes the decimals of {self.phase_name!r} from {self._decimals} to {stated}. "
-                "Adapt the program that uses the values, and start it again.",
+                "Adapt the program that uses the values, and start it again."
             )
 
     def start(self, work: Coroutine[None, None, None]) -> "asyncio.Task[None]":

@@ -14,10 +14,10 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from hourglass.common.keccak import keccak
-from hourglass.errors import ConfigError, DefinitionError
+from hourglass.errors import DefinitionError
 from hourglass.project.trusted_files import require_trusted_owner
-from hourglass.reasons import Reason
 from hourglass.secrets.files import decode_text
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.encoding.addresses import author_address
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address
 
@@ -127,11 +127,10 @@ def check_addresses_match_chain(data: bytes, chain_id: int) -> None:
             continue
         if read_addresses(folder, chain_id).get(name) == address:
             continue
-        raise ConfigError(
-            Reason.INVALID_CONFIG,
+        raise invalid_config_error(
             f"The workflow was loaded for chain {lookup_chain_id}, where {name!r} is {address}, but this "
             f"is chain {chain_id}: "
-            f"set {CHAIN}={chain_id} before the program imports the workflow.",
+            f"set {CHAIN}={chain_id} before the program imports the workflow."
         )
 
 

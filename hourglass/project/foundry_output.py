@@ -4,9 +4,8 @@ import os
 import tomllib
 from pathlib import Path
 
-from hourglass.errors import ConfigError
-from hourglass.reasons import Reason
 from hourglass.secrets.files import decode_text
+from hourglass.settings.usage_errors import invalid_config_error
 
 SETTINGS = "foundry.toml"
 
@@ -27,7 +26,7 @@ def foundry_output(folder: Path) -> tuple[Path, str]:
     try:
         profiles = tomllib.loads(decode_text(path.read_bytes())).get("profile", {})
     except ValueError as error:
-        raise ConfigError(Reason.INVALID_CONFIG, f"{path}: {error}.") from error
+        raise invalid_config_error(f"{path}: {error}.") from error
     profile = profiles.get("default", {}) | profiles.get(os.environ.get("FOUNDRY_PROFILE", "default"), {})
     out = os.environ.get("FOUNDRY_OUT") or profile.get("out", "out")
     return path.parent / out, profile.get("src", "src")

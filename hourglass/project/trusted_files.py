@@ -15,6 +15,7 @@ from shlex import quote
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.secrets.files import POSIX, write_secret
+from hourglass.settings.usage_errors import invalid_config_error
 
 ROOT = 0
 
@@ -60,9 +61,7 @@ def trust(path: Path) -> Path:
     """
     list_path = _trust_list_path()
     if list_path is None:
-        raise ConfigError(
-            Reason.INVALID_CONFIG, "This user has no home folder in which to store the trust list: set HOME."
-        )
+        raise invalid_config_error("This user has no home folder in which to store the trust list: set HOME.")
     real = path.resolve(strict=True)
     digest = "" if real.is_dir() else _hash_file(real)
     kept = [entry for entry in _trusted_entries() if entry[0] != real]

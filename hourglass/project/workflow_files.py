@@ -26,6 +26,7 @@ from hourglass.project.handler_sources import exception_text
 from hourglass.project.name_clashes import INTERNAL_PACKAGES
 from hourglass.project.trusted_files import require_trusted_owner
 from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import unknown_name_error
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.streams.feed_updates import accepts_key_mappings
 
@@ -118,12 +119,11 @@ def _parse_spec(spec: str) -> tuple[str, str]:
     if not location and name.endswith(".py"):
         location, name = name, ""
     elif not location or not name:
-        raise ConfigError(
-            Reason.UNKNOWN_NAME,
-            f"{spec!r} is not a valid workflow reference: expected MODULE:NAME or FILE.py:NAME.",
+        raise unknown_name_error(
+            f"{spec!r} is not a valid workflow reference: expected MODULE:NAME or FILE.py:NAME."
         )
     if location.endswith(".py") and not Path(location).is_file():
-        raise ConfigError(Reason.UNKNOWN_NAME, f"{location} does not load: there is no such file.")
+        raise unknown_name_error(f"{location} does not load: there is no such file.")
     return location, name
 
 
@@ -142,14 +142,13 @@ def _select_workflow(module: ModuleType, location: str, name: str) -> Workflow:
         return next(iter(found.values()))
     if not name and found:
         choice = " or ".join(f"{location}:{candidate}" for candidate in found)
-        raise ConfigError(
-            Reason.UNKNOWN_NAME,
+        raise unknown_name_error(
             f"{location} has several workflows: write {choice}. In a project, list each one under `workflows` in "
-            "hourglass.yaml.",
+            "hourglass.yaml."
         )
     if name not in found:
         wanted = f"workflow {name!r}; it has {', '.join(found) or 'none'}" if name else "workflow"
-        raise ConfigError(Reason.UNKNOWN_NAME, f"{location} has no {wanted}.")
+        raise unknown_name_error(f"{location} has no {wanted}.")
     return found[name]
 
 

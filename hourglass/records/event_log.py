@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING
 from hourglass.chain.endpoints.block_ranges import search_in_ranges
 from hourglass.chain.events.execution_events import events_of_execution
 from hourglass.chain.port import Block, Chain
-from hourglass.errors import ChainError, ConfigError
+from hourglass.errors import ChainError
 from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import unknown_name_error
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution.events import LoggedEvent, WorkflowExecutionStarted, WorkflowRegistered
 from hourglass.workflow.execution.state import ExecutionState, IllegalTransitionError, apply_event
@@ -210,9 +211,7 @@ class EventLog:
         if block not in self._times:
             found = await self.chain.block(block)
             if found is None:
-                raise ConfigError(
-                    Reason.UNKNOWN_NAME, f"Block {block} was removed by a reorg during the read; try again."
-                )
+                raise unknown_name_error(f"Block {block} was removed by a reorg during the read; try again.")
             self._times[block] = found.timestamp
         return self._times[block]
 
@@ -238,7 +237,7 @@ class EventLog:
         """Return the execution's state after applying its events. Raises ConfigError(UNKNOWN_NAME) if it is unknown."""
         found = self.for_executions({execution_id}).executions()
         if not found:
-            raise ConfigError(Reason.UNKNOWN_NAME, f"The chain has no execution 0x{execution_id.hex()}.")
+            raise unknown_name_error(f"The chain has no execution 0x{execution_id.hex()}.")
         return found[execution_id]
 
     async def workflow_of(self, execution: ExecutionState) -> RegisteredWorkflow:

@@ -7,7 +7,6 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from pathlib import Path
 
-from hourglass.errors import ConfigError
 from hourglass.reasons import Reason, is_more_informative, reason_by_code
 from hourglass.records.answers import (
     BUS_FAILURE_CODES,
@@ -17,6 +16,7 @@ from hourglass.records.answers import (
     responses_from_problems,
 )
 from hourglass.records.attempt import PhaseAttempt
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 
 NODE_LOG_GLOBS = ("*/log.jsonl", "run/*/*/log.jsonl")
@@ -57,7 +57,7 @@ def log_files(network_file: Path, named: Sequence[Path]) -> list[Path]:
     """
     for path in named:
         if not path.is_file():
-            raise ConfigError(Reason.INVALID_CONFIG, f"--log {path}: there is no such file.")
+            raise invalid_config_error(f"--log {path}: there is no such file.")
     folder = network_file.resolve().parent
     return list(named) or sorted(
         path for pattern in NODE_LOG_GLOBS for path in folder.glob(pattern) if path.is_file()

@@ -11,8 +11,7 @@ from dataclasses import dataclass
 from hashlib import sha256
 from typing import Any, Self
 
-from hourglass.errors import ConfigError
-from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error
 
 CURSOR_PREFIX = "c1"
 """The version prefix of every cursor, which distinguishes a cursor from a time in `--since`."""
@@ -51,7 +50,7 @@ class ReadPosition:
             return cls(int(block), int(at), keys)
         except ValueError as error:
             detail = f"--since: this cursor is damaged ({error}). Copy all of it."
-            raise ConfigError(Reason.INVALID_CONFIG, detail) from error
+            raise invalid_config_error(detail) from error
 
 
 def cursor_key(value: object) -> bytes:

@@ -8,7 +8,7 @@ from itertools import islice
 from pathlib import Path
 from types import MappingProxyType
 
-from hourglass.errors import ConfigError, ReleaseError
+from hourglass.errors import ReleaseError
 from hourglass.reasons import Reason
 from hourglass.releases.archive import read_archive, write_archive
 from hourglass.releases.limits import MAX_BUNDLE_BYTES, MAX_FILES
@@ -16,6 +16,7 @@ from hourglass.releases.manifest import MANIFEST_PATH, Manifest
 from hourglass.releases.paths import check_distinct, check_path, check_source
 from hourglass.releases.staging import staged
 from hourglass.releases.text import quoted
+from hourglass.settings.usage_errors import invalid_config_error
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,9 +41,7 @@ def parse_digest(text: str) -> bytes:
     """Parse 64 hex digits, with an optional prefix `0x` or `sha256:`. Raises ConfigError(INVALID_CONFIG)."""
     match = re.fullmatch(r"(?:0x|sha256:)?([0-9a-fA-F]{64})", text)
     if match is None:
-        raise ConfigError(
-            Reason.INVALID_CONFIG, f"{quoted(text)} is not a digest: write 0x and 64 hex digits."
-        )
+        raise invalid_config_error(f"{quoted(text)} is not a digest: write 0x and 64 hex digits.")
     return bytes.fromhex(match[1])
 
 

@@ -12,9 +12,9 @@ from aiohttp import web
 
 from aggregator.api.server import parse_execution_id
 from aggregator.extensions.delivery.jobs.reports import ReportWork
-from hourglass.errors import ConfigError, HourglassError
+from hourglass.errors import HourglassError
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments
-from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import unknown_name_error
 from hourglass.workflow.identifiers import ChainId, ExecutionId, PhaseIndex
 
 
@@ -28,7 +28,7 @@ def report_routes(jobs: Sequence[ReportWork]) -> list[web.RouteDef]:
         try:
             job = next((job for job in jobs if job.chain_id == chain_id), None)
             if job is None:
-                raise ConfigError(Reason.UNKNOWN_NAME, f"This aggregator does not serve chain {chain_id}.")
+                raise unknown_name_error(f"This aggregator does not serve chain {chain_id}.")
             certified = await job.deliveries.certify_report(arguments, job.turns.me)
         except HourglassError as error:
             refusal = {"reason": error.reason.code, "detail": error.detail}

@@ -25,9 +25,8 @@ from hourglass.chain.contracts.equivocation_judge import Judge
 from hourglass.chain.encoding.codec import SELECTOR_BYTES, load_contract
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.common.keccak import keccak
-from hourglass.errors import ConfigError
 from hourglass.operations.payer import Payer
-from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.encoding.abi import decode_leniently
 from hourglass.workflow.identifiers import WORD_BYTES, ZERO_ADDRESS, Address, BlockNumber, OperatorSetId
 
@@ -75,16 +74,12 @@ class Choices:
     """The account to invite as the operator's admin in EigenLayer."""
 
 
-def _refuse(detail: str) -> ConfigError:
-    return ConfigError(Reason.INVALID_CONFIG, detail)
-
-
 def check_invitation(invitation: Invitation) -> None:
     """Raise ConfigError if an invitation is incomplete, or passes off other contracts as EigenLayer's."""
     stake = invitation.stake_chain
     for chain in (invitation.chain, stake, *invitation.chains):
         if STAKE_CHAIN_OF.get(chain.chain_id, stake.chain_id) != stake.chain_id:
-            raise _refuse(
+            raise invalid_config_error(
                 f"The invitation has chain {stake.chain_id} as its stake chain, but the stake of chain "
                 f"{chain.chain_id} is on chain {STAKE_CHAIN_OF[chain.chain_id]}. Do not use this invitation."
             )
@@ -92,7 +87,7 @@ def check_invitation(invitation: Invitation) -> None:
             given = getattr(chain.eigenlayer, name)
             # An AVS may choose its table calculators, and operators never call them.
             if not name.endswith("_calculator") and given and Address.parse(given) != Address.parse(genuine):
-                raise _refuse(
+                raise invalid_config_error(
                     f"The invitation names {given} as EigenLayer's {name} on chain {chain.chain_id}, but that "
                     f"contract is at {genuine}. Do not use this invitation."
                 )
@@ -101,7 +96,7 @@ def check_invitation(invitation: Invitation) -> None:
         name for name in ("state_machine", "releases") if not getattr(invitation.chain.contracts, name)
     ]
     if missing or not invitation.operator_sets:
-        raise _refuse(
+        raise invalid_config_error(
             f"The invitation has no {', '.join(missing) or 'operator set'}: ask the AVS for a new one."
         )
 
@@ -139,12 +134,12 @@ class Core:
         """Raise ConfigError unless EigenLayer has the operator set, with the invitation's curve."""
         key = self.avs, entry.id
         if not await self.read("isOperatorSet", key):
-            raise _refuse(
+            raise invalid_config_error(
                 f"EigenLayer has no operator set {entry.id} of {self.avs}: wait until its owner has signed the launch, "
                 "or ask the AVS for a new invitation."
             )
         if await self.read("getOperatorSetCurveType", key, of="key_registrar") != CURVE_TYPES[entry.curve]:
-            raise _refuse(
+            raise invalid_config_error(
                 f"Operator set {entry.id} does not use {entry.curve} keys: ask the AVS for a new invitation."
             )
 
@@ -176,14 +171,16 @@ class Joining:
         """Raise ConfigError for a choice that would have no effect. May also raise ChainError."""
         core, operator, choices = self.core, self.operator, self.choices
         if choices.strategies and choices.share is None:
-            raise _refuse(
+            raise invalid_config_error(
                 f"--strategy {min(choices.strategies)} needs --allocate with the share that you choose."
             )
         unknown = set(choices.strategies)
         for number in self.key_data if unknown else ():
             unknown -= set(await core.read("getStrategiesInOperatorSet", OperatorSetId(core.avs, number)))
         if unknown:
-            raise _refuse(f"--strategy {min(unknown)}: none of the chosen operator sets has that strategy.")
+            raise invalid_config_error(
+                f"--strategy {min(unknown)}: none of the chosen operator sets has that strategy."
+            )
         if not await core.read("isOperator", operator, of="delegation_manager"):
             return
         shared = "It applies to all of the operator's AVSs, so this command does not change it"
@@ -195,7 +192,7 @@ class Joining:
                     if is_set
                     else "the operator has no delay in effect"
                 )
-                raise _refuse(
+                raise invalid_config_error(
                     f"--allocation-delay {choices.allocation_delay}: {found}. "
                     f"{shared}: omit the option, or call `setAllocationDelay` of EigenLayer's AllocationManager."
                 )
@@ -207,7 +204,7 @@ class Joining:
                     if uri is None
                     else f"the operator has {uri!r} as its"
                 )
-                raise _refuse(
+                raise invalid_config_error(
                     f"--metadata-uri {choices.metadata_uri}: {found} URI. {shared}: omit the option, or call "
                     "`updateOperatorMetadataURI` of EigenLayer's DelegationManager."
                 )
@@ -351,12 +348,12 @@ class Joining:
         if registered == own:
             return
         if any(registered) and is_member:
-            raise _refuse(
+            raise invalid_config_error(
                 f"{operator} has registered another key for {name} than the one in the agent's settings. Put the "
                 "registered key there, or replace it with `hourglass keys change`."
             )
         if await core.read("isKeyGloballyRegistered", own, of="key_registrar"):
-            raise _refuse(
+            raise invalid_config_error(
                 f"The signing key for {name} was registered before, and EigenLayer accepts each key only once. Pass "
                 "a new --folder, which gets keys of its own."
             )
@@ -409,7 +406,7 @@ class Joining:
                 target = allocation.format(allocation.target)
                 text = f"The allocation of strategy {strategy} to {name} changes to {target} in {blocks:,} blocks."
                 if wanted != allocation.target:
-                    raise _refuse(
+                    raise invalid_config_error(
                         f"{text} EigenLayer accepts no other change until then: omit --allocate, or wait."
                     )
                 yield Wait("allocation delay", text)
@@ -440,7 +437,7 @@ class Joining:
     ) -> None:
         free = await self.core.read("getAllocatableMagnitude", self.operator, strategy)
         if wanted > (most := allocation.current + free - promised[strategy]):
-            raise _refuse(
+            raise invalid_config_error(
                 f"At most {most * 10_000 // allocation.maximum / 100:g}% of strategy {strategy} is free for {name}, "
                 "because other operator sets have or get the rest: lower --allocate."
             )

@@ -16,7 +16,7 @@ from hourglass.chain.reverts.error_notices import find_notice
 from hourglass.chain.reverts.other_errors import decode_external_error
 from hourglass.chain.transactions.storage_costs import read_storage_prices_or_default
 from hourglass.errors import ChainError, ConfigError
-from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error
 
 CALL_GAS, CALL_SLOTS = 130_000, 4
 """A typical configuration call, for endpoints that cannot simulate."""
@@ -86,6 +86,6 @@ def _refusal(change: Change, data: bytes) -> ConfigError:
     name, fields = decode_bundled_error(data) or decode_external_error(data)
     error = format_contract_error(name or f"0x{data[:4].hex()}", fields)
     detail = f"On chain {change.chain_id}, the call to {change.description} would revert with {error}."
-    refusal = ConfigError(Reason.INVALID_CONFIG, detail)
+    refusal = invalid_config_error(detail)
     refusal.advice = find_notice(data) or refusal.advice
     return refusal

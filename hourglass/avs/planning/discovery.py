@@ -24,8 +24,7 @@ from hourglass.chain.endpoints.opening import open_endpoints
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.reading.view_calls import ContractCalls
 from hourglass.common.keccak import keccak
-from hourglass.errors import ConfigError
-from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainId
 
 PROXY = "ERC1967Proxy"
@@ -101,7 +100,7 @@ async def _find_avs(config: AvsConfig, record: Record, source: AvsSite) -> Addre
     found = {where: address for where, address in claims.items() if address}
     if len(set(found.values())) > 1:
         listing = ", ".join(f"{address} in {where}" for where, address in found.items())
-        raise ConfigError(Reason.INVALID_CONFIG, f"The AVS has different addresses: {listing}.")
+        raise invalid_config_error(f"The AVS has different addresses: {listing}.")
     return next(map(Address.parse, found.values()), None)
 
 
@@ -215,10 +214,9 @@ async def _find_vault(site: AvsSite, fees: FeesConfig) -> Address | None:
     """Return the named, the recorded or the connected vault, whichever is the first of the right kind."""
     connected = await site.read(MACHINE, site.addresses["state_machine"], "feeVault", default=ZERO_ADDRESS)
     if "at_cost" not in fees.model_fields_set and await AtCostVault.at(site.chain, connected):
-        raise ConfigError(
-            Reason.INVALID_CONFIG,
+        raise invalid_config_error(
             f"The AVS uses the at-cost vault {connected}, but `fees` lacks `at_cost`. Set `at_cost: true` to keep the "
-            "vault, or `at_cost: false` to replace it with the earlier kind.",
+            "vault, or `at_cost: false` to replace it with the earlier kind."
         )
     for vault in (site.addresses.get("fee_vault", ZERO_ADDRESS), connected):
         if vault == ZERO_ADDRESS:
@@ -232,9 +230,8 @@ async def _find_vault(site: AvsSite, fees: FeesConfig) -> Address | None:
         if (await AtCostVault.at(site.chain, vault) is not None) == fees.at_cost:
             return vault
         if site.config.contracts.fee_vault:
-            raise ConfigError(
-                Reason.INVALID_CONFIG,
+            raise invalid_config_error(
                 f"`contracts.fee_vault`, {vault}, is {'not ' if fees.at_cost else ''}an at-cost vault, which "
-                "contradicts `fees.at_cost`. Remove the address to replace the vault, or change `at_cost`.",
+                "contradicts `fees.at_cost`. Remove the address to replace the vault, or change `at_cost`."
             )
     return None

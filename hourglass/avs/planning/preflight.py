@@ -6,8 +6,7 @@ from hourglass.avs.steps.ownership import proposers
 from hourglass.chain.contracts.create2 import FACTORY
 from hourglass.chain.contracts.timelock import Timelock
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.errors import ConfigError
-from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
 
 GUARD_LINK = ("deliveries", "GuardedDeliveries", "guard", "guard")
@@ -34,10 +33,6 @@ async def check_applicable(deployment: AvsDeployment) -> None:
         await _check_destination(deployment, entry)
 
 
-def _refuse(detail: str) -> ConfigError:
-    return ConfigError(Reason.INVALID_CONFIG, detail)
-
-
 def _needed_from_eigenlayer(deployment: AvsDeployment, site: AvsSite) -> dict[str, str | None]:
     config, addresses = deployment.config, site.config.eigenlayer_addresses
     names = ["bn254_verifier", "ecdsa_verifier"]
@@ -56,22 +51,26 @@ async def _check_contracts(site: AvsSite, eigenlayer: dict[str, str | None]) -> 
     where = f"Chain {site.chain_id}"
     for name, address in eigenlayer.items():
         if address and not await site.chain.has_code(Address.parse(address)):
-            raise _refuse(f"{where} has no contract at EigenLayer's {name}, {address}: correct the address.")
+            raise invalid_config_error(
+                f"{where} has no contract at EigenLayer's {name}, {address}: correct the address."
+            )
     for role in sorted(site.addresses.keys() - site.creations.keys()):
         if not await site.chain.has_code(site.addresses[role]):
-            raise _refuse(
+            raise invalid_config_error(
                 f"{where} has no contract at the {role}, {site.addresses[role]}. Correct `contracts`, or, if the "
                 "chain was reset, delete the .lock file."
             )
     if site.creations and not await site.chain.has_code(FACTORY):
-        raise _refuse(
+        raise invalid_config_error(
             f"{where} has no contract factory at {FACTORY}. "
             "github.com/Arachnid/deterministic-deployment-proxy explains how to deploy it."
         )
     if "timelock" not in site.creations and await Timelock.find(site.chain, site.timelock) is None:
-        raise _refuse(f"{where}: {site.timelock} is not a TimelockController. Correct `contracts.timelock`.")
+        raise invalid_config_error(
+            f"{where}: {site.timelock} is not a TimelockController. Correct `contracts.timelock`."
+        )
     if not await proposers(site):
-        raise _refuse(
+        raise invalid_config_error(
             f"{where}: {site.owner} may not propose to the timelock {site.timelock}. Set `owner` to a current "
             "proposer, run `apply`, and change the owner afterwards."
         )
@@ -83,11 +82,11 @@ async def _check_state_machine(deployment: AvsDeployment) -> None:
     if await site.chain.has_code(machine):
         verifier, expected = await site.read(MACHINE, machine, "verifier"), site.eigenlayer("bn254_verifier")
         if verifier != expected:
-            raise _refuse(
+            raise invalid_config_error(
                 f"The state machine {machine} uses the verifier {verifier}, but the file has {expected}."
             )
     elif "timelock" in site.creations and await site.read(TIMELOCK, site.timelock, "getMinDelay"):
-        raise _refuse(
+        raise invalid_config_error(
             f"The timelock {site.timelock} has already launched an AVS with this name and owner, but with another "
             "state machine. Restore the .lock file, or list the deployed contracts under `contracts`."
         )
@@ -104,7 +103,7 @@ async def _check_links(deployment: AvsDeployment) -> None:
                 continue
             found = await site.chain.view_or_none(load_contract(contract), site.addresses[role], function)
             if found not in (None, site.addresses[linked_role]):
-                raise _refuse(
+                raise invalid_config_error(
                     f"On chain {site.chain_id}, the {role} {site.addresses[role]} has {found} as its {linked_role}, "
                     f"not {site.addresses[linked_role]}. Correct `contracts`, or remove the {role} from there and "
                     "from the .lock file to deploy a new one."
@@ -117,13 +116,13 @@ async def _check_table_transport(deployment: AvsDeployment) -> None:
     for chain in (deployment.source, *deployment.destinations):
         if chain.chain_id not in supported:
             listing = ", ".join(map(str, supported)) or "none"
-            raise _refuse(
+            raise invalid_config_error(
                 f"EigenLayer sends no operator tables to chain {chain.chain_id}. Its chains: {listing}."
             )
     interval_s = await site.read(TABLE_REGISTRY, registry, "getTableUpdateCadence")
     for entry in deployment.config.operator_sets:
         if 0 < entry.max_staleness_s < interval_s:
-            raise _refuse(
+            raise invalid_config_error(
                 f"Operator set {entry.id} has a max_staleness_s of {entry.max_staleness_s:,}, but EigenLayer updates "
                 f"tables only every {interval_s:,} s. Use at least that value."
             )
@@ -142,7 +141,7 @@ async def _check_destination(deployment: AvsDeployment, entry: DestinationChain)
     for setting, (function, wanted) in fixed.items():
         found = await site.chain.view_or_none(load_contract("GuardedRemoteDeliveries"), address, function)
         if found not in (None, wanted):
-            raise _refuse(
+            raise invalid_config_error(
                 f"On chain {site.chain_id}, the deliveries contract {address} has {found} as its {setting}, not "
                 f"{wanted}, and cannot change. Use its value in the file. Or remove its address from the .lock file "
                 "and `contracts` to deploy another one, which needs new consumers."

@@ -10,7 +10,7 @@ from hourglass.avs.config import SLASHABLE_S, OperatorSetConfig, SlashingConfig
 from hourglass.avs.deployment import AvsDeployment, AvsSite
 from hourglass.avs.slashing.slasher import JUDGE, SALTS, SLASHER, WAD, Powers, Slasher, Terms
 from hourglass.errors import ConfigError
-from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, OperatorSetId
 from hourglass.workflow.reducers.basic import ALL_BPS
 
@@ -32,10 +32,9 @@ async def place_slashing(deployment: AvsDeployment, slashing: SlashingConfig) ->
     for role in ("slasher", "judge"):
         given = getattr(site.config.contracts, role)
         if given and Address.parse(given) != site.addresses.get(role):
-            raise ConfigError(
-                Reason.INVALID_CONFIG,
+            raise invalid_config_error(
                 f"The {role} {given} was not deployed by `hourglass avs apply` for these `slashing` settings. Remove "
-                "it from `contracts` to replace it.",
+                "it from `contracts` to replace it."
             )
 
 
@@ -60,7 +59,7 @@ async def _adopt_slasher(deployment: AvsDeployment, slashing: SlashingConfig) ->
     powers = await slasher.powers()
     if powers is None and "slasher" in site.creations:
         detail = f"The endpoint's logs do not show the creation of the slasher {slasher.address}."
-        raise ConfigError(Reason.INVALID_CONFIG, f"{detail} Use an endpoint that serves all logs.")
+        raise invalid_config_error(f"{detail} Use an endpoint that serves all logs.")
     if powers is None or powers.admins:
         return powers == Powers((site.timelock,), (), (), ())
     arbiters = (Address.parse(slashing.arbiter),) if slashing.arbiter else ()
@@ -109,6 +108,4 @@ def _has_ecdsa_set(deployment: AvsDeployment) -> bool:
 
 def _no_address_left(role: str) -> ConfigError:
     detail = f"All {len(SALTS)} addresses for a {role} hold contracts that do not fit the file."
-    return ConfigError(
-        Reason.INVALID_CONFIG, f"{detail} Apply it once without `slashing`, or use earlier settings."
-    )
+    return invalid_config_error(f"{detail} Apply it once without `slashing`, or use earlier settings.")

@@ -8,8 +8,7 @@ from hourglass.avs.planning.probes import probe_calculator, probe_strategy
 from hourglass.avs.values import CURVE_TYPES, format_shares
 from hourglass.chain.calls import CallContract
 from hourglass.chain.encoding.codec import declare_functions, load_contract
-from hourglass.errors import ConfigError
-from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import WORD_BYTES, Address
 
 # `createOperatorSets` is overloaded, and an ABI finds functions by name. EigenLayer has deprecated the form without
@@ -51,7 +50,7 @@ async def create_operator_sets(deployment: AvsDeployment) -> Findings:
             if flaw := await probe_strategy(site, strategy):
                 detail = f"{flaw.text} Correct the `strategies` of {name}."
                 if strategy not in current:
-                    raise ConfigError(Reason.INVALID_CONFIG, detail)
+                    raise invalid_config_error(detail)
                 yield Note(site.chain_id, detail)
         if not exists:
             yield await _create_set(deployment, entry, wanted)
@@ -72,7 +71,7 @@ async def create_operator_sets(deployment: AvsDeployment) -> Findings:
             yield keys.change(f"use {entry.curve} keys in {name}", "configureOperatorSet", key, curve)
         elif current_curve != curve:
             detail = f"Operator set {entry.id} does not use {entry.curve} keys, and a curve cannot change: add a set."
-            raise ConfigError(Reason.INVALID_CONFIG, detail)
+            raise invalid_config_error(detail)
 
 
 async def _create_set(
@@ -101,7 +100,7 @@ async def _check_recipient(manager: Target, key: tuple[Address, int], entry: Ope
         entry.recipient
     ):
         detail = f"Operator set {entry.id} does not pay {entry.recipient}, and a recipient cannot change: add a set."
-        raise ConfigError(Reason.INVALID_CONFIG, detail)
+        raise invalid_config_error(detail)
 
 
 async def _needs_new_slasher(manager: Target, key: tuple[Address, int]) -> bool:
@@ -182,7 +181,7 @@ async def request_tables(deployment: AvsDeployment) -> Findings:
         if flaw := await probe_calculator(deployment, entry, calculator):
             detail = f"{flaw.text} Name a working `table_calculator`."
             if flaw.is_certain and calculator != current:
-                raise ConfigError(Reason.INVALID_CONFIG, detail)
+                raise invalid_config_error(detail)
             # `avs check` settles a doubt about a calculator in use, by rebuilding its table.
             if flaw.is_certain or calculator != current:
                 yield Note(site.chain_id, detail if flaw.is_certain else flaw.text)

@@ -6,8 +6,7 @@ from hourglass.avs.planning.probes import read_share_decimals
 from hourglass.avs.steps.ownership import OWNER_ROLES
 from hourglass.chain.contracts.account_code import is_contract_account
 from hourglass.common.amounts import format_units
-from hourglass.errors import ConfigError
-from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
 
 LEAST_TOKENS_EXPONENT, MOST_TOKENS_EXPONENT = -3, 11
@@ -53,7 +52,7 @@ async def flag_missing_accounts(deployment: AvsDeployment) -> Findings:
                     "for that chain."
                 )
                 if role == "owner" and await _is_new_owner(site):
-                    raise ConfigError(Reason.INVALID_CONFIG, f"{text} The change would lock the timelock.")
+                    raise invalid_config_error(f"{text} The change would lock the timelock.")
                 yield Note(site.chain_id, text)
             elif role == "owner" and site.timelock != account:
                 yield Note(

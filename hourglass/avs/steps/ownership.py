@@ -10,8 +10,7 @@ from hourglass.avs.steps.contracts import state_machine
 from hourglass.chain.contracts.roles import ROLES
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.common.keccak import keccak
-from hourglass.errors import ConfigError
-from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
 
 OWNER_ROLES = {
@@ -30,9 +29,7 @@ async def assign_roles(deployment: AvsDeployment) -> Findings:
     if (admin, site.timelock) not in held:
         former = next((account for role, account in held if role == admin), None)
         if former is None:
-            raise ConfigError(
-                Reason.INVALID_CONFIG, f"{machine.address} has no admin, so it cannot be adopted."
-            )
+            raise invalid_config_error(f"{machine.address} has no admin, so it cannot be adopted.")
         description = "make the timelock an admin of the state machine"
         yield machine.change(description, "grantRole", admin, site.timelock, by=former)
         held.append((admin, site.timelock))

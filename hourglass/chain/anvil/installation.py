@@ -11,10 +11,9 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from hourglass.errors import ConfigError
 from hourglass.project.trusted_files import require_trusted_owner
-from hourglass.reasons import Reason
 from hourglass.runtime.user_cache import cache_folder
+from hourglass.settings.usage_errors import invalid_config_error
 
 
 def find_anvil() -> str:
@@ -77,10 +76,9 @@ def cached_anvil() -> str:
     package = _npm_package_name()
     npm = shutil.which("npm")
     if npm is None:
-        raise ConfigError(
-            Reason.INVALID_CONFIG,
+        raise invalid_config_error(
             "Neither anvil (the local chain) nor npm was found: install Node.js, which includes npm, "
-            f"{MANUAL_INSTALL_HINT}.",
+            f"{MANUAL_INSTALL_HINT}."
         )
     sys.stderr.write(
         f"Installing anvil {VERSION}, the local chain, with npm into {folder}. This is done once.\n"
@@ -101,9 +99,8 @@ def _install(npm: str, package: str, project: Path) -> None:
         [npm, *NPM_CI], cwd=project, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False
     )
     if done.returncode:
-        raise ConfigError(
-            Reason.INVALID_CONFIG,
-            f"npm can't install anvil: {done.stderr.strip()[-ERROR_TAIL_CHARS:]}\nFix that, {MANUAL_INSTALL_HINT}.",
+        raise invalid_config_error(
+            f"npm can't install anvil: {done.stderr.strip()[-ERROR_TAIL_CHARS:]}\nFix that, {MANUAL_INSTALL_HINT}."
         )
 
 
@@ -120,9 +117,8 @@ def _npm_package_name() -> str:
     machine = platform.machine()
     package = f"@foundry-rs/anvil-{sys.platform}-{NPM_ARCHITECTURES.get(machine, machine)}"
     if package not in INTEGRITY:
-        raise ConfigError(
-            Reason.INVALID_CONFIG,
+        raise invalid_config_error(
             f"npm has no anvil (the local chain) for {sys.platform} on {machine}: install anvil yourself, and put "
-            "it on PATH or set HOURGLASS_ANVIL.",
+            "it on PATH or set HOURGLASS_ANVIL."
         )
     return package

@@ -7,9 +7,8 @@ from dataclasses import dataclass
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.anvil.installation import find_anvil
 from hourglass.chain.calls import Account
-from hourglass.errors import ConfigError
-from hourglass.reasons import Reason
 from hourglass.runtime.process_group import child_process_group, stop_process
+from hourglass.settings.usage_errors import invalid_config_error
 
 START_TIMEOUT_S = 60.0
 LISTENING_PREFIX = "Listening on "
@@ -78,7 +77,7 @@ async def _wait_until_listening(output: asyncio.StreamReader) -> tuple[str, tupl
                 # Keys are numbered, as in "(0) 0x…". A fork also prints its block's hash.
                 if line.startswith("(") and word.startswith("0x") and len(word) == KEY_HEX_LENGTH:
                     secrets.append(bytes.fromhex(word[2:]))
-    raise ConfigError(Reason.INVALID_CONFIG, f"anvil did not start: {''.join(lines[-ERROR_TAIL_LINES:])}")
+    raise invalid_config_error(f"anvil did not start: {''.join(lines[-ERROR_TAIL_LINES:])}")
 
 
 async def _drain(output: asyncio.StreamReader, tail: bytearray) -> None:

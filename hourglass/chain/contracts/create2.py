@@ -9,8 +9,7 @@ from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.common.keccak import keccak
-from hourglass.errors import ConfigError
-from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address
 
 FACTORY = Address.parse("0x4e59b44847b379578588920cA78FbF26c0B4956C")
@@ -51,5 +50,5 @@ async def deploy_if_missing(
             f"Chain {chain.chain_id} has no contract factory at {FACTORY}. "
             "github.com/Arachnid/deterministic-deployment-proxy explains how to deploy it."
         )
-        raise ConfigError(Reason.INVALID_CONFIG, detail)
+        raise invalid_config_error(detail)
     return (await sender.send(CallContract(FACTORY, salt + code, deployed_name=name))).gas_used

@@ -25,8 +25,7 @@ from hourglass.chain.port import Block
 from hourglass.chain.tables.core_chain import open_core_endpoint
 from hourglass.chain.tables.eigenlayer import CORE_CONTRACTS
 from hourglass.common.keccak import keccak
-from hourglass.errors import ConfigError
-from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.encoding.abi import encode
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, OperatorSetId
 
@@ -85,9 +84,7 @@ class OperatorKeys:
         """Return the operator's current key and membership. Raises ConfigError if the set does not use BN254 keys."""
         operator_and_set = self.operator, self.operator_set
         if await self._read_one(self.registrar, "getOperatorSetCurveType", self.operator_set) != BN254:
-            raise ConfigError(
-                Reason.INVALID_CONFIG, f"Operator set {self.operator_set} does not use BN254 keys."
-            )
+            raise invalid_config_error(f"Operator set {self.operator_set} does not use BN254 keys.")
         x, y = await self._read_one(self.registrar, "getBN254Key", self.operator_set, self.operator)
         return OperatorKeyState(
             G1Point(x, y) if (x, y) != (0, 0) else None,
@@ -171,7 +168,7 @@ async def open_operator_keys(
             registrar = known.key_registrar
         else:
             detail = f"EigenLayer's addresses on chain {chain_id} are unknown: set `chain.eigenlayer`."
-            raise ConfigError(Reason.INVALID_CONFIG, detail)
+            raise invalid_config_error(detail)
         chain = EvmChain(MonotonicReads(rpc), chain_id, registrar, load_contract("WorkflowStateMachine"))
         (manager,) = await chain.view(CORE, registrar, "allocationManager")
         yield OperatorKeys(chain, registrar, manager, operator, operator_set)

@@ -26,8 +26,9 @@ from hourglass.chain.endpoints.rpc import (
 )
 from hourglass.chain.endpoints.urls import IPC_SCHEME, RPC_URL, mask_url, socket_path
 from hourglass.chain.transactions.plan import Transaction
-from hourglass.errors import ChainError, ConfigError, SignerError
+from hourglass.errors import ChainError, SignerError
 from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address, BlockNumber, Digest
 
 with preserve_recursion_limit():
@@ -416,9 +417,8 @@ def _provider_for(
         return _WebSocket(RPC_URL.require(url, "RPC endpoint"), connection, **persistent)
     if (socket := socket_path(url)) is not None:
         return _Ipc(socket, _max_response_bytes(budget), **persistent)
-    raise ConfigError(
-        Reason.INVALID_CONFIG,
-        f"{mask_url(url)} is not a valid endpoint. Use an http, https, ws or wss URL, or the path of an IPC socket.",
+    raise invalid_config_error(
+        f"{mask_url(url)} is not a valid endpoint. Use an http, https, ws or wss URL, or the path of an IPC socket."
     )
 
 

@@ -7,8 +7,7 @@ from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import declare_functions
 from hourglass.common.amounts import ETHER_DECIMALS, format_units
-from hourglass.errors import ConfigError
-from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
 
 AMOUNT = re.compile(r"(\d+)(?:\.(\d+))?", re.ASCII)
@@ -47,7 +46,7 @@ class Currency:
             detail = (
                 f"{prefix}{text!r} is not an amount with at most {self.decimals} decimals ({self.symbol})."
             )
-            raise ConfigError(Reason.INVALID_CONFIG, detail)
+            raise invalid_config_error(detail)
         return int(whole + rest.ljust(self.decimals, "0"))
 
 

@@ -10,9 +10,9 @@ from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import Account, SigningAccount
 from hourglass.chain.transactions.account_config import KeyConfig, Web3SignerConfig
 from hourglass.errors import ConfigError
-from hourglass.reasons import Reason
 from hourglass.secrets.files import decode_secret_text, read_key_file, read_password, register_secret_key
 from hourglass.secrets.slow_keystores import warn_if_slow
+from hourglass.settings.usage_errors import unusable_key_error
 from hourglass.workflow.identifiers import WORD_BYTES
 
 if TYPE_CHECKING:
@@ -27,17 +27,13 @@ def load_account(config: KeyConfig) -> SigningAccount:
     if config.web3signer is not None:
         return _web3signer_account(config.web3signer)
     if config.file is None:
-        raise ConfigError(
-            Reason.KEY_UNUSABLE, "The key settings specify no file. Set `file` or `web3signer`."
-        )
+        raise unusable_key_error("The key settings specify no file. Set `file` or `web3signer`.")
     secret = _read_private_key(config.file, partial(read_password, config.password_file, config.password_env))
     register_secret_key(config.file, secret)
     try:
         return Account(address_of(secret), secret)
     except ValueError as error:
-        raise ConfigError(
-            Reason.KEY_UNUSABLE, f"{config.file}: the value is not a valid secp256k1 private key."
-        ) from error
+        raise unusable_key_error(f"{config.file}: the value is not a valid secp256k1 private key.") from error
 
 
 async def open_account(config: KeyConfig) -> SigningAccount:
@@ -82,6 +78,6 @@ def _parse_hex_key(file: Path, text: str) -> bytes:
         return parse_secret(text)
     except (ValueError, OverflowError):
         # The exception is not chained, because the cause contains the key text.
-        raise ConfigError(
-            Reason.KEY_UNUSABLE, f"{file} holds neither a keystore nor {2 * WORD_BYTES} hexadecimal digits."
+        raise unusable_key_error(
+            f"{file} holds neither a keystore nor {2 * WORD_BYTES} hexadecimal digits."
         ) from None

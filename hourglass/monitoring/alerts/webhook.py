@@ -8,11 +8,12 @@ from typing import Any
 import aiohttp
 
 from hourglass.chain.endpoints.urls import mask_url
-from hourglass.errors import ConfigError, WebhookError
+from hourglass.errors import WebhookError
 from hourglass.monitoring.config import AlertsConfig
 from hourglass.reasons import Reason
 from hourglass.secrets.files import read_plaintext_secret
 from hourglass.secrets.redaction import redact_json
+from hourglass.settings.usage_errors import unusable_key_error
 
 REQUEST_TIMEOUT_S = 10.0
 TOO_MANY_REQUESTS = 429
@@ -66,8 +67,7 @@ def _to_redacted_json(body: object) -> str:
 def _read_auth_header(file: Path) -> dict[str, str]:
     token = read_plaintext_secret(file)
     if not token or not token.isascii() or not token.isprintable():
-        raise ConfigError(
-            Reason.KEY_UNUSABLE,
-            f"`alerts.token_file`: {file} must contain the token as a single line of printable ASCII.",
+        raise unusable_key_error(
+            f"`alerts.token_file`: {file} must contain the token as a single line of printable ASCII."
         )
     return {"Authorization": f"Bearer {token}"}

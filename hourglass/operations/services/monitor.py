@@ -39,8 +39,8 @@ from hourglass.operations.releases.readiness import (
     read_quorums,
 )
 from hourglass.project.contract_addresses import read_addresses
-from hourglass.reasons import Reason
 from hourglass.records.progress import Progress, parse_progress
+from hourglass.settings.usage_errors import unknown_name_error
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import Address, ChainId, ExecutionId
 from hourglass.workflow.release import release_of
@@ -130,7 +130,7 @@ class ServiceMonitor:
         }
         if len(creators) != 1:
             detail = f"The network file has no `key`, and {len(creators)} accounts have registered this name."
-            raise ConfigError(Reason.UNKNOWN_NAME, f"{detail} {CREATOR_ADVICE}")
+            raise unknown_name_error(f"{detail} {CREATOR_ADVICE}")
         return creators.pop()
 
 

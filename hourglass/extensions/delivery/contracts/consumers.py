@@ -5,10 +5,9 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries, open_deliveries
 from hourglass.extensions.delivery.contracts.port import Deliveries
-from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import Consumer, WorkflowDefinition
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, PhaseIndex, WorkflowId
 
@@ -17,10 +16,9 @@ async def require_deliveries(chain: EvmChain, config: ChainConfig) -> EvmDeliver
     """Return a client for `chain.deliveries`. Raises `ConfigError(INVALID_CONFIG)` if that setting is absent."""
     found = await open_deliveries(chain, config)
     if found is None:
-        raise ConfigError(
-            Reason.INVALID_CONFIG,
+        raise invalid_config_error(
             "The workflow delivers results, but the network file does not set `chain.deliveries`. "
-            "`hourglass deploy deliveries` deploys that contract.",
+            "`hourglass deploy deliveries` deploys that contract."
         )
     return found
 

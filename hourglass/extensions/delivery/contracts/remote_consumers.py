@@ -7,9 +7,8 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.local_networks import is_local_network
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.reports import EvmReports, open_reports
-from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import UNTIL_FINALIZED, Consumer, WorkflowDefinition
 from hourglass.workflow.identifiers import ChainId, PhaseIndex, WorkflowId
 
@@ -23,10 +22,9 @@ async def reports_client_or_none(
     """
     found = await open_reports(chain, config)
     if found is None and definition.remote_consumers:
-        raise ConfigError(
-            Reason.INVALID_CONFIG,
+        raise invalid_config_error(
             "The workflow delivers results on another chain, but the network file does not set `chain.reports`. "
-            "`hourglass deploy reports` deploys that contract.",
+            "`hourglass deploy reports` deploys that contract."
         )
     return found
 

@@ -24,7 +24,7 @@ from hourglass.chain.transactions.pricing import cap_tip_to_refund, reimbursable
 from hourglass.chain.transactions.storage_costs import StoragePrices
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.common.logger import Logger
-from hourglass.errors import ChainError, ConfigError, RevertedError
+from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.schedules.contracts.budget import Funding
 from hourglass.extensions.schedules.contracts.calls import (
     decode_terms,
@@ -59,6 +59,7 @@ from hourglass.extensions.schedules.contracts.port import (
 from hourglass.extensions.schedules.contracts.port import SpendingLimits as SpendingLimits
 from hourglass.extensions.schedules.contracts.sponsors import Sponsors
 from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import unknown_name_error
 from hourglass.workflow.definition import Consumer, RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
@@ -478,9 +479,7 @@ class EvmSchedules(LogBasedSchedules):
     async def get_overview(self, address: Address) -> ScheduleOverview:
         """Return one schedule's state. Raises `ConfigError(UNKNOWN_NAME)` if the address is not a schedule."""
         if await self.owner_of(address) == address:
-            raise ConfigError(
-                Reason.UNKNOWN_NAME, f"{address} is not a schedule of {self.chain.state_machine}."
-            )
+            raise unknown_name_error(f"{address} is not a schedule of {self.chain.state_machine}.")
         for_events = await self.chain.schedule_start_block(address, await self.chain.head()) is not None
         self.sponsors.expire(address)
         found = await self.read_overviews((address,), for_events)
