@@ -2,12 +2,10 @@
 
 import asyncio
 from collections.abc import Sequence
-from typing import Protocol
 
 from agent import node as agent_node
 from agent.egress.egress import Egress
 from agent.node_io import Connections
-from agent.reading.other_chains import OtherChains
 from agent.signer.signer import Signer
 from aggregator import node as aggregator_node
 from aggregator.extensions.registry import aggregator_extensions
@@ -15,15 +13,14 @@ from hourglass.certificate.digests import definition_hash
 from hourglass.chain.calls import Account
 from hourglass.testing.direct_performer import DirectPerformer
 from hourglass.testing.failing_handlers import Listener, ReportingHandlers
-from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
-from hourglass.testing.fakes.chain.chain import MemoryChain
+from hourglass.testing.fakes.bus import MemoryBus
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.fakes.chain.initiators import MemoryInitiators
-from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.mailbox import MemoryMailbox
 from hourglass.testing.memory_settings import agent_settings, aggregator_settings, memory_chain_settings
+from hourglass.testing.network_state import NetworkState
 from hourglass.workflow.authoring.workflow import Workflow
-from hourglass.workflow.identifiers import Address, OperatorSetId
+from hourglass.workflow.identifiers import OperatorSetId
 
 POLL_S = 0.01
 FAST_TIMING_CONFIG = {
@@ -38,23 +35,8 @@ FAST_TIMING_CONFIG = {
 }
 
 
-class NodeHost(Protocol):
-    """The interface through which in-memory nodes use their `MemoryNetwork`."""
-
-    ledger: Ledger
-    hub: MemoryHub
-    chain: MemoryChain
-    operators: tuple[Address, ...]
-    agents: list[asyncio.Task[None]]
-    aggregators: list[asyncio.Task[None]]
-    agent_nodes: dict[Address, agent_node.AgentNode]
-    aggregator_nodes: list[aggregator_node.AggregatorNode]
-    collector: str | None
-    other_chains: OtherChains
-
-
 def start_agent(
-    network: NodeHost,
+    network: NetworkState,
     sets: Sequence[OperatorSetId],
     signer: Signer,
     workflow: Workflow,
@@ -84,7 +66,7 @@ def start_agent(
     return asyncio.create_task(agent_node.run(config, connections, on_ready))
 
 
-def start_aggregator(network: NodeHost, account: Account, tasks: bool) -> asyncio.Task[None]:
+def start_aggregator(network: NetworkState, account: Account, tasks: bool) -> asyncio.Task[None]:
     """Start an aggregator that pays from this account."""
     names = {
         str(operator): f"operator-{number}" for number, operator in enumerate(network.operators, start=1)
@@ -111,7 +93,7 @@ def start_aggregator(network: NodeHost, account: Account, tasks: bool) -> asynci
     )
 
 
-async def stop_nodes(network: NodeHost) -> None:
+async def stop_nodes(network: NetworkState) -> None:
     """Cancel all node tasks, and re-raise the first exception with which a node failed."""
     tasks = [*network.aggregators, *network.agents]
     for task in tasks:
@@ -121,9 +103,9 @@ async def stop_nodes(network: NodeHost) -> None:
             raise outcome
 
 
-def _chain_settings(network: NodeHost) -> dict[str, object]:
+def _chain_settings(network: NetworkState) -> dict[str, object]:
     return memory_chain_settings(network.chain.chain_id, network.chain.state_machine, POLL_S)
 
 
-def _tracing_settings(network: NodeHost) -> dict[str, object] | None:
+def _tracing_settings(network: NetworkState) -> dict[str, object] | None:
     return None if network.collector is None else {"endpoint": network.collector}
