@@ -12,7 +12,7 @@ from hourglass.certificate.ecdsa import EcdsaSigner, sign_digest
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.execution.events import LoggedEvent
+from hourglass.workflow.execution.events import LoggedEvent, WorkflowExecutionStarted
 from hourglass.workflow.identifiers import (
     Address,
     BlockNumber,
@@ -325,6 +325,12 @@ class Receipt:
     """Ether that the fee vault credited or a gas deposit paid to the sender in this transaction."""
     reverted: tuple[RevertedCall, ...] = ()
     """The calls of a batch that reverted while the transaction as a whole succeeded."""
+
+    @property
+    def started_executions(self) -> list[ExecutionId]:
+        """The executions that the transaction started, in order."""
+        events = (logged.event for logged in self.events)
+        return [event.execution_id for event in events if isinstance(event, WorkflowExecutionStarted)]
 
     @property
     def cost_wei(self) -> int:

@@ -9,7 +9,6 @@ from hourglass.operations.connection import Connection
 from hourglass.operations.fees import FeeCallback, ignore_fee, pay_for_start, plan_start_payment
 from hourglass.operations.payer import Payer
 from hourglass.workflow.definition import RegisteredWorkflow
-from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import ExecutionId
 
 
@@ -32,8 +31,8 @@ async def start(
         payment = await plan_start_payment(chain, vault, workflow, sender.account.address, payload, max_fee)
         value_wei = await pay_for_start(sender, vault, payment, tell)
     receipt = await sender.send(ExecuteWorkflow(workflow.workflow_id, payload, value_wei))
-    (started,) = (e.event for e in receipt.events if isinstance(e.event, WorkflowExecutionStarted))
-    return started.execution_id
+    (started,) = receipt.started_executions
+    return started
 
 
 async def start_workflow(

@@ -25,7 +25,6 @@ from hourglass.workflow.definition import is_stream_metadata
 from hourglass.workflow.encoding import abi_signatures
 from hourglass.workflow.encoding.calls import Contract
 from hourglass.workflow.encoding.value_codecs import INT, Struct, encode_by_runtime_type, payload_bytes
-from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
@@ -65,10 +64,10 @@ class NetworkActions(NetworkWaits):
         """
         sender = TransactionSender(self.chain, ADMIN)
         receipt = await sender.send(ExecuteWorkflow(self.workflow_id, payload_bytes(payload)))
-        (started,) = (e.event for e in receipt.events if isinstance(e.event, WorkflowExecutionStarted))
+        (started,) = receipt.started_executions
         if self.ledger.latest_block.state.forwarders:
             self.ledger.mine()  # The first tick reads the start block, and a forwarder needs that block's hash.
-        return started.execution_id
+        return started
 
     async def execute_after(self, awaited: AwaitedResult, result: object) -> ExecutionId:
         """Start an execution as if another workflow had just produced a result. Use this to test a `Workflow.after`
@@ -145,10 +144,9 @@ class NetworkActions(NetworkWaits):
                     raise RuntimeError(f"The schedule could not start an execution: {ready.detail}.")
                 after_skip = ready.skip.next_at
                 continue
-            for logged_event in (await sender.send(ready)).events:
-                if isinstance(logged_event.event, WorkflowExecutionStarted):
-                    previous_execution = logged_event.event.execution_id
-                    yield previous_execution
+            for started in (await sender.send(ready)).started_executions:
+                previous_execution = started
+                yield started
 
     async def run_out(self, execution: ExecutionId, phase: Phase[Any]) -> None:
         """Fast-forward the chain's clock to the last tick of a running stream.

@@ -70,7 +70,6 @@ from hourglass.workflow.authoring.authored_phase import Phase
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow
 from hourglass.workflow.encoding.value_codecs import INT
-from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.handler.chain_reads import ChainReader
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Tick
 from hourglass.workflow.schedules.terms import DAY_S
@@ -197,8 +196,7 @@ class TemplateService:
         await self.advance_to(overview.next_at)
         ready = await self.schedules.prepare_start(Occurrence(self.schedule, 0), self.aggregators[0].address)
         assert isinstance(ready, StartOccurrence), ready
-        events = (logged.event for logged in (await self.send(Step.START, ready)).events)
-        (execution,) = (event.execution_id for event in events if isinstance(event, WorkflowExecutionStarted))
+        (execution,) = (await self.send(Step.START, ready)).started_executions
         view = await self.chain.phase(execution, FIRST_PHASE)
         assert view is not None
         table = await self.chain.operator_table(view.operator_set, view.reference_timestamp)

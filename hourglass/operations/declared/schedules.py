@@ -28,7 +28,6 @@ from hourglass.operations.schedules.funding import find_fee_token
 from hourglass.operations.schedules.owned import is_closed
 from hourglass.operations.schedules.renewals import fund_renewals, require_renewals
 from hourglass.workflow.definition import RegisteredWorkflow
-from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.schedules.terms import Schedule
 
@@ -248,7 +247,4 @@ class SchedulePlanner:
         if not await self.funds.check_start(self.version, schedule, payload, self.max_fee):
             return
         receipt = await self.account.send_owner_call(schedule, "startNow")
-        events = (logged.event for logged in receipt.events)
-        self.plan.started += [
-            each.execution_id for each in events if isinstance(each, WorkflowExecutionStarted)
-        ]
+        self.plan.started += receipt.started_executions

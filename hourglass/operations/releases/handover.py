@@ -230,8 +230,7 @@ class StreamMover:
             await check_fee_limit(payer.chain, price, self.max_fee)
         # Through the schedule, so that its deposit pays and its overlap policy sees the new execution.
         receipt = await payer.send(EvmSchedules.build_owner_call(starter, "startNow"))
-        events = (logged.event for logged in receipt.events)
-        return next(event.execution_id for event in events if isinstance(event, WorkflowExecutionStarted))
+        return receipt.started_executions[0]
 
     async def live_payloads(self, payloads: set[bytes], timeout_s: float) -> set[bytes]:
         """Wait up to `timeout_s` for the latest version's streams to produce values, and return the payloads that

@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Literal
 
-from hourglass.chain.calls import ExecuteWorkflow, Receipt
+from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.contracts.create2 import FACTORY
 from hourglass.chain.contracts.phase_guard import build_phase_guard
 from hourglass.chain.fees.tokens import balance_of, read_currency
@@ -27,7 +27,6 @@ from hourglass.operations.schedules.account import open_schedule_account
 from hourglass.operations.starting import start
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow
-from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, ExecutionId
 from hourglass.workflow.schedules.terms import Overlap
 
@@ -201,17 +200,12 @@ class Restarter:
                 return last
             if _is_imminent(view, (await payer.chain.head()).timestamp):
                 return None
-        return _started_by(await account.send_owner_call(address, "startNow"))
+        return (await account.send_owner_call(address, "startNow")).started_executions[0]
 
 
 def _is_imminent(view: ScheduleView, now: int) -> bool:
     is_active = not view.is_paused and view.limits.runs > 0
     return is_active and view.next_at is not None and now < view.next_at <= now + IMMINENT_S
-
-
-def _started_by(receipt: Receipt) -> ExecutionId:
-    events = (logged.event for logged in receipt.events)
-    return next(event.execution_id for event in events if isinstance(event, WorkflowExecutionStarted))
 
 
 def _failure(old: ExecutionId, summary: str, error: RevertedError | ConfigError) -> Restart:

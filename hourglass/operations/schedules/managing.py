@@ -25,7 +25,6 @@ from hourglass.operations.schedules.sponsoring import (
     sponsor,
 )
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, ExecutionId
 
 
@@ -48,9 +47,8 @@ async def set_schedule_paused(account: ScheduleAccount, schedule: Address, pause
 
 async def start_now(account: ScheduleAccount, schedule: Address) -> ExecutionId:
     """Start an extra execution as the schedule's owner, and return its ID. Raises ChainError."""
-    events = (logged.event for logged in (await account.send_owner_call(schedule, "startNow")).events)
-    (started,) = (event for event in events if isinstance(event, WorkflowExecutionStarted))
-    return started.execution_id
+    (started,) = (await account.send_owner_call(schedule, "startNow")).started_executions
+    return started
 
 
 async def add_funds(account: ScheduleAccount, schedule: Address, wei: int) -> Address:

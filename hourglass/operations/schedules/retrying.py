@@ -72,8 +72,7 @@ async def retry_event(account: ScheduleAccount, execution_id: ExecutionId) -> Ex
         data = encode_start(Occurrence(schedule, 0, as_retry_of(failed.execution_id, event)))
     else:
         data = encode_restart(failed.execution_id)
-    events = (logged.event for logged in (await account.send(CallContract(schedule, data))).events)
-    return next(each.execution_id for each in events if isinstance(each, WorkflowExecutionStarted))
+    return (await account.send(CallContract(schedule, data))).started_executions[0]
 
 
 async def find_executions(
