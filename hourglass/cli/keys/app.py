@@ -68,10 +68,8 @@ def new(
 ) -> None:
     """Generate a key and write it to a keystore: EIP-2335 for bn254, or Ethereum keystore v3 for ecdsa."""
     key, form = new_key(kind), DEFAULT_FORMAT[kind]
-    write_private_file(
-        keystore,
-        encrypt_keystore(key, form, _read_password(password_file, no_password, keystore, confirm=True)),
-    )
+    password = _read_password(password_file, no_password, keystore, confirm=True)
+    write_private_file(keystore, encrypt_keystore(key, form, password))
     _print_public_key(keystore, form, key, output)
 
 
@@ -111,10 +109,8 @@ def import_(
     else:
         key = parse_unencrypted_key(source, decode_secret_text(source, data), kind or KeyType.bn254)
     form = KeystoreFormat.eip2335 if isinstance(key, SecretKey) else KeystoreFormat.ethereum
-    write_private_file(
-        keystore,
-        encrypt_keystore(key, form, _read_password(password_file, no_password, keystore, confirm=True)),
-    )
+    password = _read_password(password_file, no_password, keystore, confirm=True)
+    write_private_file(keystore, encrypt_keystore(key, form, password))
     _print_public_key(keystore, form, key, output)
 
 
