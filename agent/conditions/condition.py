@@ -8,8 +8,7 @@ start of the phase whose result is delivered. The condition is then evaluated by
 from dataclasses import dataclass, field, replace
 from functools import partial
 
-from agent.conditions.event_search import EventSearch, FoundEvents, SearchCache
-from agent.conditions.remote_deliveries import AlwaysDelivered
+from agent.conditions.event_search import AlwaysDelivered, EventSearch, FoundEvents, SearchCache
 from agent.conditions.view_conditions import ViewCalls
 from agent.handlers import Handlers, Invocation
 from agent.reading.read_point import (

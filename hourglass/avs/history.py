@@ -1,10 +1,11 @@
-"""Searches logs for state that contracts cannot list, such as role holders, and keeps the results between commands.
+"""Searches logs for state that contracts cannot list, such as role holders and a guard's trust policies, and keeps
+the results between commands.
 
 The files are in the user's cache and not in the deployment record. A record is shared, so whoever edits it could hide
 a role holder from the other signers.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -17,13 +18,14 @@ from hourglass.bus.server_files import write_atomically
 from hourglass.chain.block_time import SETTLED_SPAN, estimate_span_start_block, require_block
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.roles import current_holders, granted_pairs
-from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.encoding.codec import declare_functions, load_contract
+from hourglass.chain.encoding.view_batches import MAX_VIEWS
 from hourglass.chain.endpoints.block_ranges import MAX_RANGE, read_in_ranges, sparse_search_range_size
 from hourglass.chain.port import ChainLog
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
 from hourglass.runtime.user_cache import cache_folder
-from hourglass.workflow.identifiers import Address, BlockNumber, TxHash
+from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, BlockNumber, TxHash
 
 REORG_MARGIN_BLOCKS = 64
 ROLE_GRANTED = keccak(b"RoleGranted(bytes32,address,address)")
@@ -233,3 +235,41 @@ def _grants(logs: list[ChainLog]) -> tuple[tuple[bytes, Address], ...]:
 def _shows_creation(logs: list[ChainLog], timelock: Address, admin_role: bytes | None) -> bool:
     """Return True if the logs include the constructor's, which makes a timelock its own admin."""
     return admin_role is not None and (admin_role, timelock) in _grants(logs)
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class Proposal:
+    """A definition that a policy will admit unless it is vetoed."""
+
+    admitted_at: int
+    policy: Address
+    definition: bytes
+
+
+async def find_proposals(history: History, guardian: Address, first_block: int, now: int) -> list[Proposal]:
+    """Return the pending proposals made from a block on, most urgent first. Raises ChainError.
+
+    Any contract can emit the event, so each view runs with a gas limit, and its failure affects no other contract.
+    """
+    chain, topic = history.chain, load_contract("TrustPolicy").event_topic("DefinitionProposed")
+    logs = await history.logs_since(first_block, None, (topic,))
+    admissions = {log.emitter: int.from_bytes(log.data[:WORD_BYTES]) for log in logs}
+    pending = await _read_words(chain, "pending", (policy for policy, at in admissions.items() if at > now))
+    guards = {
+        policy: Address(word[-ADDRESS_BYTES:])
+        for policy, word in (await _read_words(chain, "guard", pending)).items()
+    }
+    guardians = await _read_words(chain, "guardian", set(guards.values()))
+    return sorted(
+        Proposal(admissions[policy], policy, pending[policy])
+        for policy, guard in guards.items()
+        if guardians.get(guard, b"").endswith(guardian)
+    )
+
+
+async def _read_words(chain: EvmChain, view: str, contracts: Iterable[Address]) -> dict[Address, bytes]:
+    """Return the first word of each contract's view, unless it is zero or the call fails."""
+    data, addresses, words = declare_functions(f"{view}()").encode_call(view), list(contracts), []
+    for start in range(0, len(addresses), MAX_VIEWS):
+        words += await chain.call_views([(address, data) for address in addresses[start : start + MAX_VIEWS]])
+    return {address: word for address, word in zip(addresses, words, strict=True) if word and any(word)}

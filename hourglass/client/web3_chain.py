@@ -1,9 +1,11 @@
-"""Connects the client to a state machine through web3.py."""
+"""Connects the client to a state machine through web3.py, and resolves its signing account."""
 
 from contextlib import AsyncExitStack
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
+from hourglass.certificate.ecdsa import address_of
+from hourglass.chain.calls import Account, SigningAccount
 from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.monotonic_reads import MonotonicReads
@@ -13,10 +15,13 @@ from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.chain.endpoints.urls import is_http, mask_url
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import Address, ChainId
+from hourglass.settings.usage_errors import unusable_key_error
+from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, ChainId
 
 if TYPE_CHECKING:
     from hourglass.chain.endpoints.web3_provider import AsyncWeb3, Web3Requests
+if TYPE_CHECKING:
+    from hourglass.chain.endpoints.web3_provider import Web3Requests
 
 
 async def open_web3_chain(
@@ -59,3 +64,30 @@ async def _connect_chain(
         detail = f"{state_machine} on chain {chain_id} is not initialized: use the address of the proxy."
         raise ChainError(Reason.CONTRACT_MISSING, detail)
     return chain
+
+
+def resolve_account(given: Any, requests: "Web3Requests | None") -> SigningAccount | None:
+    """Convert the client's `account` argument to a signing account, or return None if there is no account.
+
+    Raises ConfigError(KEY_UNUSABLE) for an invalid value. The message never includes the key.
+    """
+    if given is None and requests is not None:
+        given = requests.w3.eth.default_account or None
+    if given is None:
+        return None
+    if isinstance(getattr(given, "address", None), Address):
+        return cast("SigningAccount", given)
+    secret = getattr(given, "key", given)
+    try:
+        raw = bytes.fromhex(secret.removeprefix("0x")) if isinstance(secret, str) else bytes(secret)
+        if len(raw) == ADDRESS_BYTES and requests is not None:
+            from hourglass.chain.endpoints.web3_provider import Web3Account
+
+            return Web3Account(Address(raw), requests)
+        if len(raw) == WORD_BYTES:
+            return Account(address_of(raw), raw)
+    except (TypeError, ValueError):
+        pass
+    raise unusable_key_error(
+        "`account` must be a private key (32 bytes), an account object, or an address that web3.py signs for."
+    )

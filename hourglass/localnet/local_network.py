@@ -20,6 +20,7 @@ from hourglass.localnet.deployment import (
     Deployment,
     OperatorSetRef,
     deploy_local,
+    deploy_mailbox,
     local_operator_set_id,
 )
 from hourglass.localnet.development_chain import follow_clock, keep_mining
@@ -37,7 +38,6 @@ from hourglass.localnet.nats_server import (
 from hourglass.localnet.node_files import NodeFolder, OperatorSecrets, new_account
 from hourglass.localnet.node_processes import NodeProcess
 from hourglass.localnet.second_chain import SecondChain, start_destination_chain
-from hourglass.localnet.task_mailbox import deploy_mailbox
 from hourglass.project.contract_addresses import PROJECT, project_folder
 from hourglass.runtime.open_files import raise_open_file_limit
 from hourglass.workflow.identifiers import Address, OperatorSetId

@@ -13,9 +13,8 @@ from hourglass.certificate.key_agreement import KeyAgreement, quorum_weights
 from hourglass.certificate.slots import ContractKind
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.testing.contract_answers import MockContracts, build_mock_contracts
-from hourglass.testing.mock_chains import ChainSpecs, StubChains, build_mock_chains
 from hourglass.testing.mock_http import MockHttp, MockSecret, mock_egress
-from hourglass.testing.stub_chain import StubChain, mock_block_hash
+from hourglass.testing.stub_chain import ChainSpecs, StubChain, StubChains, build_mock_chains, mock_block_hash
 from hourglass.workflow.authoring.action_streams import forwarders_of
 from hourglass.workflow.authoring.authored_phase import CheckedContext, Handler, Phase
 from hourglass.workflow.definition import MAX_RESULT_BYTES, PhaseDefinition

@@ -38,9 +38,9 @@ from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.rules import StateMachineSettings
 from hourglass.testing.memory_nodes import start_agent, start_aggregator, stop_nodes
 from hourglass.testing.memory_settings import operator_table_rows
-from hourglass.testing.mock_chains import ChainSpecs, MockChain, build_mock_chains
 from hourglass.testing.mock_http import MockHttp, MockSecret, mock_egress
 from hourglass.testing.network_actions import ADMIN, DEFAULT_OPERATOR_SET, NetworkActions
+from hourglass.testing.stub_chain import ChainSpecs, MockChain, build_mock_chains
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.identifiers import (
     WORD_BYTES,

@@ -20,7 +20,7 @@ from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.tables.operator_sets import operator_set_state, require_table
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ChainError, ConfigError, RevertedError
-from hourglass.extensions.fees.earlier.claims import decline_unprofitable, find_unclaimed
+from hourglass.extensions.fees.earlier.stream_bills import decline_unprofitable, find_unclaimed
 from hourglass.extensions.fees.earlier.vault import EarlierVault
 from hourglass.operations.pay.claims import collect
 from hourglass.operations.pay.credit import find_vaults, withdraw_credit

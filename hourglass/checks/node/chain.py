@@ -1,8 +1,9 @@
-"""Checks each chain's RPC endpoints and contracts, and a destination's operator table and aggregator account."""
+"""Checks each chain's RPC endpoints, contracts and feeds, and a destination's operator table and aggregator account."""
 
 import asyncio
 import time
 from collections.abc import AsyncIterator, Sequence
+from contextlib import AsyncExitStack
 from dataclasses import replace
 
 from aggregator.config import AggregatorConfig
@@ -24,11 +25,12 @@ from hourglass.chain.port import Block
 from hourglass.chain.reading.history_probes import keeps_logs_since_deployment
 from hourglass.chain.tasks.mailbox import open_mailbox
 from hourglass.chain.transactions.account import open_account
+from hourglass.checks.contracts import find_consumers
 from hourglass.checks.node.account import cost_of_result, evaluate_balance
 from hourglass.checks.node.clock import read_bus_time
 from hourglass.checks.node.resources import NodeResources, ResourceUnavailableError
 from hourglass.checks.results import CheckResult, CheckStatus, fails, passes, stops, warns
-from hourglass.checks.verifier_tables import TrustedSet, check_trusted_set
+from hourglass.checks.verifier_tables import TrustedSet, check_trusted_set, read_feed_trust
 from hourglass.errors import ChainError, ConfigError, HourglassError
 from hourglass.extensions.delivery.contracts.remote_deliveries import (
     EvmRemoteDeliveries,
@@ -37,6 +39,7 @@ from hourglass.extensions.delivery.contracts.remote_deliveries import (
 from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.extensions.delivery.contracts.reports_port import receiver_limits
 from hourglass.reasons import RETRYABLE_RPC_REASONS, Reason
+from hourglass.workflow.identifiers import Address
 
 SLOW_LATENCY_S = 1.0
 """The endpoint latency above which the check warns. An agent makes several RPC requests before each signature."""
@@ -248,3 +251,31 @@ async def check_remote_deliveries(
         source_chain,
         TrustedSet(remote.chain, terms.verifier, terms.operator_set, receiver_limits(terms.limits)),
     )
+
+
+async def check_stream_feeds(resources: NodeResources) -> AsyncIterator[CheckResult]:
+    """Check that the aggregator's stream feeds have valid operator tables.
+
+    Only feeds of the workflow creators listed in the `feeds_of` setting are checked. Feeds on chains that are not
+    configured are skipped.
+    """
+    settings = resources.settings
+    if not isinstance(settings, AggregatorConfig) or not settings.feeds_of:
+        return
+    source_chain = resources.chain.get()
+    consumers = await find_consumers(
+        source_chain, settings.chain, {Address.parse(text) for text in settings.feeds_of}
+    )
+    async with AsyncExitStack() as stack:
+        chains = {int(source_chain.chain_id): source_chain}
+        for config in settings.chains:
+            chains[config.chain_id] = (
+                await stack.enter_async_context(open_remote_deliveries(config.to_chain_config()))
+            ).chain
+        for chain_id, address in consumers:
+            about = f"{address} on chain {chain_id}"
+            try:
+                if chain_id in chains and (trusted := await read_feed_trust(chains[chain_id], address)):
+                    yield replace(await check_trusted_set(source_chain, trusted), about=about)
+            except HourglassError as error:
+                yield CheckResult.from_error(error, CheckStatus.FAILS, about)

@@ -15,10 +15,10 @@ from hourglass.checks.node.chain import (
     check_event_history,
     check_source_endpoints,
     check_state_machine,
+    check_stream_feeds,
 )
 from hourglass.checks.node.clock import check_clock
-from hourglass.checks.node.feeds import check_stream_feeds
-from hourglass.checks.node.handlers import check_performer, check_workflows
+from hourglass.checks.node.handlers import check_performer, check_sandbox, check_workflows
 from hourglass.checks.node.journal import check_journal
 from hourglass.checks.node.keys import (
     check_bls_backend,
@@ -39,7 +39,6 @@ from hourglass.checks.node.resources import (
     open_resources,
 )
 from hourglass.checks.node.running_node import check_running_node
-from hourglass.checks.node.sandbox import check_sandbox
 from hourglass.checks.results import CheckResult, CheckStatus, unclear
 from hourglass.errors import HourglassError
 from hourglass.settings.node_type import NodeType

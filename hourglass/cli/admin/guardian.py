@@ -4,8 +4,7 @@ from typing import Annotated
 
 import typer
 
-from hourglass.avs.history import History, LogCache
-from hourglass.avs.proposals import find_proposals
+from hourglass.avs.history import History, LogCache, find_proposals
 from hourglass.chain.block_time import first_block_since
 from hourglass.chain.contracts.timelock import Timelock
 from hourglass.cli.admin.every_chain import AdminSite, ChainsOption, Row, finish, on_every_chain, payer_on

@@ -10,10 +10,9 @@ from hourglass.chain.block_time import first_block_since
 from hourglass.chain.contracts.timelock import DONE, Operation, Timelock
 from hourglass.cli.admin.every_chain import AdminSite, payer_on
 from hourglass.cli.common.arguments import parse_address_argument, parse_since
-from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.exit_codes import Exit
-from hourglass.cli.common.output import Format, Output, print_rows, show_record
+from hourglass.cli.common.output import Format, Output, YesOption, print_rows, require_consent, show_record
 from hourglass.cli.common.pending_check import CheckOption, require_complete_view
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note

@@ -16,10 +16,9 @@ from hourglass.cli.avs.join import join
 from hourglass.cli.avs.leave import leave
 from hourglass.cli.avs.rehearse import rehearse
 from hourglass.cli.common.arguments import KeyPassword
-from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.duration_options import duration_option
 from hourglass.cli.common.exit_codes import Exit
-from hourglass.cli.common.output import Format, Output, print_wrapped, show_record
+from hourglass.cli.common.output import Format, Output, YesOption, print_wrapped, require_consent, show_record
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import TerminalProgress

@@ -18,9 +18,8 @@ from hourglass.cli.common.arguments import (
     resolve_workflow,
 )
 from hourglass.cli.common.completion import complete_workflows
-from hourglass.cli.common.confirmation import require_consent
 from hourglass.cli.common.context import AccountContext, Context
-from hourglass.cli.common.output import Format, Output, print_rows, show_record
+from hourglass.cli.common.output import Format, Output, print_rows, require_consent, show_record
 from hourglass.cli.common.policy_options import (
     ConnectOption,
     InputOption,

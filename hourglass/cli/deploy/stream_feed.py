@@ -32,11 +32,11 @@ from hourglass.cli.deploy.site import select_site
 from hourglass.operations.arguments import select_stream_phase
 from hourglass.operations.feeds.bounds import BoundOptions
 from hourglass.operations.feeds.decimals import DEFAULT_DECIMALS
-from hourglass.operations.feeds.key_adapters import deploy_key_adapters
 from hourglass.operations.feeds.stream_feeds import (
     DEFAULT_MAX_AGE_S,
     FeedOptions,
     StreamFeed,
+    deploy_key_adapters,
     deploy_keyed_feed,
     deploy_stream_feed,
 )

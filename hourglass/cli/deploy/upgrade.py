@@ -12,9 +12,8 @@ from hourglass.chain.contracts.upgrades import (
     plan_upgrade,
 )
 from hourglass.cli.common.arguments import parse_address_argument
-from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.context import AccountContext
-from hourglass.cli.common.output import Format, Output, show_record
+from hourglass.cli.common.output import Format, Output, YesOption, require_consent, show_record
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.common.amounts import ETHER_DECIMALS, format_gwei, format_units

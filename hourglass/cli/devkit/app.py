@@ -29,8 +29,7 @@ from hourglass.cli.devkit.context import (
     read_context,
     read_l2_chain_id,
 )
-from hourglass.cli.devkit.mailbox import executor_set
-from hourglass.cli.devkit.network import write_network
+from hourglass.cli.devkit.deployment import executor_set, write_network
 from hourglass.cli.devkit.operator_sets import operator_registrations as registrations_of
 from hourglass.cli.devkit.operator_sets import operator_sets as sets_of
 from hourglass.cli.devkit.template import write_template

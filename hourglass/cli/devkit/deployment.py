@@ -1,9 +1,16 @@
-"""Deploys a DevKit project's contracts: the registrar on L1, and the state machine and its extensions on L2."""
+"""Deploys a DevKit project's contracts, and writes `.hourglass/network.yaml`, through which other commands find them.
+
+The registrar is on L1, and the state machine and its extensions are on L2. A chain with EigenLayer already has a
+TaskMailbox. A devnet that is not forked from such a chain gets a local copy.
+"""
 
 import secrets
+from contextlib import suppress
 from importlib import resources
 from pathlib import Path
 from typing import Any
+
+import yaml
 
 from hourglass.avs.direct.anvil_accounts import reject_anvil_accounts
 from hourglass.avs.direct.contracts import REGISTRAR, deploy_core, deploy_registrar
@@ -16,12 +23,14 @@ from hourglass.avs.direct.local_tables import (
     publish_bn254_set,
     publish_ecdsa_set,
 )
-from hourglass.avs.direct.mailbox import deploy_local_mailbox, read_hook_and_sla
+from hourglass.avs.direct.mailbox import TaskTerms, configure_tasks, deploy_local_mailbox, read_hook_and_sla
 from hourglass.avs.networks import EigenLayerAddresses
 from hourglass.avs.planning.direct import DirectSetup
 from hourglass.bls.signatures import SecretKey
 from hourglass.certificate.ecdsa import address_of
+from hourglass.certificate.operator_table import CurveType
 from hourglass.chain.quorum_limits import MAX_TABLE_AGE_S
+from hourglass.cli.common.network import DEFAULT_NETWORK_FILE
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.devkit.accounts import open_context_payer, parse_private_key
 from hourglass.cli.devkit.context import (
@@ -38,14 +47,14 @@ from hourglass.cli.devkit.context import (
 )
 from hourglass.cli.devkit.foundry_scripts import FoundryScripts
 from hourglass.cli.devkit.keystores import decrypt_bls_key, decrypt_ecdsa_key
-from hourglass.cli.devkit.mailbox import configure_eigenlayer_mailbox, executor_set, task_terms
-from hourglass.cli.devkit.network import RUN_FOLDER
 from hourglass.cli.devkit.operator_sets import executors_by_set
 from hourglass.common.keccak import keccak
+from hourglass.errors import ConfigError
 from hourglass.operations.payer import Payer
+from hourglass.project.trusted_files import trust
 from hourglass.secrets.files import write_secret
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, OperatorSetId
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BasisPoints, OperatorSetId
 
 ABI_FOLDER = Path("contracts/abi")
 """The folder from which DevKit reads contract ABIs."""
@@ -63,6 +72,20 @@ CONTEXT_ENTRIES = {
     "releases": (RELEASES, "Releases"),
 }
 """The name in DevKit's context and the ABI of each deployed contract, by role."""
+RUN_FOLDER = Path(".hourglass/run")
+"""The folder for running nodes' settings, keys, journals and logs. Never included in a release."""
+DEVNET_POLL_S = 0.2
+EXTENSION_CONTRACTS = {
+    "deliveries": DELIVERIES,
+    "schedules": SCHEDULES,
+    "guard": GUARD,
+}
+"""Maps keys of the `chain` settings, such as `deliveries`, to the names of those contracts in DevKit's context."""
+EIGENLAYER_CONTRACTS = ("key_registrar", "cross_chain_registry")
+"""The names of the EigenLayer contracts from which nodes read operator tables.
+
+Each name is used both in a node's settings and in DevKit's context.
+"""
 
 
 async def deploy_l2(context: DevkitContext, project: ProjectSettings) -> dict[str, Any]:
@@ -200,3 +223,96 @@ async def _deploy_local_tables(payer: Payer, context: DevkitContext, project: Pr
     for key, signers in ecdsa_sets.items():
         await publish_ecdsa_set(payer, tables, key, signers)
     return tables
+
+
+async def configure_eigenlayer_mailbox(
+    payer: Payer, context: DevkitContext, project: ProjectSettings
+) -> Address | None:
+    """Configure the AVS in EigenLayer's TaskMailbox, and return the mailbox's address. Raises ConfigError or
+    ChainError.
+
+    Returns None if the mailbox is unavailable. The task configuration comes from the project's settings. If the AVS
+    already has a configuration in the mailbox, that configuration and its hook are kept.
+    """
+    if context.eigenlayer.l2.get("task_mailbox") is None:
+        return None
+    mailbox = context.eigenlayer_address("l2", "task_mailbox")
+    if not await payer.chain.has_code(mailbox):
+        print_note(
+            f"There is no contract at eigenlayer.l2.task_mailbox, {mailbox}: TaskMailbox tasks are not "
+            "available."
+        )
+        return None
+    hook, _ = await read_hook_and_sla(payer, mailbox, executor_set(context, project))
+    if hook != ZERO_ADDRESS:
+        print_note(
+            f"The AVS already has a task configuration at {mailbox}, with the hook {hook}. It is left unchanged."
+        )
+        return mailbox
+    if context.avs.avs_private_key is None:
+        print_note(
+            "The context has no avs_private_key, so the task configuration cannot be set: TaskMailbox tasks are "
+            "not available."
+        )
+        return None
+    async with open_context_payer(
+        context.chains.l2, context.avs.avs_private_key, "avs.avs_private_key"
+    ) as avs:
+        await configure_tasks(avs, mailbox, executor_set(context, project), task_terms(project))
+    return mailbox
+
+
+def executor_set(context: DevkitContext, project: ProjectSettings) -> OperatorSetId:
+    """Return the operator set that runs the project's tasks."""
+    return OperatorSetId(Address.parse(context.avs.address), project.executor.operatorSetId)
+
+
+def task_terms(project: ProjectSettings) -> TaskTerms:
+    """Return the task configuration in the project's settings."""
+    settings, curve = project.mailbox, project.curve_of(project.executor.operatorSetId)
+    return TaskTerms(settings.taskSla, BasisPoints(settings.thresholdBps), CurveType[curve])
+
+
+def write_network(context: DevkitContext, project: ProjectSettings) -> Path:
+    """Write the network file and the application's key file, and return the network file's path.
+
+    Raises ConfigError if the context is incomplete.
+    """
+    secret = parse_private_key(context.app_private_key, "app_private_key")
+    key_file = write_secret(RUN_FOLDER / "app.key", secret.hex())
+    settings = {
+        "chain": chain_settings(context, project),
+        "key": {"file": str(key_file.resolve())},
+        "aggregators": [f"http://127.0.0.1:{project.workflow.api_port}"],
+        "names": {
+            str(Address.parse(operator.address)): f"executor-{number}"
+            for number, operator in enumerate(project.executor.operators, start=1)
+        },
+    }
+    if project.workflow.bus_url is not None:
+        settings["bus"] = {"url": project.workflow.bus_url}
+    DEFAULT_NETWORK_FILE.parent.mkdir(parents=True, exist_ok=True)
+    DEFAULT_NETWORK_FILE.write_text(yaml.safe_dump(settings, sort_keys=False), "utf-8")
+    with suppress(ConfigError, OSError):  # without a home folder, only tab completion of executions is lost
+        trust(DEFAULT_NETWORK_FILE)
+    return DEFAULT_NETWORK_FILE
+
+
+def chain_settings(context: DevkitContext, project: ProjectSettings) -> dict[str, Any]:
+    """Build a node's `chain` settings. Raises ConfigError(INVALID_CONFIG) if the contracts are not deployed."""
+    chain = context.chain(context.workflow_layer)
+    settings: dict[str, Any] = {
+        "rpc_url": chain.rpc_url,
+        "chain_id": chain.chain_id,
+        "state_machine": str(context.state_machine),
+        "poll_interval_s": DEVNET_POLL_S,
+    }
+    if context.task_mailbox is not None:
+        settings["task_mailbox"] = str(context.task_mailbox)
+    for setting, contract in EXTENSION_CONTRACTS.items():
+        if (address := context.deployed_address(contract)) is not None:
+            settings[setting] = str(address)
+    if project.workflow.verifier == "eigenlayer":
+        core = {name: str(context.eigenlayer_address("l1", name)) for name in EIGENLAYER_CONTRACTS}
+        settings["eigenlayer"] = {"rpc_url": context.chains.l1.rpc_url, **core}
+    return settings

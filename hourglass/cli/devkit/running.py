@@ -15,9 +15,8 @@ from hourglass.cli.common.network import load_network
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.devkit.accounts import parse_private_key
 from hourglass.cli.devkit.context import DevkitContext, DevkitOperator, ProjectSettings
-from hourglass.cli.devkit.deployment import CONTEXT_ENTRIES
+from hourglass.cli.devkit.deployment import CONTEXT_ENTRIES, RUN_FOLDER, chain_settings, write_network
 from hourglass.cli.devkit.keystores import find_keystore
-from hourglass.cli.devkit.network import RUN_FOLDER, chain_settings, write_network
 from hourglass.cli.devkit.operator_sets import executors_by_set
 from hourglass.cli.devkit.releasing import run_docker
 from hourglass.localnet.nats_server import NatsServer

@@ -16,9 +16,14 @@ from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.fees.vaults import VaultOption, find_all_vaults, find_paid_vault
 from hourglass.common.timestamps import format_timestamp
-from hourglass.extensions.fees.earlier.claims import Claim, decline_unprofitable, find_unclaimed, read_claims
 from hourglass.extensions.fees.earlier.shares import PhaseShares
-from hourglass.extensions.fees.earlier.stream_bills import StreamBill
+from hourglass.extensions.fees.earlier.stream_bills import (
+    Claim,
+    StreamBill,
+    decline_unprofitable,
+    find_unclaimed,
+    read_claims,
+)
 from hourglass.operations.arguments import resolve_phase
 from hourglass.operations.pay.claims import collect, read_gas_price_wei
 from hourglass.operations.pay.earnings import (

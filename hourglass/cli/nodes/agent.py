@@ -7,7 +7,7 @@ from pathlib import Path
 import typer
 
 from agent.bus_identity import resolve_bus_config
-from agent.conditions.remote_deliveries import DestinationChain, WatchedChains
+from agent.conditions.event_search import DestinationChain, WatchedChains
 from agent.config import AgentConfig
 from agent.handlers import Handlers
 from agent.journal.block_log import BlockLog, block_log_of

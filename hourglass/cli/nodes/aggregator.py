@@ -31,9 +31,8 @@ from hourglass.chain.transactions.account import load_account, open_account
 from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.arguments import ConfigFile
-from hourglass.cli.common.confirmation import YesOption
 from hourglass.cli.common.context import SafeContext
-from hourglass.cli.common.output import Format, Output
+from hourglass.cli.common.output import Format, Output, YesOption
 from hourglass.cli.common.signals import ShutdownRequest, print_ready, run_node
 from hourglass.cli.nodes.node_start import prepare_node
 from hourglass.extensions.delivery.contracts.client import open_deliveries

@@ -4,9 +4,8 @@ from functools import partial
 from typing import Any
 
 from hourglass.chain.calls import SigningAccount
-from hourglass.cli.common.confirmation import require_consent
 from hourglass.cli.common.context import Context
-from hourglass.cli.common.output import Format, show_record
+from hourglass.cli.common.output import Format, require_consent, show_record
 from hourglass.cli.common.sending import create_payer
 from hourglass.common.amounts import ETHER_DECIMALS, format_units
 from hourglass.operations.admin.aggregator_accounts import change_aggregator_account

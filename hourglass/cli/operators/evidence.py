@@ -20,10 +20,9 @@ from hourglass.chain.contracts.equivocation_judge import Judge
 from hourglass.chain.contracts.slashing import ExecutedSlash, read_leave_deadline
 from hourglass.chain.tables.operator_sets import operator_set_state, require_table
 from hourglass.cli.common.arguments import ConfigFile, parse_address_argument, parse_operator_set, read_file
-from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.exit_codes import Exit
-from hourglass.cli.common.output import Format, Output, print_rows, show_record
+from hourglass.cli.common.output import Format, Output, YesOption, print_rows, require_consent, show_record
 from hourglass.cli.common.pending_check import CheckOption, IgnoreOption, parse_ignored, require_complete_view
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.operators.signers import signers

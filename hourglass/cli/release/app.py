@@ -9,11 +9,10 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from hourglass.cli.common.arguments import CreatorOption, SkipPoliciesOption, parse_address_argument
-from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.duration_options import duration_option
 from hourglass.cli.common.exit_codes import Exit
-from hourglass.cli.common.output import Format, Output, show_record
+from hourglass.cli.common.output import Format, Output, YesOption, require_consent, show_record
 from hourglass.cli.release.close import close
 from hourglass.operations.safe_mode import is_for_safe
 
@@ -105,7 +104,7 @@ def verify(
     you do not trust, pass --bundle: workflow names, hosts and secrets are then read from the bundle, and any
     differences are shown.
     """
-    from hourglass.cli.release.verifying import verify_project
+    from hourglass.cli.release.bundle_output import verify_project
 
     if not verify_project(digest, bundle, output):
         raise typer.Exit(Exit.FAILED)

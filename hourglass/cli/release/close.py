@@ -4,10 +4,17 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from hourglass.cli.common.confirmation import YesOption, require_consent
 from hourglass.cli.common.context import AccountContext
 from hourglass.cli.common.exit_codes import Exit, exit_code
-from hourglass.cli.common.output import Format, Output, print_error, print_wrapped, show_record
+from hourglass.cli.common.output import (
+    Format,
+    Output,
+    YesOption,
+    print_error,
+    print_wrapped,
+    require_consent,
+    show_record,
+)
 from hourglass.common.timestamps import format_timestamp
 
 if TYPE_CHECKING:

@@ -39,9 +39,8 @@ from hourglass.operations.project.settings import ProjectConfig, find_spec_proje
 from hourglass.operations.project.tiny_stakes import review_stakes
 from hourglass.operations.releases.local_source import definition_on_network
 from hourglass.operations.review.deployed_forwarders import review_deployed_forwarders
-from hourglass.operations.review.figures import format_count
 from hourglass.operations.review.forecast import ASSUMED_BASE_FEE_WEI, forecast
-from hourglass.operations.review.funding_review import FundingReview
+from hourglass.operations.review.funding_review import FundingReview, format_count
 from hourglass.operations.review.idle_runs import format_gas, warn_about_idle_runs
 from hourglass.operations.review.network_checks import Costs, PlannedRegistration, RegistrationReview
 from hourglass.operations.review.offline import offline_findings

@@ -22,12 +22,12 @@ from hourglass.cli.common.screen import print_note
 from hourglass.devtools.bench.endpoint_proxy import EndpointProxy, endpoint_proxy
 from hourglass.devtools.bench.network import set_endpoint, start_bench_network
 from hourglass.devtools.bench.overhead import cpu_ms
-from hourglass.devtools.bench.stream import sync_chain_clock
-from hourglass.devtools.bench.stream_samples import (
+from hourglass.devtools.bench.stream import (
     count_due_ticks,
     describe_missed_ticks,
     fetch_samples,
     stream_payload,
+    sync_chain_clock,
 )
 from hourglass.devtools.bench.throughput import send
 from hourglass.localnet.local_network import LocalNetwork, LocalNode

@@ -54,7 +54,6 @@ from hourglass.devtools.simulator.destination_chain import (
 )
 from hourglass.devtools.simulator.economic_attackers import EconomicAttackers
 from hourglass.devtools.simulator.invariants import InvariantChecker
-from hourglass.devtools.simulator.keepers import KEEPER_PROBABILITY, Keeper
 from hourglass.devtools.simulator.node import (
     CrashableChain,
     EndpointFaults,
@@ -74,7 +73,12 @@ from hourglass.devtools.simulator.plan import (
     generate_stakes,
     seeded_random,
 )
-from hourglass.devtools.simulator.schedules import SPARE_GAS_WEI, SimulatedSchedules
+from hourglass.devtools.simulator.schedules import (
+    KEEPER_PROBABILITY,
+    SPARE_GAS_WEI,
+    Keeper,
+    SimulatedSchedules,
+)
 from hourglass.devtools.simulator.watches import STARTS_FOR_S, WATCH_PROBABILITY, Watch
 from hourglass.devtools.simulator.workflows import (
     BN254_SET,

@@ -1,4 +1,4 @@
-"""Schedules of every kind in a simulated network, and a contract that emits bursts of events."""
+"""Schedules of every kind in a simulated network, a keeper's among them, and a contract that emits bursts of events."""
 
 import asyncio
 from dataclasses import dataclass, replace
@@ -7,17 +7,20 @@ from random import Random
 from hourglass.chain.calls import Account, CallContract
 from hourglass.chain.port import ChainLog
 from hourglass.common.keccak import keccak
+from hourglass.devtools.simulator.consumers import registration_calls
+from hourglass.devtools.simulator.workflows import KEEPER_INTERVAL_S, keeper_workflow
 from hourglass.extensions.schedules.contracts.calls import (
     build_create_call,
     build_create_for_events_call,
     encode_start,
 )
+from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.port import Occurrence, SpendingLimits
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.schedule_rules import REIMBURSED_GAS
 from hourglass.testing.fakes.chain.schedule_state import SCHEDULES, EventScheduleState
 from hourglass.workflow.conditions.trigger_conditions import ChainEvent
-from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address
+from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, PhaseIndex
 from hourglass.workflow.schedules.terms import Overlap, build_schedule
 from hourglass.workflow.starting_event import StartingEvent
 
@@ -45,6 +48,12 @@ FAKE_TRANSACTION_FORCE = 0.4
 Up to this intensity, the attacker invents a whole transaction. Above it, the attacker invents a log in a real
 transaction.
 """
+KEEPER_PROBABILITY = 0.3
+"""The probability that a simulation without a fee vault has a keeper."""
+HANDOVER_PROBABILITY = 0.5
+ALARM_COUNTS = (0, 1, 2, 2, 3)
+ALARM_LENGTHS_S = (2, 8, 30, 30, 70)
+"""From an alarm that only some operators see, to one that outlasts several actions."""
 
 
 @dataclass(slots=True)
@@ -147,3 +156,52 @@ def schedules_awaiting(ledger: Ledger, emitter: Address) -> list[Address]:
 def start_call(schedule: Address, event: StartingEvent) -> CallContract:
     """Build the call that makes a schedule start an execution for an event."""
     return CallContract(schedule, encode_start(Occurrence(schedule, 0, event)))
+
+
+@dataclass(slots=True)
+class Keeper:
+    """The creator's keeper. `oracle/alarms.py` has the rules for it."""
+
+    ledger: Ledger
+    random: Random
+    creator: Account
+    ends_at: int = 0
+    """The time after which the schedule starts no execution."""
+
+    def set_up(self) -> None:
+        """Register the first release and create its schedule, in the next block."""
+        random, now = self.random, self.ledger.head.timestamp
+        payload = b"".join(
+            bytes([random.randrange(SCHEDULE_DURATION_S + 20), random.choice(ALARM_LENGTHS_S)])
+            for _ in range(random.choice(ALARM_COUNTS))
+        )
+        terms = build_schedule(KEEPER_INTERVAL_S, payload=payload, overlap="wait")
+        self.ends_at = now + SCHEDULE_DURATION_S
+        terms, limits = replace(terms, ends_at=self.ends_at), SpendingLimits(ETHER, 100 * GWEI)
+        self._publish(1)
+        name = keeper_workflow(1).definition.name
+        self.ledger.try_send(
+            build_create_call(SCHEDULES, self.creator.address, name, terms, limits, now, ETHER), self.creator
+        )
+
+    async def run(self) -> None:
+        """In some seeds, publish a second release and cancel the watching execution. The schedule then restarts it."""
+        if self.random.random() >= HANDOVER_PROBABILITY:
+            return
+        await asyncio.sleep(self.random.uniform(0.0, SCHEDULE_DURATION_S - 2 * KEEPER_INTERVAL_S))
+        self._publish(2)
+        state = self.ledger.latest_block.state
+        for execution in state.executions.values():
+            is_old = (
+                state.workflows[execution.workflow_id].definition_hash == keeper_workflow(1).definition_hash
+            )
+            if is_old and PhaseIndex(0) in execution.open_phases:
+                self.ledger.try_send(
+                    EvmSchedules.build_owner_call(execution.initiator, "cancel", execution.execution_id),
+                    self.creator,
+                )
+
+    def _publish(self, version: int) -> None:
+        definition = keeper_workflow(version).definition
+        for call in registration_calls(self.ledger, self.creator.address, definition, version):
+            self.ledger.try_send(call, self.creator)

@@ -30,8 +30,7 @@ from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.settings import require_project
 from hourglass.operations.releases.building import load_workflows
-from hourglass.operations.releases.history import read_history
-from hourglass.operations.releases.removed import find_removed_workflows
+from hourglass.operations.releases.history import find_removed_workflows, read_history
 from hourglass.operations.running_executions import recent_versions
 from hourglass.reasons import Reason
 from hourglass.releases.text import quoted

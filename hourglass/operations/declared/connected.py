@@ -15,21 +15,23 @@ from hourglass.certificate.digests import definition_hash
 from hourglass.chain.local_networks import is_local_network
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
-from hourglass.operations.consumer_changes import find_consumer_changes, warn_about_consumer_changes
 from hourglass.operations.consumer_lookup import (
     consumer_slots,
+    find_consumer_changes,
     find_unlisted_destinations,
     read_consumer,
     read_consumers,
+    warn_about_consumer_changes,
 )
 from hourglass.operations.declared.feed import ConnectedPhase, DeclaredFeed, with_feeds
 from hourglass.operations.declared.feed_kinds import (
     choose_phase,
     integer_phases,
+    naming_settings,
     parse_bounds,
     require_prices,
+    require_stake,
 )
-from hourglass.operations.declared.terms import naming_settings, require_stake
 from hourglass.operations.feeds.bounds import parse_period
 from hourglass.operations.feeds.decimals import choose_decimals
 from hourglass.operations.feeds.known_feeds import KnownFeed, check_known_feeds

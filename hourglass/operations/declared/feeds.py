@@ -16,16 +16,17 @@ from hourglass.extensions.delivery.contracts.trust_policy import (
 )
 from hourglass.operations.declared.connected import describe_late_updates
 from hourglass.operations.declared.feed import DeclaredFeed
-from hourglass.operations.declared.feed_kinds import FeedDesign, design_feed
-from hourglass.operations.declared.plan import FeedAddress, Plan, Step
-from hourglass.operations.declared.terms import (
+from hourglass.operations.declared.feed_kinds import (
+    FeedDesign,
     describe_halts,
     describe_rules,
     describe_terms,
+    design_feed,
     find_differences,
     naming_settings,
     require_stake,
 )
+from hourglass.operations.declared.plan import FeedAddress, Plan, Step
 from hourglass.operations.feeds.decimals import check_meaning
 from hourglass.operations.feeds.policy import (
     PolicyTerms,

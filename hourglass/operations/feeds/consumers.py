@@ -16,8 +16,7 @@ from hourglass.extensions.delivery.contracts.consumer_errors import error_text
 from hourglass.extensions.delivery.contracts.consumer_kinds import ConsumerKind, identify_consumer
 from hourglass.operations.feeds.bounds import Bounds
 from hourglass.operations.feeds.decimals import check_meaning, choose_decimals
-from hourglass.operations.feeds.earlier_builds import choose_build
-from hourglass.operations.feeds.site import DeployedContract, DeploymentSite
+from hourglass.operations.feeds.site import DeployedContract, DeploymentSite, choose_build
 from hourglass.operations.feeds.subscribing import PolicyOptions, Subscription, connect_consumer, subscribe
 from hourglass.operations.payer import Payer
 from hourglass.reasons import Reason

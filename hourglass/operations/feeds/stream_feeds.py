@@ -1,5 +1,6 @@
-"""Deploys pull oracles for a stream's values."""
+"""Deploys pull oracles for a stream's values, and the adapters that serve single keys through Chainlink's interface."""
 
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
 from hourglass.certificate.operator_set_checks import OperatorSetState
@@ -11,6 +12,7 @@ from hourglass.chain.quorum_limits import DAY_S, DEFAULT_TABLE_AGE_S, MAX_TABLE_
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
+from hourglass.extensions.delivery.contracts.consumer_kinds import ConsumerKind, identify_consumer
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
 from hourglass.operations.consumer_lookup import consumers_newest_first
 from hourglass.operations.feeds.bounds import Bounds
@@ -24,7 +26,8 @@ from hourglass.operations.feeds.limits import (
 from hourglass.operations.feeds.site import DeployedContract, DeploymentSite
 from hourglass.operations.feeds.subscribing import connect_consumer, require_policy_of
 from hourglass.operations.feeds.verifiers import find_verifier, require_verifier
-from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.operations.payer import Payer
+from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.workflow.definition import Consumer, PhaseDefinition, RegisteredWorkflow
 from hourglass.workflow.identifiers import WORD_BYTES, Address, ChainTime, OperatorSetId, PhaseIndex
 from hourglass.workflow.streams.latest import StreamFormat
@@ -267,3 +270,27 @@ def expiry_warning(age_s: int, phase: PhaseDefinition, state: OperatorSetState, 
             "days. Shorten the stream's timeout, or start a new execution every day."
         )
     return ""
+
+
+@dataclass(frozen=True, slots=True)
+class KeyAdapter:
+    """The adapter of one key."""
+
+    key: str
+    id: bytes
+    address: Address
+    gas_used: int
+
+
+async def deploy_key_adapters(payer: Payer, feed: Address, keys: Mapping[bytes, str]) -> list[KeyAdapter]:
+    """Deploy an adapter for each of the keys, given by ID, unless it exists. Raises ConfigError or ChainError."""
+    if await identify_consumer(payer.chain, feed) is not ConsumerKind.KEYED_FEED:
+        raise unknown_name_error(
+            f"Chain {payer.chain.chain_id} has no KeyedFeed at {feed}: check the address, or select the feed's "
+            "chain with --chain."
+        )
+    adapters = []
+    for id, key in keys.items():
+        code = load_contract("KeyedFeedAdapter").encode_creation_code(str(feed), id, key)
+        adapters.append(KeyAdapter(key, id, *await payer.deploy("KeyedFeedAdapter", code)))
+    return adapters

@@ -9,9 +9,8 @@ from hourglass.chain.contracts.create2 import compute_create2_address
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.errors import ChainError
-from hourglass.extensions.fees.earlier.claims import Claim
 from hourglass.extensions.fees.earlier.shares import PER_SHARE_ERRORS, Share
-from hourglass.extensions.fees.earlier.stream_bills import StreamBill
+from hourglass.extensions.fees.earlier.stream_bills import Claim, StreamBill
 from hourglass.operations.payer import Payer
 
 CONTRACT = "FeeClaims"

@@ -22,9 +22,9 @@ from hourglass.operations.fees import check_fee_limit
 from hourglass.operations.network_config import read_access_token
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.starters import explain_lost_starter
-from hourglass.operations.releases.successors import find_successor
 from hourglass.operations.running_executions import is_running, recent_starts, recent_versions
 from hourglass.operations.safe_mode import is_simulated, start_later_part
+from hourglass.operations.schedules.account import find_successor
 from hourglass.operations.schedules.owned import is_closed
 from hourglass.operations.starting import start
 from hourglass.operations.streaming import verified_proofs

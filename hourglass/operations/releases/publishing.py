@@ -40,8 +40,12 @@ from hourglass.operations.releases.blockers import find_unauthorized, find_unfun
 from hourglass.operations.releases.building import prepare_release
 from hourglass.operations.releases.checking import check_bundle
 from hourglass.operations.releases.handover import batch_cancellations
-from hourglass.operations.releases.history import read_history, require_releases, short_digest
-from hourglass.operations.releases.removed import find_removed_workflows
+from hourglass.operations.releases.history import (
+    find_removed_workflows,
+    read_history,
+    require_releases,
+    short_digest,
+)
 from hourglass.operations.releases.schedule_checks import check_schedules
 from hourglass.operations.releases.starter_admission import Listing, admit_starters, open_listings
 from hourglass.operations.releases.switching import (

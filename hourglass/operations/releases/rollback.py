@@ -8,10 +8,10 @@ from typing import TypeVar
 from hourglass.errors import HourglassError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
-from hourglass.operations.consumer_changes import warn_about_consumer_changes
 from hourglass.operations.consumer_lookup import (
     consumer_slots,
     find_unlisted_destinations,
+    warn_about_consumer_changes,
 )
 from hourglass.operations.declared.connected import keep_feeds_in_rollback
 from hourglass.operations.declared.plan import Blocker, Starters

@@ -12,9 +12,9 @@ from hourglass.chain.port import ExecutionView
 from hourglass.extensions.schedules.contracts.client import ScheduleView, open_schedules
 from hourglass.operations.payer import Payer
 from hourglass.operations.releases.history import events_since
-from hourglass.operations.releases.successors import find_successor
 from hourglass.operations.running_executions import earliest_start, recent_starts, recent_versions
 from hourglass.operations.safe_mode import is_for_safe
+from hourglass.operations.schedules.account import find_successor
 from hourglass.operations.schedules.owned import is_closed
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.execution.events import LoggedEvent, WorkflowCancelled, WorkflowExecutionStarted

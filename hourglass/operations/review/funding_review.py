@@ -14,7 +14,6 @@ from hourglass.extensions.costs.executions import MONTH_DAYS, Tariff
 from hourglass.extensions.costs.loads import Service
 from hourglass.operations.project.funding_settings import GasBudget
 from hourglass.operations.review.action_costs import RELAYER_SHARES, ActionCosts
-from hourglass.operations.review.figures import format_count, format_wei
 from hourglass.operations.review.forecast import (
     ADVICE_MARGIN,
     SPIKE_BASE_FEE_WEI,
@@ -294,3 +293,13 @@ async def forecast_on_network(vault: AtCostVault, services: Sequence[Service]) -
     fees, storage = await vault.chain.fees(), await read_storage_prices_or_default(vault.chain.rpc)
     tariff = Tariff.at_cost(await vault.terms(), storage)
     return forecast(services, tariff, fees.base_fee_wei, fees.priority_fee_wei)
+
+
+def format_wei(wei: int) -> str:
+    """Format an amount in ether, with three significant digits."""
+    return f"{format_units(wei, ETHER_DECIMALS, 3)} ETH"
+
+
+def format_count(number: int, noun: str) -> str:
+    """Format a number with its noun."""
+    return f"{number:,} {noun}{'' if number == 1 else 's'}"

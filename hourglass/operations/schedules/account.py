@@ -1,4 +1,4 @@
-"""Combines a paying account with the network's `Schedules` contract."""
+"""Combines a paying account with the network's `Schedules` contract, and finds the schedules and funds of an owner."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -11,7 +11,7 @@ from hourglass.chain.contracts.builds import find_earlier_deployments
 from hourglass.chain.fees.tokens import balance_of
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.errors import ConfigError
-from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules
+from hourglass.extensions.schedules.contracts.client import EvmSchedules, ScheduleView, open_schedules
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.operations.cancelling import cancel_if_running, find_running
 from hourglass.operations.pay.credit import collect_schedule_refund, find_reachable_vaults, read_credits
@@ -95,3 +95,16 @@ async def open_schedule_account(payer: Payer) -> ScheduleAccount:
     """Connect a payer to the network's `Schedules` contract. Raises as `require_schedules` does."""
     schedules = await require_schedules(payer.chain, payer.network.chain)
     return ScheduleAccount(payer.network, payer.chain, payer.sender, schedules, project=payer.project)
+
+
+async def find_successor(schedules: EvmSchedules, closed: ScheduleView) -> Address | None:
+    """Return the owner's newest active schedule with the same workflow and payload, if any. Raises ChainError."""
+    identity = closed.owner, closed.creator, closed.workflow
+    for each in reversed(await schedules.list_timed_overviews()):
+        if (
+            (each.owner, each.creator, each.workflow) == identity
+            and each.is_active
+            and (await schedules.timing(each.schedule)).payload == closed.schedule.payload
+        ):
+            return each.schedule
+    return None

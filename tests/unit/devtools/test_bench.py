@@ -10,13 +10,13 @@ from aiohttp.test_utils import RawTestServer
 from typer.testing import CliRunner
 
 from hourglass.cli.app import app
-from hourglass.devtools.bench.stream import measure_proof_latencies
-from hourglass.devtools.bench.stream_samples import (
+from hourglass.devtools.bench.stream import (
     Sample,
     count_missed_ticks,
     count_ticks_between,
     describe_missed_ticks,
     fetch_samples,
+    measure_proof_latencies,
 )
 from hourglass.testing.virtual_time import run_simulated
 

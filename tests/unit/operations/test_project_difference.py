@@ -9,7 +9,7 @@ import pytest
 from hourglass.chain.contracts.schedule_marks import ScheduleMark, find_mark
 from hourglass.extensions.schedules.contracts.event_names import describe_filter
 from hourglass.operations.declared.trigger_diff import Declared, Trigger, Undeclared, compare
-from hourglass.operations.releases import removed
+from hourglass.operations.releases import history as release_history
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.schedules.terms import build_schedule
 
@@ -159,7 +159,7 @@ def test_a_workflow_is_removed_only_if_its_release_belongs_to_the_project(
     is_given: bool,
     expected: list[str],
 ) -> None:
-    monkeypatch.setattr(removed, "release_of", lambda definition: definition.digest)
+    monkeypatch.setattr(release_history, "release_of", lambda definition: definition.digest)
     history = SimpleNamespace(
         announcements=[SimpleNamespace(digest=n, project=text[0]) for n, text in enumerate(releases)],
         versions=[
@@ -168,5 +168,7 @@ def test_a_workflow_is_removed_only_if_its_release_belongs_to_the_project(
             for name in text[2:].split()
         ],
     )
-    found = removed.find_removed_workflows(cast(Any, history), names.split(), label, is_label_given=is_given)
+    found = release_history.find_removed_workflows(
+        cast(Any, history), names.split(), label, is_label_given=is_given
+    )
     assert found == expected

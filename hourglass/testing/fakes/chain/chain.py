@@ -28,10 +28,9 @@ from hourglass.reasons import Reason
 from hourglass.testing.contract_answers import StubContract
 from hourglass.testing.fakes.chain.at_cost.calls import read_vault
 from hourglass.testing.fakes.chain.at_cost.state import AT_COST_VAULT
-from hourglass.testing.fakes.chain.call_rule import read_result_forwarder
 from hourglass.testing.fakes.chain.calls import is_valid_erc1271_signature
 from hourglass.testing.fakes.chain.consumers import MemoryContract
-from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
+from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES, read_result_forwarder
 from hourglass.testing.fakes.chain.fee_rules import installed_vault
 from hourglass.testing.fakes.chain.forwarder_rules import read_forwarder, read_gas_deposits
 from hourglass.testing.fakes.chain.ledger import GAS_USED, Ledger, MinedBlock

@@ -12,7 +12,7 @@ from aggregator.config import AggregatorConfig
 from hourglass.chain.transactions.account import load_account
 from hourglass.cli.common.network import load_network
 from hourglass.cli.devkit.context import DevkitContext, ProjectSettings, load_devkit_settings, read_context
-from hourglass.cli.devkit.network import write_network
+from hourglass.cli.devkit.deployment import write_network
 from hourglass.cli.devkit.operator_sets import operator_registrations
 from hourglass.cli.devkit.running import performer_settings, prepare_agents, prepare_aggregators
 from hourglass.errors import ConfigError
