@@ -118,8 +118,8 @@ class _ChecksLength:
             and number_in(other) is not None
         ):
             raise TypeError(
-                f"the slice is as long as the text, which stands for {len(other) // 2 - 1} bytes: slice the bytes "
-                'themselves, as in `data[:4] == "0xa9059cbb"`'
+                f"the slice counts the characters of the text, with `0x`, but that text has {len(other) // 2 - 1} "
+                'bytes: slice the bytes themselves, as in `data[:4] == "0xa9059cbb"`'
             )
         return super().__eq__(other)
 

@@ -653,7 +653,9 @@ class ChainReader:
     def _fixed_range(self, first: int, last: int | None) -> tuple[int, BlockNumber]:
         """Return the number of blocks to search, which may be below 1, and the last one."""
         if type(first) is not int or first < 0:
-            raise ValueError(f"`from_block` must be a block number, not {first!r}")
+            raise ValueError(
+                f"`from_block` must be a block number, not {first!r}: for recent blocks, use `since`"
+            )
         if last is not None and (type(last) is not int or last < first):
             raise ValueError(f"`to_block` must be a block number of at least {first}, not {last!r}")
         end = self.block if last is None else min(self.block, BlockNumber(last))

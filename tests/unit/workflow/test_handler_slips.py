@@ -53,6 +53,9 @@ wf = Workflow("slips", operator_set=1, threshold="66.67%")
 def pause_of(target) -> Call | None:
     return target.pause()
 
+def halt(target):
+    return target.pause()
+
 def stop(target):
     target.pause()
 
@@ -333,6 +336,16 @@ async def test_guarded_values_are_signed_as_plain_ones_and_keep_their_guards_in_
         ("calls = []\ncalls.extend([vault.pause()])", "discarded_call"),
         ("return not await ctx.chain.read(vault.status())", "truth_value"),
         ("return not await ctx.chain.call(vault, vault.position)", "truth_value"),
+        ("halt(vault)", "discarded_call"),
+        ("await ctx.chain.read(vault.pause())", "discarded_call"),
+        (
+            "flags = [ctx.chain.read(each.paused()) for each in VAULTS]\nreturn [1 for ok in flags if ok]",
+            "not_awaited",
+        ),
+        (
+            "flags = [ctx.chain.code(V) for _ in VAULTS]\nfor each, ok in zip(VAULTS, flags): assert ok",
+            "not_awaited",
+        ),
         ("stop(vault)", "discarded_call"),
         ("pause_of(vault)", "discarded_call"),
         ("Call(vault, ctx.payload)", "discarded_call"),
@@ -369,6 +382,9 @@ def test_a_slip_that_no_value_can_notice_is_a_finding(body, rule):
         "task = asyncio.create_task(asyncio.sleep(1))\ntask.cancel()",
         "try:\n    held = await ctx.chain.read(vault.position())\nexcept Exception:\n    held = None\nreturn not held",
         "owner = await ctx.chain.read(vault.owner())\nreturn owner.lower() == ADMIN.lower(), str(owner) == ADMIN",
+        "await ctx.chain.read(vault.pause())\nreturn vault.pause()",
+        "try:\n    await ctx.chain.read(vault.pause())\nexcept ContractError:\n    return 1",
+        "reads = [ctx.chain.read(vault.root()) for _ in VAULTS]\nreturn [await r for v, r in zip(VAULTS, reads) if v]",
         "call = vault.pause()\nawait ctx.chain.simulate(call)\nreturn call",
         "def merge(seen):\n    seen.update()\nfor each in [Root(b'')]:\n    each.tidy()",
         "return await ctx.chain.read(vault.root()) in [ROOT], ctx.payload.decode() in ROOTS",

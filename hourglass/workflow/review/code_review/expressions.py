@@ -93,6 +93,13 @@ def _is_collection_never_awaited(collection: ast.expr, parents: Parents, names: 
                 _is_collection_never_awaited(use, parents, names)
                 for use in find_variable_reads(name, parents)
             )
+        case ast.For(target=ast.Name(id=name)) | ast.comprehension(target=ast.Name(id=name)):
+            return all(_is_never_awaited(use, parents, names) for use in find_variable_reads(name, parents))
+        case ast.Call(func=ast.Name(id="zip"), args=zipped) as call if isinstance(
+            target := getattr(parents.get(call), "target", None), ast.Tuple
+        ) and len(target.elts) == len(zipped):
+            uses = find_variable_reads(ast.unparse(target.elts[zipped.index(collection)]), parents)
+            return all(_is_never_awaited(use, parents, names) for use in uses)
         case ast.Call(func=called) as call if names.resolve(called).qualified_names & PASS_THROUGH_BUILTINS:
             return _is_collection_never_awaited(call, parents, names)
         case ast.Call(func=called):

@@ -183,7 +183,9 @@ def _review_function(
         file = visit.function.__code__.co_filename
         reported = {violation for violation, _ in reader.violations}
         reader.violations += [
-            each for each in find_unused_calls(node, names, known) if each[0] not in reported
+            each
+            for each in find_unused_calls(node, names, known, sources.find_function_node)
+            if each[0] not in reported
         ]
         if hosts is not None:
             reader.violations += find_undeclared_hosts(node, names, hosts)

@@ -116,6 +116,9 @@ DISCARDED_CALL = CodeRule(
     "only describes a call, and nothing uses it",
     "return the call from the handler to have it sent",
 )
+DISCARDED_READ = CodeRule(
+    "discarded_call", "only simulates the call", "return the call from the handler to have it sent"
+)
 HEX_KEY = CodeRule(
     "address_key",
     "never finds bytes from the chain, because bytes and hexadecimal text have different hashes",

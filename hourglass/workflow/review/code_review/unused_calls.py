@@ -2,10 +2,10 @@
 
 import ast
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
-from types import ModuleType
+from dataclasses import dataclass, replace
+from types import FunctionType, ModuleType
 
 from hourglass.workflow.encoding.abi_declarations import Declaration
 from hourglass.workflow.encoding.abi_signatures import parse_function_signature
@@ -14,15 +14,19 @@ from hourglass.workflow.handler.chain_reads import ChainReader
 from hourglass.workflow.review.code_review.contract_uses import Violation, chain_method, constant_of
 from hourglass.workflow.review.code_review.expressions import Parents, find_variable_reads
 from hourglass.workflow.review.code_review.names import NOTHING, NameResolver
-from hourglass.workflow.review.code_review.rules import ALWAYS_TRUE, DISCARDED_CALL, NOT_READ
+from hourglass.workflow.review.code_review.rules import ALWAYS_TRUE, DISCARDED_CALL, DISCARDED_READ, NOT_READ
 
 KnownFunctions = Mapping[str, Sequence[Declaration]]
 """The functions of a workflow's ABIs, by name."""
+FindNode = Callable[[FunctionType], ast.AST | None]
+"""Returns the syntax tree of a function, if its source is available."""
 COMMON_TYPES = (ChainReader, bytearray, dict, list, set, str)
 NEED_RESULTS = ("asyncio.gather", "builtins.all", "builtins.any")
 
 
-def find_unused_calls(function: ast.AST, names: NameResolver, known: KnownFunctions) -> Iterator[Violation]:
+def find_unused_calls(
+    function: ast.AST, names: NameResolver, known: KnownFunctions, find_node: FindNode
+) -> Iterator[Violation]:
     """Yield each call that is discarded or stands for its result, and each test of a result that is always true."""
     parents = {child: node for node in ast.walk(function) for child in ast.iter_child_nodes(node)}
     classes = [
@@ -39,12 +43,18 @@ def find_unused_calls(function: ast.AST, names: NameResolver, known: KnownFuncti
         name = finder.called_function(value)
         if name and finder.needs_result(node, any(map(is_read, finder.declarations_of(value)))):
             yield node, NOT_READ
-        elif isinstance(node, ast.Call) and finder.is_discarded(node) and (name or finder.returns_call(node)):
+        elif (
+            isinstance(node, ast.Call)
+            and finder.is_discarded(node)
+            and (name or finder.returns_call(node, find_node))
+        ):
             yield node, DISCARDED_CALL
         elif (
             isinstance(value, ast.Await) and finder.gives_no_scalar(value.value) and finder.needs_scalar(node)
         ):
             yield node, ALWAYS_TRUE
+        elif isinstance(node, ast.Await) and finder.only_simulates(node):
+            yield node, DISCARDED_READ
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,11 +84,34 @@ class _Finder:
             return [function.declaration for function in member.functions]
         return self.known.get(self.called_function(node), ())
 
-    def returns_call(self, node: ast.Call) -> bool:
-        """Return True for `Call(…)`, and for a function whose return annotation has a `Call`."""
+    def returns_call(self, node: ast.Call, find_node: FindNode) -> bool:
+        """Return True for `Call(…)`, and for a function that is annotated with a `Call` or returns one."""
         called = self.names.resolve(node.func)
-        returned = getattr(called.python_function(), "__annotations__", {}).get("return")
-        return called.value is Call or re.search(r"\bCall\b", str(returned)) is not None
+        if (function := called.python_function()) is None:
+            return called.value is Call
+        if "return" in function.__annotations__:
+            return re.search(r"\bCall\b", str(function.__annotations__["return"])) is not None
+        if function.__module__ != self.names.function.__module__ or (body := find_node(function)) is None:
+            return False
+        callee = replace(self, names=NameResolver(function, body), parents={})
+        returns = (each.value for each in ast.walk(body) if isinstance(each, ast.Return) and each.value)
+        return any(map(callee.called_function, returns))
+
+    def only_simulates(self, node: ast.Await) -> bool:
+        """Return True for a statement that reads an action, unless it is a test for a revert."""
+        match self.parents[node], node.value:
+            case ast.Expr() as statement, ast.Call(args=[call]) as read if (
+                chain_method(read, self.names) == "read"
+            ):
+                is_returned = any(
+                    isinstance(each, ast.Call) and each is not call and ast.dump(each) == ast.dump(call)
+                    for each in self.parents
+                )
+                is_caught = isinstance(self.parents[statement], ast.Try | ast.With)
+                return not (is_returned or is_caught) and any(
+                    not is_read(each) for each in self.declarations_of(call)
+                )
+        return False
 
     def gives_no_scalar(self, read: ast.expr) -> bool:
         """Return True if a read gives a tuple or undecoded bytes."""
