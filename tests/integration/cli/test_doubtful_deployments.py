@@ -29,7 +29,7 @@ async def test_only_a_terminal_is_asked_and_only_about_a_new_contract(
     publish = author.write()
     await author.user.run_json("deploy", "contracts")
     with monkeypatch.context() as terminal:
-        stdin = SimpleNamespace(stdin=SimpleNamespace(isatty=lambda: True))
+        stdin = SimpleNamespace(stdin=SimpleNamespace(isatty=lambda: True), stdout=None, stderr=None)
         for module in ("deploy.app", "common.output"):
             terminal.setattr(f"hourglass.cli.{module}.sys", stdin)
         terminal.setattr("typer.confirm", lambda question, **_: questions.append(question))
