@@ -62,7 +62,7 @@ def load_declarations(folder: Path, specs: Sequence[str], files: Mapping[str, by
     for spec in sorted(relative_specs):
         workflows[spec] = load_workflow(str(root / spec))
         _check_abi_files(root, files)
-    _check_imports(root, set(sys.modules) - modules_before, files)
+    check_imports(root, set(sys.modules) - modules_before, files)
     uses = find_uses(files, (spec.partition(":")[0] for spec in relative_specs))
     _check_named_abi_files(root, uses.abi_files, files)
     chains = tuple(sorted({chain_id for workflow in workflows.values() for chain_id in workflow.chains}))
@@ -146,7 +146,7 @@ def _check_named_abi_files(root: Path, uses: Iterable[Use], files: Mapping[str, 
             )
 
 
-def _check_imports(root: Path, modules: Iterable[str], files: Mapping[str, bytes]) -> None:
+def check_imports(root: Path, modules: Iterable[str], files: Mapping[str, bytes]) -> None:
     """Raise ReleaseError if the workflows imported a project module that is missing from the bundle."""
     installed = (
         Path(sys.prefix).resolve(),

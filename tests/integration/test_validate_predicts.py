@@ -1,6 +1,7 @@
 """`workflow validate` agrees with a real deployment on anvil, for generated edits of each template's project file.
 
-The deploying commands run without their offline step, so that it is never compared with itself.
+The deploying commands run without their offline step, so that it is never compared with itself. A project that they
+deploy is then deployed again with that step.
 """
 
 import asyncio
@@ -26,9 +27,11 @@ from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.cli.app import app
 from hourglass.cli.common.exit_codes import exit_code
 from hourglass.errors import HourglassError
+from hourglass.operations.project.preflight import check_project
 from hourglass.operations.project.templates import templates, write_project
-from hourglass.project.contract_addresses import LOCAL_CHAIN, PROJECT, unrecorded_lookups
+from hourglass.project.contract_addresses import LOCAL_CHAIN, PROJECT, unrecorded_lookups, write_addresses
 from hourglass.project.workflow_files import fresh_imports
+from hourglass.workflow.identifiers import Address
 
 pytestmark = pytest.mark.usefixtures("cached_reads")
 
@@ -37,6 +40,20 @@ TOLERATED_LOCALLY = re.compile(r"is not deployed|would reject the workflow|lacks
 UNNOTICED = re.compile(r"no single phase|'service-markets' .* would reject")
 """A local network guesses the phase of a consumer that no phase names, and markets.py is not published."""
 NEEDS_CHAIN = re.compile(r"constructor of \w+ fail|the deposits there")
+SHARED_STEP = [
+    f"hourglass.operations.{each}.check_project" for each in ("project.changes", "releases.publishing")
+]
+FAR_CHAIN = 8453
+FAR_ENTRY = {
+    "contract": "GuardedFixedCall",
+    "subscription": {
+        "max_result_age": "1h",
+        "policy": "$Policy",
+        "phase_index": 0,
+        "payload_hash": "$no_payload",
+    },
+    "data": "selector(pause())",
+}
 
 
 class Outcome(NamedTuple):
@@ -59,6 +76,22 @@ class Author:
         write_project(self.folder, template)
         self.monkeypatch.chdir(self.folder)
         return self.folder / PROJECT
+
+    def create_edited(self, name: str, template: str, text: str) -> None:
+        """Create a project with a helper module, addresses, and destination entries that share the source's names."""
+        original = yaml.safe_load((file := self.create(name, template)).read_text())
+        target = next(iter(original.get("stand_ins", ())), "FarTarget")
+        if "contracts" in original:
+            entries = dict.fromkeys(
+                (*original["contracts"], "FarGuard"), FAR_ENTRY | {"target": f"${target}"}
+            )
+            text += yaml.safe_dump({"destination_contracts": entries})
+        file.write_text(text)
+        write_addresses(self.folder, FAR_CHAIN, dict.fromkeys((target, "FarGuard"), Address(b"\x70" * 20)))
+        write_addresses(self.folder, LOCAL_CHAIN, {"Old": Address(b"\x71" * 20)})
+        (self.folder / "helpers.py").write_text("LIMIT = 1\n")
+        with (self.folder / "workflow.py").open("a") as workflow:
+            workflow.write("import helpers\n")
 
     async def run(self, *words: str) -> Outcome:
         with fresh_imports(self.folder, LOCAL_CHAIN), unrecorded_lookups():
@@ -101,8 +134,8 @@ class Author:
 @pytest.fixture
 def author(shared_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Author:
     monkeypatch.setattr(sys, "dont_write_bytecode", True)
-    for module in ("project.changes", "releases.publishing"):
-        monkeypatch.setattr(f"hourglass.operations.{module}.check_project", lambda *_, **__: None)
+    for target in SHARED_STEP:
+        monkeypatch.setattr(target, lambda *_, **__: None)
     # This load in a sandbox does not depend on the project file's settings, and takes seconds.
     monkeypatch.setattr("hourglass.operations.releases.checking.load_bundle", AsyncMock(return_value=None))
     return Author(shared_chain, tmp_path, monkeypatch)
@@ -110,8 +143,11 @@ def author(shared_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.Monkey
 
 async def find_disagreements(author: Author, template: str, count: int, *publishing: str) -> list[str]:
     edits, found = generate_edits(author.create("original", template).read_text(), template)[:count], []
+    if count > 1:
+        text = (author.folder / PROJECT).read_text()
+        edits += [("unedited", text), ("excluded helper", text + "release: {exclude: [helpers.py]}\n")]
     for number, (name, text) in enumerate(edits):
-        author.create(str(number), template).write_text(text)
+        author.create_edited(str(number), template, text)
         findings = await author.validate()
         errors = [each["text"] for each in findings if each["severity"] == "error"]
         has_failed, messages = await author.deploy(*publishing)
@@ -124,6 +160,19 @@ async def find_disagreements(author: Author, template: str, count: int, *publish
             found.append(f"{name}: deploys, but validate says {errors}")
         elif has_failed and not (errors or NEEDS_CHAIN.search(messages)):
             found.append(f"{name}: passes validate, but {messages[-400:]}")
+        if has_failed:
+            continue
+        if not errors and (
+            later := [each for each in await author.validate() if each["severity"] == "error"]
+        ):
+            found.append(f"{name}: validate rejects it only after its deployment: {later}")
+        author.create_edited(f"{number}-checked", template, text)
+        with author.monkeypatch.context() as patch:
+            for target in SHARED_STEP:
+                patch.setattr(target, check_project)
+            has_failed, messages = await author.deploy("--dry-run")
+        if has_failed:
+            found.append(f"{name}: deploys only without the shared step: {messages[-400:]}")
     return found
 
 

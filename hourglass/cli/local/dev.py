@@ -266,8 +266,10 @@ def dev(
             resolved = ResolvedProject.offline(folder, Outlines(folder, reuses_imports=True))
             resolved, config = replace(resolved, is_local=True), resolved.config
             resolved.deployable_policies(lambda _: None)  # loads their outlines
-            entries = *config.contracts, *(config.destination_contracts if chains > 1 else ())
-            check_project(resolved, (*entries, *(() if fork else config.stand_ins)), loaded, doubts.append)
+            entries = *config.contracts, *(() if fork else config.stand_ins)
+            check_project(resolved, config.all_contracts, entries, doubts.append)
+            if chains > 1 and (section := config.destination_contracts):
+                check_project(resolved, section, section, lambda _: None)
             required = required_stake_of(loaded, config)
             outlines = replace(resolved.outlines, reuses_imports=False)
         return operator_sets_of(served), [each.permissions for each in loaded], required, outlines, doubts

@@ -1,5 +1,6 @@
 """Reviews a workflow before registration: its definition, handler code, contracts and the network's state."""
 
+import sys
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -32,10 +33,9 @@ from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.progress import merge_repeated_warnings
 from hourglass.operations.project.changes import review_contracts
-from hourglass.operations.project.forwarder_checks import FORWARDER_RULE
 from hourglass.operations.project.policy_settings import PolicyConfig
 from hourglass.operations.project.preflight import PROJECT_RULE, review_project
-from hourglass.operations.project.settings import ProjectConfig, find_spec_project, load_project
+from hourglass.operations.project.settings import ProjectConfig, find_spec_project, load_project, resolve_spec
 from hourglass.operations.project.tiny_stakes import review_stakes
 from hourglass.operations.releases.local_source import definition_on_network
 from hourglass.operations.review.deployed_forwarders import review_deployed_forwarders
@@ -112,7 +112,7 @@ async def review_workflow(
     spec: str, triggers: tuple[Address, ...], creator: str | None, network: NetworkConfig | None
 ) -> WorkflowReview:
     """Load and review a workflow, with on-chain checks if a network is given. Raises ConfigError or ChainError."""
-    name, folder = spec, find_spec_project(spec)
+    name, folder, modules = spec, find_spec_project(spec), set(sys.modules)
     try:
         project = ProjectConfig() if folder is None else load_project(folder)
         if folder is not None:
@@ -126,15 +126,17 @@ async def review_workflow(
     except DefinitionError as error:
         return WorkflowReview(name, None, [Finding(Severity.ERROR, error.rule, error.detail)])
     except ConfigError as error:
-        if folder is None or spec not in project.specs(folder) or error.reason is not Reason.UNKNOWN_NAME:
+        # A wrong name on the command line is a usage error.
+        is_broken = error.reason is Reason.CODE_DOES_NOT_LOAD and ".py" in spec
+        if folder is None or not (is_broken or resolve_spec(Path.cwd(), spec) in project.specs(folder)):
             raise
         return WorkflowReview(name, None, [Finding(Severity.ERROR, PROJECT_RULE, error.detail)])
+    imported = sys.modules.keys() - modules
     findings = offline_findings(workflow, definition, triggers)
     findings += await _review_stakes(_find_policies(spec, name, folder, project), definition, network)
     if folder is not None:
-        # The project's errors would repeat that of a forwarder.
-        repeated = PROJECT_RULE if any(each.rule == FORWARDER_RULE for each in findings) else None
-        findings += [each for each in review_project(folder, workflow) if each.rule != repeated]
+        reported = {each.text for each in findings}
+        findings += [each for each in review_project(folder, workflow, imported) if each.text not in reported]
     starts = len(workflow.schedules) + len(workflow.awaited) + len(workflow.awaited_results)
     tolerances: dict[int, StakeTolerance] = {
         phase.index: tolerance for phase in workflow.phases if (tolerance := stake_tolerance(phase))

@@ -125,10 +125,11 @@ async def deploy_project(
     """
     outlines, is_source = Outlines(folder), payer.chain.chain_id == source.chain_id
     project = replace(ResolvedProject.offline(folder, outlines), is_local=True)
-    entries = set(project.config.contracts if is_source else project.config.destination_contracts)
+    section = project.config.all_contracts if is_source else project.config.destination_contracts
+    entries = set(project.config.contracts if is_source else section)
     with suppress(DefinitionError):  # a local network overwrites invalid entries
         entries -= read_addresses(folder, payer.chain.chain_id).keys()
-    check_project(project, entries, (), payer.progress.warn)
+    check_project(project, section, entries, payer.progress.warn)
     deployed = await deploy_contracts(folder, source, payer.sender, deliveries, outlines, options)
     if is_source and project.config.destination_contracts:
         payer.progress.note(

@@ -1,6 +1,8 @@
 """Builds a project without a chain. `dev`, `deploy contracts`, `release publish` and `validate` all start with this."""
 
-from collections.abc import Callable, Collection, Iterator, Sequence
+import re
+import sys
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -16,9 +18,11 @@ from hourglass.operations.project.outlines import Outlines
 from hourglass.operations.project.policies import with_project_references
 from hourglass.operations.project.policy_terms import explain_rejection
 from hourglass.operations.project.resolved import ResolvedProject, naming_entry
-from hourglass.operations.project.settings import contract_name, is_forwarder
-from hourglass.operations.releases.building import prepare_release
+from hourglass.operations.project.settings import ContractSpec, contract_name, is_forwarder
+from hourglass.operations.releases.building import load_workflows, prepare_release
+from hourglass.operations.releases.checking import require_locked_imports
 from hourglass.project.contract_addresses import LOCAL_CHAIN, read_all_addresses, unrecorded_lookups
+from hourglass.releases.build import check_imports
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.review.definition_warnings import Finding, Severity
 
@@ -27,39 +31,39 @@ PROJECT_RULE = "invalid_project"
 
 def check_project(
     project: ResolvedProject,
+    section: Mapping[str, ContractSpec],
     entries: Collection[str],
-    workflows: Sequence[Workflow],
     warn: Callable[[str], None],
     attempt: Callable[[], AbstractContextManager[None]] = nullcontext,
 ) -> None:
-    """Warn about doubtful terms, and build these contracts and feeds, each inside `attempt`. Raises ConfigError."""
+    """Warn about doubtful terms, and build these entries of a section, each inside `attempt`. Raises ConfigError."""
     project, config = replace(project, is_preview=True), project.config
     known = {*NETWORK_CONTRACTS, *config.policies}
     with suppress(HourglassError):  # only an entry that needs a workflow fails with it
         specs = *config.contracts.values(), *config.destination_contracts.values()
         if any(is_forwarder(spec) or "selector(" in str(spec) for spec in specs):
             project.outlines.of_project()
-    with suppress(DefinitionError):  # a local network overwrites invalid entries
+    try:
         for text in find_doubtful_terms(project):
             warn(text)
         known |= set[str]().union(*read_all_addresses(project.folder)).difference(entries)
+    except (
+        DefinitionError
+    ):  # a deployment reads only its own chain, and a local one overwrites invalid entries
+        return
     network = with_project_references(config, {"source_chain_id": LOCAL_CHAIN}, LOCAL_CHAIN)
-    for section in (config.all_contracts, config.destination_contracts):
-        references = {**dict.fromkeys(sorted(known), LOCAL_AVS), **network}  # any address will do
-        for name, spec in section.items():
-            with attempt():
-                if name in entries and project.deployable_contracts({name: spec}, lambda _: None):
-                    contract, arguments = project.contract(name, spec)
-                    with naming_entry(name):
-                        creation_code(project.folder, contract, arguments, references)
-            references[name] = LOCAL_AVS
-    for workflow in workflows:
+    references = {**dict.fromkeys(sorted(known), LOCAL_AVS), **network}  # any address will do
+    for name, spec in section.items():
         with attempt():
-            check_feeds(config, workflow)
+            if name in entries and project.deployable_contracts({name: spec}, lambda _: None):
+                contract, arguments = project.contract(name, spec)
+                with naming_entry(name):
+                    creation_code(project.folder, contract, arguments, references)
+        references[name] = LOCAL_AVS
 
 
-def review_project(folder: Path, workflow: Workflow) -> list[Finding]:
-    """Return what any of the commands would reject in a workflow's project, whose files must be well-formed."""
+def review_project(folder: Path, workflow: Workflow, imported: Collection[str]) -> list[Finding]:
+    """Return what a command would reject in the well-formed project of a workflow that has `imported` these modules."""
     findings, doubts, workflows = list[Finding](), list[str](), [workflow]
 
     @contextmanager
@@ -74,8 +78,16 @@ def review_project(folder: Path, workflow: Workflow) -> list[Finding]:
     config, deployed = project.config, set[str]().union(*read_all_addresses(folder, with_local=False))
     # Without the default file, a project serves only the workflows that a command names.
     if "workflows" in config.model_fields_set or (folder / config.workflows[0]).exists():
+        # Operators may run local files, which need no bundle. A new project with a policy is bound for a release.
+        is_new = config.policies and not deployed
+        is_released = is_new or config.model_fields_set & {"release", "feeds", "funding"}
         with attempt():
-            workflows = prepare_release(folder)[1]
+            before, workflows = set(sys.modules), load_workflows(folder)
+            modules = (sys.modules.keys() - before).union(imported if workflow in workflows else ())
+            with attempt(Severity.ERROR if is_released else Severity.WARNING):
+                bundle = prepare_release(folder)[0]
+                check_imports(folder.resolve(), modules & sys.modules.keys(), bundle.files)
+                require_locked_imports(bundle)
     for name, policy in config.policies.items():
         # Without contracts, a project needs no `deploy contracts`, which alone rejects a policy without a workflow.
         is_needed = (config.contracts or config.destination_contracts) and name not in deployed
@@ -87,17 +99,29 @@ def review_project(folder: Path, workflow: Workflow) -> list[Finding]:
             ):
                 if each.name == guarded and (text := explain_rejection(policy, each)):
                     findings.append(Finding(Severity.ERROR, PROJECT_RULE, f"`policies.{name}`: {text}"))
-    entries = set()
-    for name, spec in (*config.all_contracts.items(), *config.destination_contracts.items()):
-        if is_forwarder(spec) or not awaits_compiler(folder, contract_name(spec)):
-            entries.add(name)
-        else:
-            text = f"The arguments of {name} were not checked, because {contract_name(spec)} is not compiled."
-            findings.append(Finding(Severity.WARNING, "not_compiled", text))
-    # Only a local network builds a mock, or a contract that a real network has already.
-    local = entries & {*deployed, *config.stand_ins}
-    check_project(replace(project, is_local=True), local, (), doubts.append, attempt)
-    check_project(project, entries - local, workflows, doubts.append, attempt)
+    only_local = (
+        set[str]().union(*read_all_addresses(folder)).difference(deployed, config.policies, config.stand_ins)
+    )
+    for section in (config.all_contracts, config.destination_contracts):
+        entries = set()
+        for name, spec in section.items():
+            if is_forwarder(spec) or not awaits_compiler(folder, contract_name(spec)):
+                entries.add(name)
+            else:
+                text = f"The arguments of {name} were not checked, because {contract_name(spec)} is not compiled."
+                findings.append(Finding(Severity.WARNING, "not_compiled", text))
+        # Only a local network builds a mock, or a contract that a real network has already.
+        local = entries & {*deployed, *config.stand_ins}
+        check_project(replace(project, is_local=True), section, local, doubts.append, attempt)
+        check_project(project, section, entries - local, doubts.append, attempt)
+        for name in sorted(
+            only_local.intersection(re.findall(r"\$([\w-]+)", str(section))).difference(section)
+        ):
+            text = f"addresses.json lists ${name} only for a local chain. Correct the name, or add its real address."
+            findings.append(Finding(Severity.WARNING, "local_address", text))
+    for loaded in workflows:
+        with attempt():
+            check_feeds(config, loaded)
     problems = (text for outline in project.outlines.loaded for _, text in outline.call_problems)
     findings += [Finding(Severity.ERROR, PROJECT_RULE, text) for text in problems]
     return list(

@@ -13,7 +13,10 @@ import sysconfig
 import tempfile
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
+from importlib.metadata import packages_distributions
 from pathlib import Path, PurePosixPath
+
+from packaging.utils import canonicalize_name
 
 import hourglass
 from hourglass.errors import ReleaseError
@@ -109,6 +112,19 @@ async def check_bundle(
         failure = f"The release was not test-loaded: {error.strerror}."
     for warning in (*filter(None, [failure]), *_check_imports(uses.imports, packages)):
         progress.warn(warning)
+
+
+def require_locked_imports(bundle: Bundle) -> None:
+    """Raise ReleaseError if the loaded workflows have imported a module that operators lack. Nothing is installed."""
+    uses = find_uses(bundle.files, (entry.path for entry in bundle.manifest.workflows)).imports
+    if not uses or not (provided := provided_modules()):
+        return
+    loaded = sys.modules.keys() - {name.partition(".")[0] for name in provided}
+    origins, locked = packages_distributions(), {each.name for each in bundle.manifest.dependencies}
+    for use in uses:
+        module = use.name.partition(".")[0]
+        if module in loaded and locked.isdisjoint(map(canonicalize_name, origins.get(module, locked))):
+            raise ReleaseError(Reason.BUNDLE_INCOMPLETE, next(_check_imports([use], None)))
 
 
 async def _install(folder: Path, lock: Lock, python: str, progress: Progress) -> Path:

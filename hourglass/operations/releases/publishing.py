@@ -124,7 +124,7 @@ async def publish_project(
     with fresh_imports(folder, payer.chain.chain_id) if isolates_imports else nullcontext():
         bundle, workflows = prepare_release(folder)
         resolved, doubts = ResolvedProject.offline(folder, Outlines(folder, reuses_imports=True)), list[str]()
-        check_project(resolved, (), workflows, doubts.append)
+        check_project(resolved, {}, (), doubts.append)
     announced = await releases.announcements(payer.address)
     known = next((entry for entry in announced if entry.digest == bundle.digest), None)
     if known is None and len(announced) >= MAX_ANNOUNCEMENTS:

@@ -170,8 +170,10 @@ async def test_a_project_file_that_does_not_fit_the_watch_is_an_error(
     keeper: Path, file: str, old: str, new: str, problem: str
 ) -> None:
     edit(keeper / file, old, new)
-    (error,) = await errors_of(keeper)
+    error, *others = await errors_of(keeper)
     assert problem in error
+    # That contract's constructor does not take the forwarder's arguments either.
+    assert [each.startswith("`Forwarder`") for each in others] == [True] * new.count("GuardedStreamFeed")
 
 
 @pytest.mark.parametrize(("file", "name"), [("hourglass.yaml", "$Target"), ("workflow.py", '"Target"')])

@@ -2,6 +2,9 @@
 
 import json
 import shutil
+import subprocess
+import sys
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -10,6 +13,8 @@ from typer.testing import CliRunner
 
 from hourglass.cli.app import app
 from hourglass.errors import ConfigError
+from hourglass.operations.project.preflight import check_project
+from hourglass.operations.project.resolved import ResolvedProject
 from hourglass.operations.project.settings import load_project
 from hourglass.operations.project.templates import templates, write_project
 from hourglass.project.contract_addresses import LOCAL_CHAIN, unrecorded_lookups, write_addresses
@@ -17,6 +22,9 @@ from hourglass.project.workflow_files import fresh_imports
 from hourglass.workflow.identifiers import Address
 
 CALL = "      - $Target.performUpkeep(bytes)\n"
+FAR = """destination_contracts:
+  %s: {contract: GuardedFixedCall, subscription: {max_result_age: 1h, phase_index: 0}, target: %s, data: "0x"}
+"""
 ADDRESS = Address(b"\x70" * 20)
 
 
@@ -30,6 +38,10 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 def edit(file: Path, old: str, new: str) -> None:
     assert old in file.read_text()
     file.write_text(file.read_text().replace(old, new))
+
+
+def append(file: Path, text: str) -> None:
+    file.write_text(file.read_text() + text)
 
 
 def validate(folder: Path, *spec: str) -> tuple[int, dict[str, str]]:
@@ -120,3 +132,115 @@ def test_calls_in_comments_and_in_other_lists_do_not_add_up(folder: Path) -> Non
     forwarders = "".join(f"  {name}:\n    calls:\n" + (CALL + f"#{CALL}") * 160 for name in "AB")
     (folder / "hourglass.yaml").write_text("contracts:\n" + forwarders)
     assert list(load_project(folder).contracts) == ["A", "B"]
+
+
+def test_a_live_project_with_its_target_on_two_chains_is_valid(folder: Path) -> None:
+    write_project(folder, "security-monitor")
+    append(folder / "hourglass.yaml", FAR % ("FarGuard", "$Vault"))
+    write_addresses(folder, 1, {"Vault": ADDRESS})
+    write_addresses(folder, 8453, {"Vault": ADDRESS, "FarGuard": ADDRESS})
+    assert validate(folder)[0] == 0
+
+
+def test_a_command_checks_only_the_section_that_it_deploys(folder: Path) -> None:
+    write_project(folder, "security-monitor")
+    append(folder / "hourglass.yaml", FAR % ("Guard", "$FarVault"))
+    project = replace(ResolvedProject.offline(folder), is_local=True)
+    check_project(project, project.config.all_contracts, ("Guard", "Vault"), print)
+    with pytest.raises(ConfigError, match="FarVault"):
+        check_project(project, project.config.destination_contracts, ("Guard",), print)
+
+
+def test_a_malformed_address_on_another_chain_stops_no_deployment(folder: Path) -> None:
+    write_project(folder, "keeper")
+    (folder / "hourglass.yaml").write_text("contracts: {Late: [Auctions, $Token]}")
+    (folder / "addresses.json").write_text(
+        json.dumps({"1": {"Token": str(ADDRESS)}, "5": {"Token": "later"}})
+    )
+    warnings: list[str] = []
+    project = ResolvedProject.offline(folder)
+    check_project(project, project.config.contracts, ("Late",), warnings.append)
+    assert warnings == []
+
+
+@pytest.mark.parametrize("spec", ["workflow.py", "first.py"])
+def test_an_excluded_helper_is_an_error(folder: Path, spec: str) -> None:
+    write_project(folder, "blank")
+    (folder / "first.py").write_text((folder / "workflow.py").read_text())
+    (folder / "helpers.py").write_text("LIMIT = 1\n")
+    append(folder / "workflow.py", "import helpers\n")
+    append(folder / "hourglass.yaml", "release: {exclude: [helpers.py]}\n")
+    code, texts = validate(folder, spec)
+    assert (code, "helpers.py" in texts["invalid_project"]) == (1, True)
+
+
+def test_an_import_that_is_not_locked_is_an_error(folder: Path) -> None:
+    write_project(folder, "blank")
+    append(folder / "workflow.py", "import pytest\n")
+    code, texts = validate(folder)
+    assert (code, "pytest, which is neither bundled nor locked" in texts["invalid_project"]) == (1, True)
+
+
+@pytest.mark.parametrize(("locked", "code"), [("six", 1), ("pytest", 0)])
+def test_an_import_is_compared_with_a_lock_that_is_not_installed(
+    folder: Path, locked: str, code: int
+) -> None:
+    write_project(folder, "blank")
+    append(folder / "workflow.py", "import pytest\n")
+    (folder / "requirements.txt").write_text(f"{locked}==1.0 --hash=sha256:{'0' * 64}\n")
+    found, texts = validate(folder)
+    assert (found, "neither bundled nor locked" in texts.get("invalid_project", "")) == (code, bool(code))
+
+
+def test_a_bundles_error_is_a_warning_if_operators_may_run_local_files(folder: Path) -> None:
+    write_project(folder, "blank")
+    (folder / "elsewhere.txt").symlink_to(folder.parent)
+    assert validate(folder)[0] == 1
+    write_addresses(folder, 1, {"Policy": ADDRESS})
+    code, texts = validate(folder)
+    assert (code, "symbolic link" in texts["invalid_project"]) == (0, True)
+    append(folder / "hourglass.yaml", "release: {}\n")
+    assert validate(folder)[0] == 1
+
+
+def test_a_name_that_only_a_local_chain_defines_gets_a_warning_unless_it_is_a_mock(folder: Path) -> None:
+    write_project(folder, "security-monitor")
+    write_addresses(folder, LOCAL_CHAIN, {"Old": ADDRESS, "Vault": ADDRESS})
+    assert "local_address" not in validate(folder)[1]
+    edit(folder / "hourglass.yaml", "target: $Vault", "target: $Old")
+    code, texts = validate(folder)
+    assert (code, "$Old" in texts["local_address"]) == (0, True)
+    write_addresses(folder, 1, {"Old": ADDRESS})
+    assert "local_address" not in validate(folder)[1]
+
+
+def test_a_forwarders_error_is_not_repeated_and_hides_no_other(folder: Path) -> None:
+    write_project(folder, "keeper")
+    edit(folder / "hourglass.yaml", CALL, "      - $Target.other()\n")
+    texts = validate(folder)[1]
+    assert ("wrong_forwarder" in texts, "invalid_project" in texts) == (True, False)
+    edit(folder / "hourglass.yaml", "Target: [Auctions]", "Target: [Auction]")
+    assert "has no Auction" in validate(folder)[1]["invalid_project"]
+
+
+@pytest.mark.parametrize(("line", "cause"), [("def (", "SyntaxError"), ("import missing", "'missing'")])
+def test_a_workflow_that_does_not_load_is_a_finding(folder: Path, line: str, cause: str) -> None:
+    write_project(folder, "blank")
+    append(folder / "workflow.py", line)
+    code, texts = validate(folder, "workflow.py")
+    assert (code, cause in texts["invalid_project"]) == (1, True)
+    with pytest.raises(ConfigError, match="no such file"):
+        validate(folder, "misspelled.py")
+
+
+@pytest.mark.soak
+@pytest.mark.network
+def test_dev_shows_a_doubtful_term_although_it_rejects_the_project(folder: Path) -> None:
+    write_project(folder, "keeper")
+    edit(folder / "hourglass.yaml", CALL, CALL + "      - $Target.pauze()\n")
+    edit(folder / "hourglass.yaml", "funding:", "  Late: [Missing]\nfunding:")
+    command = [str(Path(sys.executable).with_name("hourglass")), "dev"]
+    ran = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    assert (ran.returncode, "pauze" in ran.stdout + ran.stderr, "Missing" in ran.stderr) == (2, True, True), (
+        ran
+    )

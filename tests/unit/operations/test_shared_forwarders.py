@@ -118,6 +118,7 @@ async def test_a_stated_phase_is_rejected_for_a_shared_forwarder(tmp_path):
 )
 async def test_the_lines_that_an_error_prints_complete_the_project_file(tmp_path, project):
     write(tmp_path, EVENT, LOW + "300", HIGH + "300", project)
-    (error,) = await errors_of(tmp_path)
+    error, *others = await errors_of(tmp_path)
+    assert ["Till" in each for each in others] == [True] * project.count("Till")  # which does not exist
     completed = project + error.partition("\n")[2]
     assert completed.replace("  Other: [Till]\n", "") == POLICY + FORWARDER
