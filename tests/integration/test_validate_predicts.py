@@ -29,7 +29,13 @@ from hourglass.cli.common.exit_codes import exit_code
 from hourglass.errors import HourglassError
 from hourglass.operations.project.preflight import check_project
 from hourglass.operations.project.templates import templates, write_project
-from hourglass.project.contract_addresses import LOCAL_CHAIN, PROJECT, unrecorded_lookups, write_addresses
+from hourglass.project.contract_addresses import (
+    LOCAL_CHAIN,
+    PROJECT,
+    read_addresses,
+    unrecorded_lookups,
+    write_addresses,
+)
 from hourglass.project.workflow_files import fresh_imports
 from hourglass.workflow.identifiers import Address
 
@@ -37,8 +43,10 @@ pytestmark = pytest.mark.usefixtures("cached_reads")
 
 TOLERATED_LOCALLY = re.compile(r"is not deployed|would reject the workflow|lacks the forwarder|may not make")
 """A local network only reports these problems, and every other network rejects them."""
-UNNOTICED = re.compile(r"no single phase|'service-markets' .* would reject")
-"""A local network guesses the phase of a consumer that no phase names, and markets.py is not published."""
+UNNOTICED = re.compile(r"no single phase|'service-markets' .* would reject|`policy` is \$Policy, from which")
+"""A local network guesses the phase of a consumer that no phase names. Neither markets.py nor the destination entries,
+which name $Policy, are deployed.
+"""
 NEEDS_CHAIN = re.compile(r"constructor of \w+ fail|the deposits there")
 SHARED_STEP = [
     f"hourglass.operations.{each}.check_project" for each in ("project.changes", "releases.publishing")
@@ -154,11 +162,15 @@ async def find_disagreements(author: Author, template: str, count: int, *publish
         (author.folder.parent / "outcome.json").write_text(
             json.dumps([template, name, errors, has_failed, messages])
         )
+        # Without a network, a chain that lists the name may be the source chain.
+        is_listed_elsewhere = any(
+            f"${each} is unknown" in messages for each in read_addresses(author.folder, FAR_CHAIN)
+        )
         if errors and not (
             has_failed or TOLERATED_LOCALLY.search(messages) or all(map(UNNOTICED.search, errors))
         ):
             found.append(f"{name}: deploys, but validate says {errors}")
-        elif has_failed and not (errors or NEEDS_CHAIN.search(messages)):
+        elif has_failed and not (errors or NEEDS_CHAIN.search(messages) or is_listed_elsewhere):
             found.append(f"{name}: passes validate, but {messages[-400:]}")
         if has_failed:
             continue
