@@ -42,7 +42,8 @@ class HexText(NegatesEquality, str):
 
     def __eq__(self, other: object) -> Any:
         if isinstance(other, str) and (written := HEX_DIGITS.fullmatch(other)):
-            return str.__eq__(self, written["digits"].lower())
+            is_padded = len(self) == 2 * WORD_BYTES and len(written["digits"]) == 2 * ADDRESS_BYTES
+            return str.__eq__(self, written["digits"].lower().zfill(len(self) * is_padded))
         return str.__eq__(self, other)
 
     def __getitem__(self, key: Any) -> str:

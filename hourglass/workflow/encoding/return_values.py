@@ -8,7 +8,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, field
-from typing import Any
+from functools import lru_cache
+from typing import Any, ClassVar
 
 from hourglass.workflow.encoding.abi_declarations import Declaration
 from hourglass.workflow.encoding.abi_values import NamedValues, decode_values, named_type
@@ -36,7 +37,8 @@ def is_checker(function: Declaration) -> bool:
 class FlaggedValues(NamedValues):
     """Several return values, of which the first is a bool."""
 
-    _function: Declaration
+    __slots__ = ()
+    _function: ClassVar[Declaration]
     __hash__ = tuple.__hash__
 
     def __bool__(self) -> bool:
@@ -100,14 +102,14 @@ def decode_return_values(function: Declaration, data: bytes) -> Any:
     if outputs and outputs[0].type == "bool":
         return _flag_values(function, values)
     # Foundry's notation without names keeps the plain tuple of earlier releases.
-    return values if function.kind is None or not outputs else _name(NamedValues, function, values)
+    return values if function.kind is None or not outputs else _tuple_type(NamedValues, function)(values)
 
 
 def _flag_values(function: Declaration, values: Sequence[Any]) -> Any:
-    flagged = _name(FlaggedValues, function, values)
-    flagged._function = function
-    return flagged
+    return _tuple_type(FlaggedValues, function)(values)
 
 
-def _name(base: type[NamedValues], function: Declaration, values: Sequence[Any]) -> Any:
-    return named_type(base, tuple(output.name for output in function.outputs or ()))(values)
+@lru_cache(1_024)
+def _tuple_type(base: type[NamedValues], function: Declaration) -> Any:
+    named = named_type(base, tuple(output.name for output in function.outputs or ()))
+    return type(named.__name__, (named,), {"__slots__": (), "_function": function})

@@ -47,7 +47,7 @@ ABI = """
 V, ADMIN, ROOT = "0x" + "70" * 20, "{ADMIN}", "{ROOT}"
 vault = contract(V, ABI)
 VAULTS, ROOTS, STAGES = [vault], {{ROOT}}, {{1, 2}}
-VALUES, LIMIT = [], 5
+VALUES, LIMIT, DUE = [], 5, vault.isDue()
 wf = Workflow("slips", operator_set=1, threshold="66.67%")
 
 def pause_of(target) -> Call | None:
@@ -233,6 +233,7 @@ async def test_a_result_used_as_another_type_raises_with_the_right_spelling(expr
         ("decode_struct(Root, bytes.fromhex(ROOT[2:])).value", "ROOT", "ADMIN"),
         ("(await ctx.chain.transaction(ROOT)).data[58:]", "'0x' + '00' * 10", "'0x00000000'"),
         ("(await ctx.chain.code(ADMIN)).hex()", "'0x'", "'0x00'"),
+        ("ctx.event.topics[2].hex()", "ADMIN", "V"),
         ("ctx.result(root)", "ROOT", "ADMIN"),
         ("ctx.event.topics[1]", "ROOT", "ADMIN"),
         ("ctx.awaited.topics[2]", "ADMIN", "V"),
@@ -269,6 +270,7 @@ async def test_a_result_compares_by_value_with_every_spelling(value, same, other
         "type((await read(vault.owner())).lower()) is str",
         "held = await read(vault.side())\nreturn (held.size if held else 0) == 3",
         "bool(await read(vault.status()))",
+        "json.dumps(__import__('dataclasses').astuple(Root(await read(vault.side())))) == '[[false, 3]]'",
         "results = list(filter(None, [await read(vault.checkUpkeep(b'')) for _ in 'ab']))\nreturn not results[0][0]",
         "(await read(vault.root())).hex()[2:] == ROOT[4:]",
         "result = await read(vault.checkUpkeep(b''))\nreturn not (result and result.upkeepNeeded)",
@@ -336,6 +338,17 @@ async def test_guarded_values_are_signed_as_plain_ones_and_keep_their_guards_in_
         ("calls = []\ncalls.extend([vault.pause()])", "discarded_call"),
         ("return not await ctx.chain.read(vault.status())", "truth_value"),
         ("return not await ctx.chain.call(vault, vault.position)", "truth_value"),
+        ("vault.pause", "discarded_call"),
+        ("return vault.paused is not True", "truth_value"),
+        ("return 1 if DUE else 0", "truth_value"),
+        (
+            (
+                "sides = await asyncio.gather(*(ctx.chain.read(each.side()) for each in VAULTS))\n"
+                "return [side.size for each, side in zip(VAULTS, sides) if side]"
+            ),
+            "truth_value",
+        ),
+        ("for held in [await ctx.chain.read(each.status()) for each in VAULTS]: assert held", "truth_value"),
         ("halt(vault)", "discarded_call"),
         ("await ctx.chain.read(vault.pause())", "discarded_call"),
         (
@@ -385,6 +398,10 @@ def test_a_slip_that_no_value_can_notice_is_a_finding(body, rule):
         "await ctx.chain.read(vault.pause())\nreturn vault.pause()",
         "try:\n    await ctx.chain.read(vault.pause())\nexcept ContractError:\n    return 1",
         "reads = [ctx.chain.read(vault.root()) for _ in VAULTS]\nreturn [await r for v, r in zip(VAULTS, reads) if v]",
+        (
+            "reads = [ctx.chain.read(each.side()) for each in VAULTS]\n"
+            "return [side for side in await asyncio.gather(*reads, return_exceptions=True) if side]"
+        ),
         "call = vault.pause()\nawait ctx.chain.simulate(call)\nreturn call",
         "def merge(seen):\n    seen.update()\nfor each in [Root(b'')]:\n    each.tidy()",
         "return await ctx.chain.read(vault.root()) in [ROOT], ctx.payload.decode() in ROOTS",

@@ -22,6 +22,7 @@ from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.reducers.fields import leaf_reducers
 from hourglass.workflow.review.code_review.address_keys import find_mixed_address_lookups
+from hourglass.workflow.review.code_review.call_sources import CallSources, KnownFunctions
 from hourglass.workflow.review.code_review.contract_uses import Violation, find_contract_misuse
 from hourglass.workflow.review.code_review.dispatch import find_dispatched_functions
 from hourglass.workflow.review.code_review.expressions import find_order_dependent_sets, find_unawaited_calls
@@ -45,7 +46,7 @@ from hourglass.workflow.review.code_review.rules import (
     find_nondeterminism_rule,
     find_sandbox_rule,
 )
-from hourglass.workflow.review.code_review.unused_calls import KnownFunctions, find_unused_calls
+from hourglass.workflow.review.code_review.unused_calls import find_unused_calls
 from hourglass.workflow.streams.actions import ACTION
 
 IGNORE_COMMENT_PATTERN = re.compile(r"#\s*hourglass:\s*ignore(?:\[([\w, ]+)\])?")
@@ -182,11 +183,8 @@ def _review_function(
         pending += reader.callees
         file = visit.function.__code__.co_filename
         reported = {violation for violation, _ in reader.violations}
-        reader.violations += [
-            each
-            for each in find_unused_calls(node, names, known, sources.find_function_node)
-            if each[0] not in reported
-        ]
+        unused = find_unused_calls(CallSources(names, known, sources.find_function_node))
+        reader.violations += [each for each in unused if each[0] not in reported]
         if hosts is not None:
             reader.violations += find_undeclared_hosts(node, names, hosts)
         for violation, rule in reader.violations:

@@ -1,101 +1,46 @@
 """Finds the misuses of calls and their results that no value can notice, or tell from a right use."""
 
 import ast
-import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import suppress
-from dataclasses import dataclass, replace
-from types import FunctionType, ModuleType
+from collections.abc import Iterator
+from dataclasses import dataclass
 
-from hourglass.workflow.encoding.abi_declarations import Declaration
-from hourglass.workflow.encoding.abi_signatures import parse_function_signature
-from hourglass.workflow.encoding.calls import Call, Contract, ContractFunction, is_read
-from hourglass.workflow.handler.chain_reads import ChainReader
-from hourglass.workflow.review.code_review.contract_uses import Violation, chain_method, constant_of
+from hourglass.workflow.encoding.calls import Call, is_read
+from hourglass.workflow.review.code_review.call_sources import CallSources
+from hourglass.workflow.review.code_review.contract_uses import Violation, chain_method
 from hourglass.workflow.review.code_review.expressions import Parents, find_variable_reads
-from hourglass.workflow.review.code_review.names import NOTHING, NameResolver
+from hourglass.workflow.review.code_review.names import NameResolver
 from hourglass.workflow.review.code_review.rules import ALWAYS_TRUE, DISCARDED_CALL, DISCARDED_READ, NOT_READ
 
-KnownFunctions = Mapping[str, Sequence[Declaration]]
-"""The functions of a workflow's ABIs, by name."""
-FindNode = Callable[[FunctionType], ast.AST | None]
-"""Returns the syntax tree of a function, if its source is available."""
-COMMON_TYPES = (ChainReader, bytearray, dict, list, set, str)
 NEED_RESULTS = ("asyncio.gather", "builtins.all", "builtins.any")
 
 
-def find_unused_calls(
-    function: ast.AST, names: NameResolver, known: KnownFunctions, find_node: FindNode
-) -> Iterator[Violation]:
+def find_unused_calls(sources: CallSources) -> Iterator[Violation]:
     """Yield each call that is discarded or stands for its result, and each test of a result that is always true."""
-    parents = {child: node for node in ast.walk(function) for child in ast.iter_child_nodes(node)}
-    classes = [
-        value
-        for value in names.function.__globals__.values()
-        if isinstance(value, type) and value.__module__ == names.function.__module__
-    ]
-    methods = {name for kind in (*COMMON_TYPES, *classes) for name in dir(kind)}
-    finder = _Finder(names, parents, known, frozenset(known.keys() - methods))
+    names = sources.names
+    parents = {child: node for node in ast.walk(names.node) for child in ast.iter_child_nodes(node)}
+    uses = _Uses(sources, names, parents)
     for node in parents:
-        if not isinstance(node, ast.Call | ast.Name | ast.Await):
+        if not isinstance(node, ast.Call | ast.Name | ast.Attribute | ast.Await):
             continue
         value = names.follow_assignments(node)
-        name = finder.called_function(value)
-        if name and finder.needs_result(node, any(map(is_read, finder.declarations_of(value)))):
+        is_call = sources.is_call(value)
+        if is_call and uses.needs_result(node, any(map(is_read, sources.declarations_of(value)))):
             yield node, NOT_READ
-        elif (
-            isinstance(node, ast.Call)
-            and finder.is_discarded(node)
-            and (name or finder.returns_call(node, find_node))
-        ):
+        elif value is node and uses.is_discarded(node) and (is_call or sources.returns_call(node)):
             yield node, DISCARDED_CALL
-        elif (
-            isinstance(value, ast.Await) and finder.gives_no_scalar(value.value) and finder.needs_scalar(node)
-        ):
+        elif uses.needs_scalar(node) and sources.gives_no_scalar(node):
             yield node, ALWAYS_TRUE
-        elif isinstance(node, ast.Await) and finder.only_simulates(node):
+        elif isinstance(node, ast.Await) and uses.only_simulates(node):
             yield node, DISCARDED_READ
 
 
 @dataclass(frozen=True, slots=True)
-class _Finder:
+class _Uses:
+    """Judges an expression by the code around it."""
+
+    sources: CallSources
     names: NameResolver
     parents: Parents
-    known: KnownFunctions
-    distinctive: frozenset[str]
-    """The function names that identify a contract object, such as a loop's variable or a helper's parameter."""
-
-    def called_function(self, node: ast.expr) -> str:
-        """Return the name of the contract's function that an expression calls, or an empty string."""
-        match node:
-            case ast.Call(
-                func=ast.Attribute(value=owner, attr=name)
-                | ast.Subscript(value=owner, slice=ast.Constant(value=str(name)))
-            ):
-                name, kind = name.partition("(")[0], self._type_of(owner)
-                return name if kind is Contract or (kind is NOTHING and name in self.distinctive) else ""
-        return ""
-
-    def declarations_of(self, node: ast.expr) -> Sequence[Declaration]:
-        """Return the functions that an expression may call: its contract's overloads, or else all namesakes."""
-        if isinstance(node, ast.Call) and isinstance(
-            member := constant_of(node.func, self.names), ContractFunction
-        ):
-            return [function.declaration for function in member.functions]
-        return self.known.get(self.called_function(node), ())
-
-    def returns_call(self, node: ast.Call, find_node: FindNode) -> bool:
-        """Return True for `Call(…)`, and for a function that is annotated with a `Call` or returns one."""
-        called = self.names.resolve(node.func)
-        if (function := called.python_function()) is None:
-            return called.value is Call
-        if "return" in function.__annotations__:
-            return re.search(r"\bCall\b", str(function.__annotations__["return"])) is not None
-        if function.__module__ != self.names.function.__module__ or (body := find_node(function)) is None:
-            return False
-        callee = replace(self, names=NameResolver(function, body), parents={})
-        returns = (each.value for each in ast.walk(body) if isinstance(each, ast.Return) and each.value)
-        return any(map(callee.called_function, returns))
 
     def only_simulates(self, node: ast.Await) -> bool:
         """Return True for a statement that reads an action, unless it is a test for a revert."""
@@ -109,23 +54,9 @@ class _Finder:
                 )
                 is_caught = isinstance(self.parents[statement], ast.Try | ast.With)
                 return not (is_returned or is_caught) and any(
-                    not is_read(each) for each in self.declarations_of(call)
+                    not is_read(each) for each in self.sources.declarations_of(call)
                 )
         return False
-
-    def gives_no_scalar(self, read: ast.expr) -> bool:
-        """Return True if a read gives a tuple or undecoded bytes."""
-        functions: Sequence[Declaration] = ()
-        match chain_method(read, self.names), read:
-            case "read" | "simulate", ast.Call(args=[call]):
-                functions = self.declarations_of(self.names.follow_assignments(call))
-            case "call", ast.Call(args=[_, signature, *_]):
-                with suppress(ValueError):  # The signature is computed, or the rule `abi` reports it.
-                    functions = [parse_function_signature(constant_of(signature, self.names)).declaration]
-        return bool(functions) and all(
-            each.outputs is None or len(each.outputs) > 1 or any(part.components for part in each.outputs)
-            for each in functions
-        )
 
     def is_discarded(self, node: ast.expr) -> bool:
         """Return True if nothing uses the expression's value."""
@@ -193,21 +124,3 @@ class _Finder:
             case ast.Call(func=called):
                 return self.names.resolve(called).qualified_name in NEED_RESULTS
         return False
-
-    def _type_of(self, owner: ast.expr) -> object:
-        """Return an expression's type, or NOTHING if it may be a contract object."""
-        for loop in self.parents:
-            if isinstance(loop, ast.For | ast.comprehension) and ast.unparse(loop.target) == ast.unparse(
-                owner
-            ):
-                items = self.names.resolve_constant(loop.iter)
-                if isinstance(items, list | tuple) and items:
-                    return type(items[0])
-                if isinstance(source := self.names.follow_assignments(loop.iter), ast.ListComp):
-                    return self.names.resolve(source.elt).value
-        kind, origin = self.names.resolve(owner).value, self.names.follow_assignments(owner)
-        if kind is NOTHING and isinstance(origin, ast.Call) and isinstance(origin.func, ast.Attribute):
-            # A library's function, such as `asyncio.create_task`, returns no contract object.
-            is_library = isinstance(self.names.resolve(origin.func.value).value, ModuleType)
-            return object if is_library else NOTHING
-        return kind

@@ -1,0 +1,147 @@
+"""Recognizes the calls of contract objects in a function's code, and the results of reading them."""
+
+import ast
+import re
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import cached_property
+from types import FunctionType, ModuleType
+
+from hourglass.workflow.encoding.abi_declarations import Declaration
+from hourglass.workflow.encoding.abi_signatures import parse_function_signature
+from hourglass.workflow.encoding.calls import Call, Contract, ContractFunction
+from hourglass.workflow.handler.chain_reads import ChainReader
+from hourglass.workflow.review.code_review.contract_uses import chain_method, constant_of
+from hourglass.workflow.review.code_review.names import NOTHING, NameResolver
+
+KnownFunctions = Mapping[str, Sequence[Declaration]]
+"""The functions of a workflow's ABIs, by name."""
+COMMON_TYPES = (ChainReader, bytearray, dict, list, set, str)
+
+
+@dataclass(frozen=True)
+class CallSources:
+    """The calls in one function. A variable of unknown type is judged by the name that is called on it."""
+
+    names: NameResolver
+    known: KnownFunctions
+    find_node: Callable[[FunctionType], ast.AST | None]
+    """Returns the syntax tree of another function, if its source is available."""
+
+    def is_call(self, node: ast.expr) -> bool:
+        """Return True for a contract's function, called or not, and for a constant `Call`."""
+        return bool(self._called_name(node)) or isinstance(
+            constant_of(node, self.names), Call | ContractFunction
+        )
+
+    def declarations_of(self, node: ast.expr) -> Sequence[Declaration]:
+        """Return the functions that an expression may call: its contract's overloads, or else all namesakes."""
+        member = constant_of(node.func, self.names) if isinstance(node, ast.Call) else None
+        if isinstance(member, ContractFunction):
+            return [function.declaration for function in member.functions]
+        return self.known.get(self._called_name(node), ())
+
+    def returns_call(self, node: ast.expr) -> bool:
+        """Return True for `Call(…)`, and for a function that is annotated with a `Call` or returns one."""
+        if not isinstance(node, ast.Call):
+            return False
+        called = self.names.resolve(node.func)
+        if (function := called.python_function()) is None:
+            return called.value is Call
+        if "return" in function.__annotations__:
+            return re.search(r"\bCall\b", str(function.__annotations__["return"])) is not None
+        if (
+            function.__module__ != self.names.function.__module__
+            or (body := self.find_node(function)) is None
+        ):
+            return False
+        returns = (each.value for each in ast.walk(body) if isinstance(each, ast.Return) and each.value)
+        return any(map(replace(self, names=NameResolver(function, body)).is_call, returns))
+
+    def gives_no_scalar(self, node: ast.expr) -> bool:
+        """Return True for the result of a read, alone or from a batch, that is a tuple or undecoded bytes."""
+        value = self._item_of(node) or self.names.follow_assignments(node)
+        if not isinstance(value, ast.Await):
+            return False
+        functions: Sequence[Declaration] = ()
+        match chain_method(value.value, self.names), value.value:
+            case "read" | "simulate", ast.Call(args=[call]):
+                functions = self.declarations_of(self.names.follow_assignments(call))
+            case "call", ast.Call(args=[_, signature, *_]):
+                with suppress(ValueError):  # The signature is computed, or the rule `abi` reports it.
+                    functions = [parse_function_signature(constant_of(signature, self.names)).declaration]
+        return bool(functions) and all(
+            each.outputs is None or len(each.outputs) > 1 or any(part.components for part in each.outputs)
+            for each in functions
+        )
+
+    def _called_name(self, node: ast.expr) -> str:
+        match node:
+            case ast.Call(
+                func=ast.Attribute(value=owner, attr=name)
+                | ast.Subscript(value=owner, slice=ast.Constant(value=str(name)))
+            ):
+                name, kind = name.partition("(")[0], self._type_of(owner)
+                return (
+                    name if kind is Contract or (kind is NOTHING and name in self._distinctive_names) else ""
+                )
+        return ""
+
+    @cached_property
+    def _distinctive_names(self) -> set[str]:
+        """The names of the ABIs' functions that neither a built-in type nor a class of the author has."""
+        function = self.names.function
+        classes = (each for each in function.__globals__.values() if isinstance(each, type))
+        kinds = *COMMON_TYPES, *(each for each in classes if each.__module__ == function.__module__)
+        return set(self.known).difference(*map(dir, kinds))
+
+    def _type_of(self, owner: ast.expr) -> object:
+        """Return an expression's type, or NOTHING if it may be a contract object."""
+        if (source := self._iterable_of(owner)) is not None:
+            items = self.names.resolve_constant(source)
+            if isinstance(items, list | tuple) and items:
+                return type(items[0])
+        origin = self._item_of(owner) or self.names.follow_assignments(owner)
+        kind = self.names.resolve(origin).value
+        if kind is NOTHING and isinstance(origin, ast.Call) and isinstance(origin.func, ast.Attribute):
+            # A library's function, such as `asyncio.create_task`, returns no contract object.
+            return object if isinstance(self.names.resolve(origin.func.value).value, ModuleType) else NOTHING
+        return kind
+
+    def _item_of(self, variable: ast.expr) -> ast.expr | None:
+        """Return the expression that yields a loop variable's values, in a comprehension or in `gather`."""
+        match (source := self._iterable_of(variable)) and self.names.follow_assignments(source):
+            case ast.ListComp(elt=item):
+                return item
+            case ast.Await(value=ast.Call(func=called, args=[ast.Starred(value=reads)], keywords=[])):
+                reads = self.names.follow_assignments(reads)
+                is_batch = self.names.resolve(called).qualified_name == "asyncio.gather"
+                if is_batch and isinstance(reads, ast.ListComp | ast.GeneratorExp):
+                    return ast.Await(reads.elt)
+        return None
+
+    def _iterable_of(self, variable: ast.expr) -> ast.expr | None:
+        """Return what a variable runs through, in the innermost loop that binds it."""
+        if not isinstance(variable, ast.Name):
+            return None
+        bound = [
+            (owner.lineno, source)
+            for owner, target, source in self._loops
+            if isinstance(target, ast.Name) and target.id == variable.id and variable in ast.walk(owner)
+        ]
+        return max(bound, key=lambda each: each[0])[1] if bound else None
+
+    @cached_property
+    def _loops(self) -> list[tuple[ast.For | ast.expr, ast.expr, ast.expr]]:
+        """Each loop or comprehension, with a target and its iterable. `zip` gives a pair for each argument."""
+        found: list[tuple[ast.For | ast.expr, ast.expr, ast.expr]] = []
+        for owner in ast.walk(self.names.node):
+            if isinstance(owner, ast.For | ast.ListComp | ast.SetComp | ast.DictComp | ast.GeneratorExp):
+                for loop in [owner] if isinstance(owner, ast.For) else owner.generators:
+                    match loop.target, loop.iter:
+                        case ast.Tuple(elts=targets), ast.Call(func=ast.Name(id="zip"), args=sources):
+                            found += [(owner, *pair) for pair in zip(targets, sources, strict=False)]
+                        case target, source:
+                            found.append((owner, target, source))
+        return found
