@@ -248,6 +248,8 @@ class ContinuousPhases(PhaseGraph):
                     reducer = default_alarm_reducer(base_phase.value_type)
                 check_alarm_stream(base_phase, reducer)
             update_rule = compile_update_rules(deliver_when, base_phase.decimals, where)
+            for rule in [deliver_when] if isinstance(deliver_when, UpdateRule) else deliver_when or ():
+                self._note_mappings(where, keys=rule._given_keys)
             if keeps_latest:
                 _check_stream(base_phase, update_rule)
             elif deliver_when is not None or sign_definition:

@@ -76,6 +76,8 @@ class UpdateRule:
     """The rules of a list, each with its own keys. See `combine_rules`."""
     key_names: Mapping[bytes, str] = field(default_factory=dict, compare=False, repr=False)
     """The author's name for each prefix, for error messages. A definition does not store the names."""
+    _given_keys: object = field(default=None, compare=False, repr=False)
+    """The argument `keys`, for the warning about a mapping."""
 
     @property
     def parts(self) -> "tuple[UpdateRule, ...]":
@@ -160,7 +162,7 @@ def moved_by(
     if not 1 <= heartbeat_s <= MAX_HEARTBEAT_S:
         raise DefinitionError(f"moved_by: `or_older_than` must be 1 s to 7 days, not {heartbeat_s} s.")
     names = {} if keys is None else _names_by_prefix(keys)
-    return UpdateRule(deviation, heartbeat_s, frozenset(names), distance, key_names=names)
+    return UpdateRule(deviation, heartbeat_s, frozenset(names), distance, key_names=names, _given_keys=keys)
 
 
 @lru_cache(16 * MAX_KEYS)
@@ -171,7 +173,8 @@ def _key_prefix(id: bytes) -> bytes:
 def _names_by_prefix(keys: object) -> dict[bytes, str]:
     if isinstance(keys, str) or not isinstance(keys, Iterable):
         raise DefinitionError(f'moved_by: `keys` must be a list such as ["BTC/USD"], not {keys!r}.')
-    if isinstance(keys, Mapping) and not accepts_key_mappings.get():
+    values = keys.values() if isinstance(keys, Mapping) else ()
+    if any(str(value).endswith("%") for value in values) and not accepts_key_mappings.get():
         raise DefinitionError(
             "moved_by: `keys` is a mapping, whose values would be ignored. Give `deliver_when` a list of rules, one "
             "`moved_by` for each deviation, or write `keys=list(…)` to apply this rule to all the keys."

@@ -21,6 +21,20 @@ def test_moved_by_rejects_a_mapping_of_keys() -> None:
         Variables().run(moved_by, "1%", or_older_than="1h", keys=DEVIATIONS)
 
 
+def test_a_table_of_symbols_as_keys_keeps_its_rule_and_gets_a_warning() -> None:
+    symbols = {"BTC/USD": "BTCUSDT"}
+    rule = Variables().run(moved_by, "1%", or_older_than="1h", keys=symbols)
+    flow = Workflow("flow", operator_set=1, threshold="67%")
+
+    @flow.continuous(timeout="1h", interval="1s", keep="latest", deliver_when=rule)
+    async def prices(ctx: Context) -> dict[str, int]:
+        return {}
+
+    assert rule == moved_by("1%", or_older_than="1h", keys=list(symbols))
+    findings = find_definition_warnings(flow, flow.compile())
+    assert [each.text.split("`")[1] for each in findings if each.rule == "ignored_values"] == ["keys"]
+
+
 def test_an_operator_still_loads_a_release_with_a_mapping_of_keys(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
