@@ -85,7 +85,7 @@ class Call(Unread):
             return True
         # An action in Foundry's notation may have a return type for `simulate`, but rarely a bool.
         is_flag = is_read(function) and any(output.type == "bool" for output in function.outputs or ())
-        if function.is_view or is_flag or is_checker(function):
+        if function.is_view or is_flag or (is_checker(function) and function.name.startswith("check")):
             self._reject()
         return True
 

@@ -32,6 +32,7 @@ ABI = """
     function reserves() view returns (uint112, uint112);
     function position() view returns (uint256 debt, uint256 collateral);
     function side() view returns (bool isLong, uint256 size);
+    function ilk() view returns (bytes32);
     function cancel();
     function status() view returns (Status);
     function isDue() returns (bool);
@@ -90,6 +91,7 @@ STATE = {
     "selector": "0xa9059cbb",
     "reserves": (5, 7),
     "position": (0, 0),
+    "ilk": b"ETH-A".ljust(32, b"\0"),
     "side": (False, 3),
     "status": (9, False),
     "isDue": False,
@@ -185,6 +187,7 @@ async def test_a_method_of_another_library_raises_with_the_right_spelling(expres
         ("any(await asyncio.gather(*(read(each.checkUpkeep(b'')) for each in VAULTS)))", "upkeepNeeded"),
         ("[1 for held in await asyncio.gather(read(vault.side())) if held]", "isLong"),
         ("not await ctx.chain.call(V, 'checkUpkeep(bytes)(bool,bytes)', b'')", r"result\[0\]"),
+        ("await read(vault.ilk()) != b'ETH-A'", "ljust"),
         ("(await read(vault.root())).lower() == ROOT.lower()", "remove it"),
         ("(await read(vault.root())).hex()[2:] == ROOT[2:]", "drops a byte"),
         ("(await ctx.chain.transaction(ROOT)).data[:10] == '0xa9059cbb'", r"data\[:4\]"),
@@ -270,6 +273,7 @@ async def test_a_result_compares_by_value_with_every_spelling(value, same, other
         "type((await read(vault.owner())).lower()) is str",
         "held = await read(vault.side())\nreturn (held.size if held else 0) == 3",
         "bool(await read(vault.status()))",
+        "bool(contract(V, 'function execute() returns (bool, bytes)').execute())",
         "json.dumps(__import__('dataclasses').astuple(Root(await read(vault.side())))) == '[[false, 3]]'",
         "results = list(filter(None, [await read(vault.checkUpkeep(b'')) for _ in 'ab']))\nreturn not results[0][0]",
         "(await read(vault.root())).hex()[2:] == ROOT[4:]",
@@ -349,6 +353,27 @@ async def test_guarded_values_are_signed_as_plain_ones_and_keep_their_guards_in_
             "truth_value",
         ),
         ("for held in [await ctx.chain.read(each.status()) for each in VAULTS]: assert held", "truth_value"),
+        (
+            (
+                "check, paused = await asyncio.gather(ctx.chain.read(vault.checkUpkeep(b'')), ctx.chain.code(V))\n"
+                "if check and not paused:\n    _, data = check\n    return data"
+            ),
+            "truth_value",
+        ),
+        (
+            (
+                "calls = [each.side() for each in VAULTS]\n"
+                "sides = await asyncio.gather(*(ctx.chain.read(call) for call in calls))\n"
+                "for index, side in enumerate(sides): assert side"
+            ),
+            "truth_value",
+        ),
+        (
+            "for _, side in {each: await ctx.chain.read(each.side()) for each in VAULTS}.items(): assert side",
+            "truth_value",
+        ),
+        ("return [1 for _, due in zip(VAULTS, [each.isDue() for each in VAULTS]) if due]", "truth_value"),
+        ("due, block = vault.isDue(), ctx.chain.block\nreturn block if due else 0", "truth_value"),
         ("halt(vault)", "discarded_call"),
         ("await ctx.chain.read(vault.pause())", "discarded_call"),
         (

@@ -14,6 +14,7 @@ from hourglass.workflow.encoding.calls import Call, Contract, ContractFunction
 from hourglass.workflow.handler.chain_reads import ChainReader
 from hourglass.workflow.review.code_review.contract_uses import chain_method, constant_of
 from hourglass.workflow.review.code_review.names import NOTHING, NameResolver
+from hourglass.workflow.review.code_review.origins import Origins
 
 KnownFunctions = Mapping[str, Sequence[Declaration]]
 """The functions of a workflow's ABIs, by name."""
@@ -61,13 +62,13 @@ class CallSources:
 
     def gives_no_scalar(self, node: ast.expr) -> bool:
         """Return True for the result of a read, alone or from a batch, that is a tuple or undecoded bytes."""
-        value = self._item_of(node) or self.names.follow_assignments(node)
+        value = self.origins.of(node)
         if not isinstance(value, ast.Await):
             return False
         functions: Sequence[Declaration] = ()
         match chain_method(value.value, self.names), value.value:
             case "read" | "simulate", ast.Call(args=[call]):
-                functions = self.declarations_of(self.names.follow_assignments(call))
+                functions = self.declarations_of(self.origins.of(call))
             case "call", ast.Call(args=[_, signature, *_]):
                 with suppress(ValueError):  # The signature is computed, or the rule `abi` reports it.
                     functions = [parse_function_signature(constant_of(signature, self.names)).declaration]
@@ -98,50 +99,18 @@ class CallSources:
 
     def _type_of(self, owner: ast.expr) -> object:
         """Return an expression's type, or NOTHING if it may be a contract object."""
-        if (source := self._iterable_of(owner)) is not None:
-            items = self.names.resolve_constant(source)
-            if isinstance(items, list | tuple) and items:
-                return type(items[0])
-        origin = self._item_of(owner) or self.names.follow_assignments(owner)
+        origin = self.origins.of(owner)
+        if isinstance(origin, ast.Subscript) and isinstance(
+            items := constant_of(origin.value, self.names), list | tuple
+        ):
+            return type(items[0]) if items else NOTHING
         kind = self.names.resolve(origin).value
         if kind is NOTHING and isinstance(origin, ast.Call) and isinstance(origin.func, ast.Attribute):
             # A library's function, such as `asyncio.create_task`, returns no contract object.
             return object if isinstance(self.names.resolve(origin.func.value).value, ModuleType) else NOTHING
         return kind
 
-    def _item_of(self, variable: ast.expr) -> ast.expr | None:
-        """Return the expression that yields a loop variable's values, in a comprehension or in `gather`."""
-        match (source := self._iterable_of(variable)) and self.names.follow_assignments(source):
-            case ast.ListComp(elt=item):
-                return item
-            case ast.Await(value=ast.Call(func=called, args=[ast.Starred(value=reads)], keywords=[])):
-                reads = self.names.follow_assignments(reads)
-                is_batch = self.names.resolve(called).qualified_name == "asyncio.gather"
-                if is_batch and isinstance(reads, ast.ListComp | ast.GeneratorExp):
-                    return ast.Await(reads.elt)
-        return None
-
-    def _iterable_of(self, variable: ast.expr) -> ast.expr | None:
-        """Return what a variable runs through, in the innermost loop that binds it."""
-        if not isinstance(variable, ast.Name):
-            return None
-        bound = [
-            (owner.lineno, source)
-            for owner, target, source in self._loops
-            if isinstance(target, ast.Name) and target.id == variable.id and variable in ast.walk(owner)
-        ]
-        return max(bound, key=lambda each: each[0])[1] if bound else None
-
     @cached_property
-    def _loops(self) -> list[tuple[ast.For | ast.expr, ast.expr, ast.expr]]:
-        """Each loop or comprehension, with a target and its iterable. `zip` gives a pair for each argument."""
-        found: list[tuple[ast.For | ast.expr, ast.expr, ast.expr]] = []
-        for owner in ast.walk(self.names.node):
-            if isinstance(owner, ast.For | ast.ListComp | ast.SetComp | ast.DictComp | ast.GeneratorExp):
-                for loop in [owner] if isinstance(owner, ast.For) else owner.generators:
-                    match loop.target, loop.iter:
-                        case ast.Tuple(elts=targets), ast.Call(func=ast.Name(id="zip"), args=sources):
-                            found += [(owner, *pair) for pair in zip(targets, sources, strict=False)]
-                        case target, source:
-                            found.append((owner, target, source))
-        return found
+    def origins(self) -> Origins:
+        """The origins of the function's variables."""
+        return Origins(self.names)

@@ -22,7 +22,7 @@ def find_unused_calls(sources: CallSources) -> Iterator[Violation]:
     for node in parents:
         if not isinstance(node, ast.Call | ast.Name | ast.Attribute | ast.Await):
             continue
-        value = names.follow_assignments(node)
+        value = sources.origins.of(node)
         is_call = sources.is_call(value)
         if is_call and uses.needs_result(node, any(map(is_read, sources.declarations_of(value)))):
             yield node, NOT_READ
