@@ -76,13 +76,6 @@ class ComparableBytes(NegatesEquality, bytes):
             return int.from_bytes(self, signed=other < 0) == other
         if isinstance(other, Address | HasAddress):
             return len(self) in (ADDRESS_BYTES, WORD_BYTES) and int.from_bytes(self) == number_in(other)
-        if (
-            isinstance(other, bytes)
-            and len(other) < len(self) == WORD_BYTES
-            and other[:2].isalpha()
-            and self.rstrip(b"\0") == other
-        ):
-            raise TypeError('a `bytes32` name is padded: compare it with `name.ljust(32, b"\\0")`')
         return bytes.__eq__(self, other)
 
     def __getitem__(self, key: Any) -> Any:

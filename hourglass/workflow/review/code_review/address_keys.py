@@ -9,6 +9,7 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import Any
 
+from hourglass.workflow.encoding.addresses import address_bytes
 from hourglass.workflow.review.code_review.address_forms import (
     DECODED,
     Form,
@@ -60,18 +61,23 @@ def find_mixed_address_lookups(function: ast.AST, names: NameResolver) -> Iterat
         is_mapping = (Form.BYTES, True) in forms.of(key) and _is_indexing(node)
         if (is_mapping or _is_hashed(container, names)) and _can_miss(key, container, forms, names):
             yield node, ADDRESS_KEY
-        elif _is_hashed(container, names) and forms.of(key) == DECODED and _has_hex_key(container, names):
+        elif (
+            _is_hashed(container, names) and forms.of(key) == DECODED and _has_hex_key(key, container, names)
+        ):
             yield node, HEX_KEY
 
 
-def _has_hex_key(container: ast.expr, names: NameResolver) -> bool:
+def _has_hex_key(wanted: ast.expr, container: ast.expr, names: NameResolver) -> bool:
+    parts = ast.walk(names.follow_assignments(wanted))
+    is_word = any(getattr(part, "attr", "") in ("storage", "topics") for part in parts)
     match names.follow_assignments(container):
         case ast.Set(elts=written) | ast.Dict(keys=written):
             keys: Any = [names.resolve_constant(key) for key in written if key]
         case _:
             keys = names.resolve_constant(container)
     return isinstance(keys, Iterable) and any(
-        isinstance(key, str) and HEX_KEY_TEXT.fullmatch(key) for key in keys
+        isinstance(key, str) and (HEX_KEY_TEXT.fullmatch(key) or (is_word and address_bytes(key)))
+        for key in keys
     )
 
 

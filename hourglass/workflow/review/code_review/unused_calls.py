@@ -31,7 +31,7 @@ def find_unused_calls(sources: CallSources) -> Iterator[Violation]:
         elif uses.needs_scalar(node) and sources.gives_no_scalar(node):
             yield node, ALWAYS_TRUE
         elif isinstance(node, ast.Await) and uses.only_simulates(node):
-            yield node, DISCARDED_READ
+            yield node.value, DISCARDED_READ
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +45,8 @@ class _Uses:
     def only_simulates(self, node: ast.Await) -> bool:
         """Return True for a statement that reads an action, unless it is a test for a revert."""
         match self.parents[node], node.value:
+            case ast.Expr() as statement, read if chain_method(read, self.names) == "call":
+                return not isinstance(self.parents[statement], ast.Try | ast.With)
             case ast.Expr() as statement, ast.Call(args=[call]) as read if (
                 chain_method(read, self.names) == "read"
             ):
