@@ -64,11 +64,11 @@ class FormInference:
     A collection has the forms of its items, and a dict those of its keys.
     """
 
-    def __init__(self, function: ast.AST, names: NameResolver) -> None:
+    def __init__(self, names: NameResolver) -> None:
         self._names = names
         self._sources: dict[str, list[ast.expr | None]] = defaultdict(list)
         """The expressions that each variable is assigned or collects. None stands for an unknown value."""
-        for node in ast.walk(function):
+        for node in ast.walk(names.node):
             self._record(node)
         self._variables: dict[str, Forms] = dict.fromkeys(self._sources, frozenset())
         is_changed = True

@@ -28,10 +28,10 @@ _SET_METHODS = ("difference", "discard", "intersection", "isdisjoint", "issubset
 _HASHED_TYPES = ("Counter", "defaultdict", "dict", "frozenset", "set")
 
 
-def find_mixed_address_lookups(function: ast.AST, names: NameResolver) -> Iterator[Violation]:
+def find_mixed_address_lookups(names: NameResolver) -> Iterator[Violation]:
     """Yield each lookup in which an address or a word may have another form than the container's keys."""
-    forms = FormInference(function, names)
-    for node in ast.walk(function):
+    forms = FormInference(names)
+    for node in ast.walk(names.node):
         match node:
             case ast.Compare(
                 ast.Call(func=ast.Attribute(attr="lower") | ast.Name(id="str")) as key,

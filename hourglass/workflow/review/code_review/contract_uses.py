@@ -2,7 +2,8 @@
 
 import ast
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
+from itertools import takewhile
 from typing import Any
 
 from hourglass.workflow.conditions.event_filters import build_event_filter
@@ -21,13 +22,12 @@ from hourglass.workflow.review.code_review.rules import INVALID_CALL, NEVER_MATC
 Violation = tuple[ast.expr, CodeRule]
 
 
-def find_contract_misuse(function: ast.AST, names: NameResolver) -> Iterator[Violation]:
+def find_contract_misuse(names: NameResolver) -> Iterator[Violation]:
     """Yield the uses of contracts that would fail in every run, and the filters that can never match."""
-    checker = _Checker(names)
-    for node in ast.walk(function):
+    for node in ast.walk(names.node):
         if isinstance(node, ast.Call | ast.Attribute | ast.Subscript):
             try:
-                checker.check_use(node)
+                _check_use(node, names)
             except _FilterError as error:
                 yield node, replace(NEVER_MATCHES, explanation=f"can never match, because {error}")
             except ValueError as error:
@@ -46,79 +46,71 @@ def chain_method(node: ast.AST, names: NameResolver) -> str:
 
 def constant_of(node: ast.expr, names: NameResolver) -> Any:
     """Return the constant or the member of a contract object that an expression names, or else NOTHING."""
-    return _Checker(names)._value(node)
+    node = names.follow_assignments(node)
+    try:
+        member = _member(node, names)
+    except ValueError:
+        return NOTHING
+    return names.resolve_constant(node) if member is NOTHING else member
 
 
 class _FilterError(ValueError):
     """An event's filters can never match."""
 
 
-@dataclass(frozen=True, slots=True)
-class _Checker:
-    names: NameResolver
-
-    def check_use(self, node: ast.Call | ast.Attribute | ast.Subscript) -> None:
-        """Raise the ValueError that the expression would raise at run time."""
-        if not isinstance(node, ast.Call):
-            self._member(node)
-            return
-        if any(isinstance(each, ast.Starred) for each in node.args):
-            # Only what precedes the star has a known position.
-            known = next(index for index, each in enumerate(node.args) if isinstance(each, ast.Starred))
-            values, is_complete = [self._value(each) for each in node.args[:known]], False
-        else:
-            values, is_complete = [self._value(each) for each in node.args], True
-        named = {each.arg: self._value(each.value) for each in node.keywords if each.arg}
-        is_complete &= len(named) == len(node.keywords)
-        called = self._value(node.func)
-        if isinstance(called, ContractFunction) and is_complete:
-            _check_call(called.functions, values, named)
-        elif isinstance(called, EventSignature):
-            _check_filters(called, values, named)
-        elif len(values) > 1 and values[1] is not NOTHING:
-            self._check_signature_use(node, values[1], values[2:], is_complete)
-        match node.func, values:
-            case ast.Attribute(attr="args"), [str(signature)] if "(" in signature:
-                parse_event_signature(signature)
-
-    def _check_signature_use(
-        self, node: ast.Call, signature: Any, values: list[Any], is_complete: bool
-    ) -> None:
-        method, name = chain_method(node, self.names), self.names.resolve(node.func).qualified_name
-        if method == "call" or name == "hourglass.call_returns_true":
-            function = parse_function_signature(signature)
-            if is_complete:
-                _check_call([function], values, {})
-        elif method == "events":
-            _check_filters(parse_event_signature(signature), values, {})
-        elif name == "hourglass.chain_event":
+def _check_use(node: ast.Call | ast.Attribute | ast.Subscript, names: NameResolver) -> None:
+    """Raise the ValueError that the expression would raise at run time."""
+    if not isinstance(node, ast.Call):
+        _member(node, names)
+        return
+    # Only what precedes a star has a known position.
+    positional = takewhile(lambda each: not isinstance(each, ast.Starred), node.args)
+    values = [constant_of(each, names) for each in positional]
+    named = {each.arg: constant_of(each.value, names) for each in node.keywords if each.arg}
+    is_complete = len(values) == len(node.args) and len(named) == len(node.keywords)
+    called = constant_of(node.func, names)
+    if isinstance(called, ContractFunction) and is_complete:
+        _check_call(called.functions, values, named)
+    elif isinstance(called, EventSignature):
+        _check_filters(called, values, named)
+    elif len(values) > 1 and values[1] is not NOTHING:
+        _check_signature_use(node, names, values[1], values[2:], is_complete)
+    match node.func, values:
+        case ast.Attribute(attr="args"), [str(signature)] if "(" in signature:
             parse_event_signature(signature)
-            try:
-                doubt = build_event_filter(signature, [_or_any(value) for value in values]).doubt
-            except TriggerError as error:
-                doubt = error.detail.rstrip(".")
-            if doubt:
-                raise _FilterError(doubt)
 
-    def _value(self, node: ast.expr) -> Any:
-        node = self.names.follow_assignments(node)
+
+def _check_signature_use(
+    node: ast.Call, names: NameResolver, signature: Any, values: list[Any], is_complete: bool
+) -> None:
+    method, name = chain_method(node, names), names.resolve(node.func).qualified_name
+    if method == "call" or name == "hourglass.call_returns_true":
+        function = parse_function_signature(signature)
+        if is_complete:
+            _check_call([function], values, {})
+    elif method == "events":
+        _check_filters(parse_event_signature(signature), values, {})
+    elif name == "hourglass.chain_event":
+        parse_event_signature(signature)
         try:
-            member = self._member(node)
-        except ValueError:
-            return NOTHING
-        return self.names.resolve_constant(node) if member is NOTHING else member
+            doubt = build_event_filter(signature, [_or_any(value) for value in values]).doubt
+        except TriggerError as error:
+            doubt = error.detail.rstrip(".")
+        if doubt:
+            raise _FilterError(doubt)
 
-    def _member(self, node: ast.expr) -> Any:
-        """Return the member of a contract object that an expression names. Raises ValueError if it has none."""
-        match node:
-            case ast.Attribute(value=owner, attr=name) if not hasattr(Contract, name):
-                pass
-            case ast.Subscript(value=owner, slice=ast.Constant(value=str(name))):
-                pass
-            case _:
-                return NOTHING
-        target = self.names.resolve_constant(owner)
-        return target[name] if isinstance(target, Contract) else NOTHING
+
+def _member(node: ast.expr, names: NameResolver) -> Any:
+    """Return the member of a contract object that an expression names. Raises ValueError if it has none."""
+    match node:
+        case ast.Attribute(value=owner, attr=name) if not hasattr(Contract, name):
+            pass
+        case ast.Subscript(value=owner, slice=ast.Constant(value=str(name))):
+            pass
+        case _:
+            return NOTHING
+    target = names.resolve_constant(owner)
+    return target[name] if isinstance(target, Contract) else NOTHING
 
 
 def _check_call(functions: Sequence[FunctionSignature], values: list[Any], named: dict[str, Any]) -> None:

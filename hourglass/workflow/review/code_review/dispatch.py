@@ -7,13 +7,12 @@ from types import FunctionType, ModuleType
 from hourglass.workflow.review.code_review.names import NameResolver
 
 
-def find_dispatched_functions(function: ast.AST, names: NameResolver) -> Iterator[tuple[FunctionType, bool]]:
+def find_dispatched_functions(names: NameResolver) -> Iterator[tuple[FunctionType, bool]]:
     """Yield each function that the code may select, and True if nothing in the code narrows the choice."""
-    parents = {child: node for node in ast.walk(function) for child in ast.iter_child_nodes(node)}
-    for node in ast.walk(function):
+    for node in ast.walk(names.node):
         match node:
             case ast.Call(func=called, args=[]) if names.resolve(called).qualified_name == "builtins.globals":
-                yield from _select(names.function.__globals__, _find_key(node, parents))
+                yield from _select(names.function.__globals__, _find_key(node, names.parents))
             case ast.Call(func=called, args=[owner, key, *_]) if (
                 names.resolve(called).qualified_name == "builtins.getattr"
             ):

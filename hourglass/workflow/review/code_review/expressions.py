@@ -6,11 +6,12 @@ differs between processes because of hash randomization.
 
 import ast
 import inspect
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
+from functools import partial
 
 from hourglass.workflow.handler.chain_reads import ChainReader
 from hourglass.workflow.review.code_review.contract_uses import chain_method
-from hourglass.workflow.review.code_review.names import NameResolver, ResolvedName
+from hourglass.workflow.review.code_review.names import FUNCTIONS, NameResolver, ResolvedName
 
 AWAITING_PARENT_NODES = (
     ast.Await,
@@ -43,16 +44,11 @@ PASS_THROUGH_BUILTINS = frozenset(
 """Functions that pass the items of a collection on unchanged."""
 AWAITABLE = ("Awaitable", "Coroutine", "Future", "Task")
 
-Parents = Mapping[ast.AST, ast.AST]
 
-
-def find_unawaited_calls(function: ast.AST, names: NameResolver) -> Iterator[ast.expr]:
-    """Yield the calls in `function` whose coroutine is never awaited."""
-    parents = {child: node for node in ast.walk(function) for child in ast.iter_child_nodes(node)}
-    for node in ast.walk(function):
-        if not isinstance(node, ast.Call) or not _is_coroutine(node, names):
-            continue
-        if _is_never_awaited(node, parents, names):
+def find_unawaited_calls(names: NameResolver) -> Iterator[ast.expr]:
+    """Yield the calls in the function whose coroutine is never awaited."""
+    for node in ast.walk(names.node):
+        if isinstance(node, ast.Call) and _is_coroutine(node, names) and _is_never_awaited(node, names):
             yield node
 
 
@@ -63,49 +59,46 @@ def _is_coroutine(call: ast.Call, names: NameResolver) -> bool:
     return inspect.iscoroutinefunction(function) or called.qualified_name == "asyncio.gather"
 
 
-def _is_never_awaited(node: ast.expr, parents: Parents, names: NameResolver) -> bool:
-    match parents.get(node):
+def _is_never_awaited(node: ast.expr, names: NameResolver) -> bool:
+    match names.parents.get(node):
         case ast.Assign(targets=[ast.Name(id=name)]):
-            return all(_is_never_awaited(use, parents, names) for use in find_variable_reads(name, parents))
+            return all(_is_never_awaited(use, names) for use in names.reads_of(name))
         case ast.Return() as returned:
-            return isinstance(_enclosing_function(returned, parents), ast.AsyncFunctionDef)
+            return isinstance(_enclosing_function(returned, names), ast.AsyncFunctionDef)
         case ast.Call(func=called) if called is not node:
             return _expects_plain_values(names.resolve(called))
         case ast.IfExp(test=test) as choice if test is not node:
-            return _is_never_awaited(choice, parents, names)
+            return _is_never_awaited(choice, names)
         case ast.GeneratorExp() | ast.ListComp() | ast.SetComp() | ast.DictComp() as collection:
-            return _is_collection_never_awaited(collection, parents, names)
+            return _is_collection_never_awaited(collection, names)
         case ast.Dict() | ast.List() | ast.Set() | ast.Tuple() as collection:
-            return _is_returned_unawaited(collection, parents)
+            return _is_returned_unawaited(collection, names)
         case parent:
             return parent is not None and not isinstance(
                 parent, (*AWAITING_PARENT_NODES, ast.Lambda, ast.NamedExpr)
             )
 
 
-def _is_collection_never_awaited(collection: ast.expr, parents: Parents, names: NameResolver) -> bool:
+def _is_collection_never_awaited(collection: ast.expr, names: NameResolver) -> bool:
     """Return True if a comprehension's coroutines are discarded, returned unawaited, or used as plain values."""
-    match parents.get(collection):
+    match names.parents.get(collection):
         case ast.Expr():
             return True
         case ast.Assign(targets=[ast.Name(id=name)]):
-            return all(
-                _is_collection_never_awaited(use, parents, names)
-                for use in find_variable_reads(name, parents)
-            )
+            return all(_is_collection_never_awaited(use, names) for use in names.reads_of(name))
         case ast.For(target=ast.Name(id=name)) | ast.comprehension(target=ast.Name(id=name)):
-            return all(_is_never_awaited(use, parents, names) for use in find_variable_reads(name, parents))
+            return all(_is_never_awaited(use, names) for use in names.reads_of(name))
         case ast.Call(func=ast.Name(id="zip"), args=zipped) as call if isinstance(
-            target := getattr(parents.get(call), "target", None), ast.Tuple
+            target := getattr(names.parents.get(call), "target", None), ast.Tuple
         ) and len(target.elts) == len(zipped):
-            uses = find_variable_reads(ast.unparse(target.elts[zipped.index(collection)]), parents)
-            return all(_is_never_awaited(use, parents, names) for use in uses)
+            uses = names.reads_of(ast.unparse(target.elts[zipped.index(collection)]))
+            return all(_is_never_awaited(use, names) for use in uses)
         case ast.Call(func=called) as call if names.resolve(called).qualified_names & PASS_THROUGH_BUILTINS:
-            return _is_collection_never_awaited(call, parents, names)
+            return _is_collection_never_awaited(call, names)
         case ast.Call(func=called):
             return _expects_plain_values(names.resolve(called))
         case _:
-            return _is_returned_unawaited(collection, parents)
+            return _is_returned_unawaited(collection, names)
 
 
 def _expects_plain_values(called: ResolvedName) -> bool:
@@ -115,34 +108,23 @@ def _expects_plain_values(called: ResolvedName) -> bool:
     )
 
 
-def find_variable_reads(name: str, parents: Parents) -> Iterator[ast.Name]:
-    """Yield the nodes that read a variable."""
-    return (
-        node
-        for node in parents
-        if isinstance(node, ast.Name) and node.id == name and isinstance(node.ctx, ast.Load)
-    )
-
-
-def _is_returned_unawaited(collection: ast.expr, parents: Parents) -> bool:
+def _is_returned_unawaited(collection: ast.expr, names: NameResolver) -> bool:
     """Return True if an async function returns this collection of coroutines, although its return type is not
     awaitable.
     """
-    function = _enclosing_function(collection, parents)
-    if not isinstance(parents.get(collection), ast.Return) or not isinstance(function, ast.AsyncFunctionDef):
+    function = _enclosing_function(collection, names)
+    if not isinstance(names.parents.get(collection), ast.Return) or not isinstance(
+        function, ast.AsyncFunctionDef
+    ):
         return False
     return function.returns is not None and not any(
         type_name in ast.unparse(function.returns) for type_name in AWAITABLE
     )
 
 
-def _enclosing_function(node: ast.AST, parents: Parents) -> ast.AST | None:
-    ancestor = parents.get(node)
-    while ancestor is not None and not isinstance(
-        ancestor, ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
-    ):
-        ancestor = parents.get(ancestor)
-    return ancestor
+def _enclosing_function(node: ast.AST, names: NameResolver) -> ast.AST | None:
+    parent = names.parents.get(node)
+    return parent if parent is None or isinstance(parent, FUNCTIONS) else _enclosing_function(parent, names)
 
 
 ORDER_INDEPENDENT_BUILTINS = frozenset(
@@ -156,21 +138,17 @@ ORDER_DEPENDENT_BUILTINS = frozenset(
 SET_RETURNING_METHODS = ("copy", "difference", "intersection", "symmetric_difference", "union")
 
 
-def find_order_dependent_sets(function: ast.AST, names: NameResolver) -> Iterator[ast.expr]:
-    """Yield the set expressions in `function` whose iteration order can affect the result."""
-    local = _local_sets(function, names)
-
-    def is_set(node: ast.expr) -> bool:
-        return _is_set(node, names, local)
-
+def find_order_dependent_sets(names: NameResolver) -> Iterator[ast.expr]:
+    """Yield the set expressions in the function whose iteration order can affect the result."""
+    is_set = partial(_is_set, names=names, local=_local_sets(names))
     order_independent = {
         id(argument)
-        for node in ast.walk(function)
+        for node in ast.walk(names.node)
         if isinstance(node, ast.Call)
         and names.resolve(node.func).qualified_names & ORDER_INDEPENDENT_BUILTINS
         for argument in node.args
     }
-    for node in ast.walk(function):
+    for node in ast.walk(names.node):
         match node:
             case ast.For(iter=source) if is_set(source):
                 yield source
@@ -191,11 +169,11 @@ def find_order_dependent_sets(function: ast.AST, names: NameResolver) -> Iterato
                 yield source
 
 
-def _local_sets(function: ast.AST, names: NameResolver) -> frozenset[str]:
+def _local_sets(names: NameResolver) -> frozenset[str]:
     """Return the local variables that are only ever assigned sets."""
     sets: set[str] = set()
     others: set[str] = set()
-    for node in ast.walk(function):
+    for node in ast.walk(names.node):
         match node:
             case (
                 ast.Assign(targets=[ast.Name(id=name)], value=value)

@@ -8,7 +8,7 @@ from types import CodeType, FunctionType
 
 from hourglass.workflow.authoring.authored_phase import Phase
 from hourglass.workflow.authoring.workflow import Workflow
-from hourglass.workflow.review.code_review.names import NameResolver, ResolvedName
+from hourglass.workflow.review.code_review.names import ResolvedName, nonlocal_value
 from hourglass.workflow.review.code_review.returned_calls import own_nodes
 from hourglass.workflow.review.code_review.review import (
     CodeFinding,
@@ -16,7 +16,6 @@ from hourglass.workflow.review.code_review.review import (
     SourceCache,
     body_of,
     entry_points_of,
-    is_user_code,
 )
 from hourglass.workflow.review.code_review.rules import LOOP_VARIABLE
 
@@ -43,15 +42,14 @@ def review_loops(workflow: Workflow, read: ReadSource) -> Iterator[CodeFinding]:
 def _find_loop_reads(starts: list[object], sources: SourceCache) -> Iterator[_SharedRead]:
     """Yield the reads by a phase's functions, and by the author's functions that they refer to."""
     functions = [function for start in starts if (function := ResolvedName("", start).python_function())]
-    folder = functions[0].__code__.co_filename.rpartition("/")[0] if functions else ""
     creators = {name for function in functions for name in function.__qualname__.split(".")}
     for function in functions:  # the list grows
-        if not is_user_code(function, folder) or (node := sources.find_function_node(function)) is None:
+        if (node := sources.find_user_function(function, functions[0])) is None:
             continue
-        code, outer = function.__code__, NameResolver(function, ast.Pass())
+        code = function.__code__
         storage = dict.fromkeys(_read_globals(code), id(function.__globals__))
         storage |= zip(code.co_freevars, map(id, function.__closure__ or ()), strict=True)
-        values = {name: outer.resolve_constant(ast.Name(name)) for name in storage}
+        values = {name: nonlocal_value(function, name) for name in storage}
         unreported = storage.keys() & _varying_names(sources.trees[code.co_filename], node, creators)
         for use in (
             each for child in body_of(node) for each in ast.walk(child) if isinstance(each, ast.Name)

@@ -10,12 +10,12 @@ import inspect
 import sys
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from types import FunctionType, ModuleType
 from typing import Any, get_type_hints
 
 NOTHING = object()
+FUNCTIONS = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
 PUBLIC_MODULE_NAMES = {"io": "builtins", "_io": "builtins", "posix": "os"}
 """Maps implementation modules to the public modules that export their functions."""
 
@@ -51,36 +51,27 @@ class ResolvedName:
 UNKNOWN = ResolvedName("")
 
 
-@dataclass(slots=True)
 class NameResolver:
     """Resolves names within the scope of one function."""
 
-    function: FunctionType
-    node: ast.AST
-    _locals: dict[str, ResolvedName] = field(init=False)
-    """The function's local names and what they resolve to."""
-    _pending_assignments: dict[str, ast.expr] = field(init=False)
-    """Local variables that are waiting to be resolved, each with its assigned expression. Only variables with exactly
-    one assignment are included.
-    """
-    _assignments: dict[str, ast.expr] = field(init=False)
-    """The expression of every local variable with exactly one assignment."""
-
-    def __post_init__(self) -> None:
-        stored = Counter(_assigned_names(self.node))
-        self._locals = dict.fromkeys(stored, UNKNOWN) | dict(_local_imports(self.node))
+    def __init__(self, function: FunctionType, node: ast.AST) -> None:
+        self.function, self.node = function, node
+        self.parents = {child: each for each in ast.walk(node) for child in ast.iter_child_nodes(each)}
+        """The parent of each node inside the function."""
+        stored = Counter(_assigned_names(node))
+        self._locals = dict.fromkeys(stored, UNKNOWN) | dict(_local_imports(node))
+        """The function's local names and what they resolve to."""
         self._pending_assignments = {
-            name: value for name, value in _iter_assignments(self.node) if stored[name] == 1
+            name: value for name, value in _iter_assignments(node) if stored[name] == 1
         }
-        for argument in _iter_arguments(self.node):
-            resolved = (
-                UNKNOWN if argument.annotation is None else self._resolve_annotation(argument.annotation)
-            )
-            self._locals[argument.arg] = resolved
+        """Local variables with exactly one assignment that are waiting to be resolved, each with its expression."""
+        for argument in (each for each in ast.walk(node) if isinstance(each, ast.arg)):
+            self._locals[argument.arg] = self._resolve_annotation(argument.annotation)
             self._pending_assignments.pop(argument.arg, None)
         self._assignments = _without_cycles(self._pending_assignments)
+        """The expression of every local variable with exactly one assignment."""
 
-    def resolve(self, expression: ast.AST) -> ResolvedName:
+    def resolve(self, expression: ast.AST | None) -> ResolvedName:
         """Resolve a name, an attribute access, or a call to a class or to a function with a return annotation."""
         match expression:
             case ast.Name(id=name):
@@ -102,12 +93,8 @@ class NameResolver:
         match self.follow_assignments(expression):
             case ast.Constant(value=value):
                 return value
-            case ast.Name(id=name) if name in self.function.__code__.co_freevars:
-                cells = self.function.__closure__ or ()
-                with suppress(ValueError):  # the variable has no value yet
-                    return cells[self.function.__code__.co_freevars.index(name)].cell_contents
-            case ast.Name(id=name) if name not in self._locals:
-                return self.function.__globals__.get(name, NOTHING)
+            case ast.Name(id=name) if name in self.function.__code__.co_freevars or name not in self._locals:
+                return nonlocal_value(self.function, name)
             case ast.Attribute(value=ast.Name(id=owner), attr=name) if owner not in self._locals:
                 if isinstance(module := self.function.__globals__.get(owner), ModuleType):
                     return vars(module).get(name, NOTHING)
@@ -119,6 +106,11 @@ class NameResolver:
             if isinstance(expression, ast.Name):
                 expression = self._assignments.get(expression.id, expression)
         return expression
+
+    def reads_of(self, name: str) -> list[ast.Name]:
+        """Return the nodes that read a variable."""
+        uses = (node for node in self.parents if isinstance(node, ast.Name) and node.id == name)
+        return [use for use in uses if isinstance(use.ctx, ast.Load)]
 
     def is_local(self, name: str) -> bool:
         """Return True if the name is a parameter or a variable of the function."""
@@ -134,21 +126,13 @@ class NameResolver:
         )
 
     def _resolve_nonlocal(self, name: str) -> ResolvedName:
-        code, cells = self.function.__code__, self.function.__closure__ or ()
-        if name in code.co_freevars:
-            try:
-                return _resolve_value(name, cells[code.co_freevars.index(name)].cell_contents)
-            except ValueError:  # the variable has no value yet
-                return UNKNOWN
-        if name in self.function.__globals__:
-            return _resolve_value(name, self.function.__globals__[name])
-        return (
-            _resolve_value(f"builtins.{name}", getattr(builtins, name))
-            if hasattr(builtins, name)
-            else UNKNOWN
-        )
+        if (value := nonlocal_value(self.function, name)) is not NOTHING:
+            return _resolve_value(name, value)
+        if hasattr(builtins, name) and name not in self.function.__code__.co_freevars:
+            return _resolve_value(f"builtins.{name}", getattr(builtins, name))
+        return UNKNOWN
 
-    def _resolve_annotation(self, annotation: ast.expr) -> ResolvedName:
+    def _resolve_annotation(self, annotation: ast.expr | None) -> ResolvedName:
         if isinstance(annotation, ast.Constant) and isinstance(annotation.value, str):
             try:
                 annotation = ast.parse(annotation.value, mode="eval").body
@@ -162,6 +146,15 @@ class NameResolver:
             if isinstance(resolved.value, type)
             else UNKNOWN
         )
+
+
+def nonlocal_value(function: FunctionType, name: str) -> object:
+    """Return the value of a closure variable or a global, or NOTHING if it has none."""
+    cells = dict(zip(function.__code__.co_freevars, function.__closure__ or (), strict=True))
+    try:
+        return cells[name].cell_contents if name in cells else function.__globals__.get(name, NOTHING)
+    except ValueError:  # the variable has no value yet
+        return NOTHING
 
 
 def _resolve_value(name: str, value: object) -> ResolvedName:
@@ -276,10 +269,3 @@ def _local_imports(node: ast.AST) -> Iterator[tuple[str, ResolvedName]]:
                 owner = ResolvedName(module, sys.modules.get(module, NOTHING))
                 for alias in names:
                     yield alias.asname or alias.name, _resolve_attribute(owner, alias.name)
-
-
-def _iter_arguments(node: ast.AST) -> Iterator[ast.arg]:
-    for child in ast.walk(node):
-        if isinstance(child, ast.arguments):
-            yield from (*child.posonlyargs, *child.args, *child.kwonlyargs)
-            yield from (extra for extra in (child.vararg, child.kwarg) if extra is not None)

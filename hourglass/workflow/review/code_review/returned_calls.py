@@ -9,8 +9,8 @@ from hourglass.workflow.encoding.abi_signatures import FunctionSignature
 from hourglass.workflow.encoding.calls import Call, ContractFunction
 from hourglass.workflow.identifiers import Address, to_address
 from hourglass.workflow.review.code_review.contract_uses import constant_of
-from hourglass.workflow.review.code_review.names import NameResolver, ResolvedName
-from hourglass.workflow.review.code_review.review import ReadSource, SourceCache, is_user_code
+from hourglass.workflow.review.code_review.names import FUNCTIONS, NameResolver, ResolvedName
+from hourglass.workflow.review.code_review.review import ReadSource, SourceCache
 
 
 class ReturnedCall(NamedTuple):
@@ -26,16 +26,14 @@ class ReturnedCall(NamedTuple):
 
 def find_returned_calls(handler: object, read: ReadSource) -> Iterator[ReturnedCall]:
     """Follow return values through variables, lists and the author's functions. Reads are omitted."""
-    first, sources, seen = ResolvedName("", handler).python_function(), SourceCache(read), set[FunctionType]()
-    pending = [] if first is None else [first]
-    folder = pending[0].__code__.co_filename.rpartition("/")[0] if pending else ""
+    if (first := ResolvedName("", handler).python_function()) is None:
+        return
+    sources, pending, seen = SourceCache(read), [first], set[FunctionType]()
     while pending:
         function = pending.pop()
-        if function in seen or not is_user_code(function, folder):
+        if function in seen or (node := sources.find_user_function(function, first)) is None:
             continue
         seen.add(function)
-        if (node := sources.find_function_node(function)) is None:
-            continue
         names, file = NameResolver(function, node), function.__code__.co_filename.rpartition("/")[2]
         for value in _returned_values(node):
             line = f"{file}, line {value.lineno}"
@@ -100,6 +98,6 @@ def _last_values(nodes: list[ast.AST], variable: str) -> list[ast.expr]:
 def own_nodes(node: ast.AST) -> Iterator[ast.AST]:
     """Yield a function's nodes in source order, without those of nested functions."""
     for child in ast.iter_child_nodes(node):
-        if not isinstance(child, ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda):
+        if not isinstance(child, FUNCTIONS):
             yield child
             yield from own_nodes(child)

@@ -26,7 +26,7 @@ from hourglass.workflow.review.code_review.call_sources import CallSources, Know
 from hourglass.workflow.review.code_review.contract_uses import Violation, find_contract_misuse
 from hourglass.workflow.review.code_review.dispatch import find_dispatched_functions
 from hourglass.workflow.review.code_review.expressions import find_order_dependent_sets, find_unawaited_calls
-from hourglass.workflow.review.code_review.names import NameResolver, ResolvedName
+from hourglass.workflow.review.code_review.names import FUNCTIONS, NameResolver, ResolvedName
 from hourglass.workflow.review.code_review.rules import (
     CONTEXT_TYPES,
     ENVIRONMENT,
@@ -160,25 +160,21 @@ def _review_function(
     phase: PhaseIndex | None,
     unreadable_phases: frozenset[Phase[Any]] = frozenset(),
 ) -> list[CodeFinding]:
-    pending = [
+    entries = [
         _FunctionVisit(function, is_deterministic, is_on_loop)
         for start, is_deterministic, is_on_loop in starts
         if (function := ResolvedName("", start).python_function()) is not None
     ]
-    project_dir = pending[0].function.__code__.co_filename.rpartition("/")[0] if pending else ""
-    seen: set[_FunctionVisit] = set()
+    pending, seen = list(entries), set[_FunctionVisit]()
     findings: dict[CodeFinding, CodeFinding] = {}
     while pending:
         visit = pending.pop()
-        if visit in seen or not is_user_code(visit.function, project_dir):
+        if visit in seen or (node := sources.find_user_function(visit.function, entries[0].function)) is None:
             continue
         seen.add(visit)
-        node = sources.find_function_node(visit.function)
-        if node is None:
-            continue
         names = NameResolver(visit.function, node)
-        guarded = set(ast.walk(node)) if visit.is_guarded else find_guarded_nodes(node, names)
-        reader = _FunctionChecker(visit, names, node, unreadable_phases, guarded)
+        guarded = set(ast.walk(node)) if visit.is_guarded else _find_guarded_nodes(names)
+        reader = _FunctionChecker(visit, names, unreadable_phases, guarded)
         reader.check()
         pending += reader.callees
         file = visit.function.__code__.co_filename
@@ -186,7 +182,7 @@ def _review_function(
         unused = find_unused_calls(CallSources(names, known, sources.find_function_node))
         reader.violations += [each for each in unused if each[0] not in reported]
         if hosts is not None:
-            reader.violations += find_undeclared_hosts(node, names, hosts)
+            reader.violations += _find_undeclared_hosts(names, hosts)
         for violation, rule in reader.violations:
             if (rule in FAILS_IN_SANDBOX or not visit.is_guess) and not sources.is_suppressed(
                 file, violation, rule
@@ -201,13 +197,6 @@ def _review_function(
     # Code that uses Polars calls it on most lines.
     repeated = [finding for finding in ordered if finding.rule is POLARS][1:]
     return [finding for finding in ordered if finding not in repeated]
-
-
-def is_user_code(function: FunctionType, project_dir: str) -> bool:
-    """Return True if the function is defined under the workflow's directory and is not library code."""
-    file = function.__code__.co_filename
-    is_hourglass = function.__module__.startswith("hourglass.")
-    return file.startswith(project_dir) and "site-packages" not in file and not is_hourglass
 
 
 @dataclass(slots=True)
@@ -235,6 +224,12 @@ class SourceCache:
             except (SyntaxError, ValueError):
                 self._functions[code.co_filename] = {}
         return self._functions[code.co_filename].get((code.co_firstlineno, code.co_name))
+
+    def find_user_function(self, function: FunctionType, entry_point: FunctionType) -> ast.AST | None:
+        """Return the function's AST node if it is defined under the entry point's directory and is not library code."""
+        file, folder = function.__code__.co_filename, entry_point.__code__.co_filename.rpartition("/")[0]
+        is_library = "site-packages" in file or function.__module__.startswith("hourglass.")
+        return self.find_function_node(function) if file.startswith(folder) and not is_library else None
 
     def is_suppressed(self, file: str, node: ast.expr, rule: CodeRule) -> bool:
         """Return True if a `# hourglass: ignore` comment on one of the node's lines suppresses the rule."""
@@ -268,7 +263,6 @@ class _FunctionChecker:
 
     visit: _FunctionVisit
     names: NameResolver
-    node: ast.AST
     unreadable_phases: frozenset[Phase[Any]]
     """Phases whose results this function is not allowed to read."""
     guarded: set[ast.AST]
@@ -278,17 +272,15 @@ class _FunctionChecker:
 
     def check(self) -> None:
         """Collect the function's findings, and the other functions that it calls or references."""
-        for child in body_of(self.node):
+        for child in body_of(self.names.node):
             self._check_node(child, self.visit.is_on_loop)
-        for candidate, is_guess in find_dispatched_functions(self.node, self.names):
+        for candidate, is_guess in find_dispatched_functions(self.names):
             self._queue_callee(ResolvedName("", candidate), False, is_guess)
         if self.visit.is_deterministic:
-            self.violations += [
-                (child, SET_ORDER) for child in find_order_dependent_sets(self.node, self.names)
-            ]
-        self.violations += [(child, NOT_AWAITED) for child in find_unawaited_calls(self.node, self.names)]
-        self.violations += find_contract_misuse(self.node, self.names)
-        self.violations += find_mixed_address_lookups(self.node, self.names)
+            self.violations += [(child, SET_ORDER) for child in find_order_dependent_sets(self.names)]
+        self.violations += [(child, NOT_AWAITED) for child in find_unawaited_calls(self.names)]
+        self.violations += find_contract_misuse(self.names)
+        self.violations += find_mixed_address_lookups(self.names)
 
     def _check_node(self, node: ast.AST, is_on_loop: bool) -> None:
         match node:
@@ -388,13 +380,8 @@ def _runtime_children(node: ast.AST) -> Iterator[ast.AST]:
     """Yield the children of an AST node, skipping type annotations. An annotation may use names that do not exist at
     runtime.
     """
-    for name, value in ast.iter_fields(node):
-        if name not in ("annotation", "returns"):
-            yield from (
-                child
-                for child in (value if isinstance(value, list) else [value])
-                if isinstance(child, ast.AST)
-            )
+    annotations = getattr(node, "annotation", None), getattr(node, "returns", None)
+    return (child for child in ast.iter_child_nodes(node) if child not in annotations)
 
 
 def _has_ambiguous_indexing(call: ast.Call, names: NameResolver) -> bool:
@@ -426,19 +413,16 @@ def _is_logging_call(call: ast.Call, meaning: ResolvedName) -> bool:
     return meaning.qualified_name == "builtins.print" or is_log
 
 
-def find_guarded_nodes(function: ast.AST, names: NameResolver) -> set[ast.AST]:
+def _find_guarded_nodes(names: NameResolver) -> set[ast.AST]:
     """Return the nodes whose errors may be caught, and those that a constant may switch off."""
-    guarded = list(_guarded_parts(function, names))
+    guarded = list(_guarded_parts(names))
     if guarded:  # a nested function may be called there
-        functions = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
-        guarded += [
-            node for node in ast.walk(function) if isinstance(node, functions) and node is not function
-        ]
+        guarded += [node for node in names.parents if isinstance(node, FUNCTIONS)]
     return {node for part in guarded for node in ast.walk(part)}
 
 
-def _guarded_parts(function: ast.AST, names: NameResolver) -> Iterator[ast.AST]:
-    for node in ast.walk(function):
+def _guarded_parts(names: NameResolver) -> Iterator[ast.AST]:
+    for node in ast.walk(names.node):
         match node:
             case ast.Try(body=body, handlers=[_, *_]) | ast.TryStar(body=body):
                 yield from body
@@ -448,14 +432,12 @@ def _guarded_parts(function: ast.AST, names: NameResolver) -> Iterator[ast.AST]:
                 if not any(isinstance(each, ast.Name) and names.is_local(each.id) for each in ast.walk(test)):
                     yield from (child for child in ast.iter_child_nodes(node) if child is not test)
             case ast.keyword(arg=name) | ast.Attribute(attr=name) if name in COLLECTS_ERRORS:
-                yield function
+                yield names.node
 
 
-def find_undeclared_hosts(
-    function: ast.AST, names: NameResolver, hosts: Sequence[str]
-) -> Iterator[Violation]:
+def _find_undeclared_hosts(names: NameResolver, hosts: Sequence[str]) -> Iterator[Violation]:
     """Yield the requests that the agent would refuse in every run."""
-    for node in ast.walk(function):
+    for node in ast.walk(names.node):
         if not isinstance(node, ast.Call) or not _is_request(node.func, names):
             continue
         for url in (*node.args, *(keyword.value for keyword in node.keywords if keyword.arg == "url")):

@@ -2,13 +2,10 @@
 
 import ast
 from collections.abc import Iterator
-from dataclasses import dataclass
 
 from hourglass.workflow.encoding.calls import Call, is_read
 from hourglass.workflow.review.code_review.call_sources import CallSources
 from hourglass.workflow.review.code_review.contract_uses import Violation, chain_method
-from hourglass.workflow.review.code_review.expressions import Parents, find_variable_reads
-from hourglass.workflow.review.code_review.names import NameResolver
 from hourglass.workflow.review.code_review.rules import ALWAYS_TRUE, DISCARDED_CALL, DISCARDED_READ, NOT_READ
 
 NEED_RESULTS = ("asyncio.gather", "builtins.all", "builtins.any")
@@ -16,10 +13,8 @@ NEED_RESULTS = ("asyncio.gather", "builtins.all", "builtins.any")
 
 def find_unused_calls(sources: CallSources) -> Iterator[Violation]:
     """Yield each call that is discarded or stands for its result, and each test of a result that is always true."""
-    names = sources.names
-    parents = {child: node for node in ast.walk(names.node) for child in ast.iter_child_nodes(node)}
-    uses = _Uses(sources, names, parents)
-    for node in parents:
+    uses = _Uses(sources)
+    for node in uses.parents:
         if not isinstance(node, ast.Call | ast.Name | ast.Attribute | ast.Await):
             continue
         value = sources.origins.of(node)
@@ -34,13 +29,11 @@ def find_unused_calls(sources: CallSources) -> Iterator[Violation]:
             yield node.value, DISCARDED_READ
 
 
-@dataclass(frozen=True, slots=True)
 class _Uses:
     """Judges an expression by the code around it."""
 
-    sources: CallSources
-    names: NameResolver
-    parents: Parents
+    def __init__(self, sources: CallSources) -> None:
+        self.sources, self.names, self.parents = sources, sources.names, sources.names.parents
 
     def only_simulates(self, node: ast.Await) -> bool:
         """Return True for a statement that reads an action, unless it is a test for a revert."""
@@ -64,9 +57,9 @@ class _Uses:
         """Return True if nothing uses the expression's value."""
         match self.parents[node]:
             case ast.Assign(targets=[ast.Name(id=name)]) | ast.AnnAssign(target=ast.Name(id=name)):
-                return not any(find_variable_reads(name, self.parents))
+                return not self.names.reads_of(name)
             case ast.Call(func=ast.Attribute(value=ast.Name(id=name) as calls, attr="append" | "extend")):
-                uses = (self.parents[use] for use in find_variable_reads(name, self.parents))
+                uses = (self.parents[use] for use in self.names.reads_of(name))
                 is_own_list = isinstance(self.names.follow_assignments(calls), ast.List)
                 return is_own_list and all(getattr(use, "attr", "") in ("append", "extend") for use in uses)
             case ast.Await(value=item) | ast.ListComp(elt=item) | ast.BoolOp(values=[*_, item]) as parent:
@@ -117,11 +110,7 @@ class _Uses:
             case ast.GeneratorExp() | ast.ListComp() | ast.List() | ast.Starred() as parent:
                 return self._is_passed_as_result(parent)
             case ast.Assign(targets=[ast.Name(id=name)], value=ast.ListComp() | ast.List()):
-                uses = (
-                    use
-                    for use in find_variable_reads(name, self.parents)
-                    if use.lineno > (node.end_lineno or 0)
-                )
+                uses = (use for use in self.names.reads_of(name) if use.lineno > (node.end_lineno or 0))
                 return any(map(self._is_passed_as_result, uses))
             case ast.Call(func=called):
                 return self.names.resolve(called).qualified_name in NEED_RESULTS
