@@ -113,7 +113,7 @@ def find_definition_warnings(workflow: Workflow, definition: WorkflowDefinition)
             ("reducer_any_stake", _warn_manipulable_reducer(phase)),
             ("little_time", _warn_short_timeout(phase_definition)),
             ("result_may_be_missing", _warn_unchecked_results(phase, phase_definition, workflow, definition)),
-            ("ignores_skip", _warn_ignored_gates(phase, phase_definition, workflow, definition)),
+            ("ignores_skip", _warn_ignored_gates(phase, phase_definition, workflow)),
             ("never_one_word", _warn_non_numeric_comparison(phase, phase_definition, workflow)),
             ("unwatched_approvals", _warn_unwatched_approvals(phase, phase_definition)),
             ("skipped_if_late", _warn_skipped_if_slow(phase, phase_definition, workflow)),
@@ -325,7 +325,7 @@ def _warn_unchecked_results(
 
 
 def _warn_ignored_gates(
-    phase: Phase[Any], phase_definition: PhaseDefinition, workflow: Workflow, definition: WorkflowDefinition
+    phase: Phase[Any], phase_definition: PhaseDefinition, workflow: Workflow
 ) -> Iterator[str]:
     """Warn about a phase that delivers although an earlier phase has no result, unless its handler checks for that."""
     settings, names = phase.settings, _names_used_by(phase.handler)
@@ -340,7 +340,7 @@ def _warn_ignored_gates(
         unguarded = set(phase_definition.dependencies) - _guaranteed_results(phase, phase_definition)
         gates |= {index for index in unguarded if workflow.phases[index].settings.on_failure == "continue"}
     if gates:
-        listed = ", ".join(repr(definition.phases[index].name) for index in sorted(gates))
+        listed = ", ".join(repr(workflow.phases[index].name) for index in sorted(gates))
         yield (
             f"It delivers its result even if {listed} is skipped or ends without a result. Write a gate with "
             "`@workflow.when(…)`, which skips the phases after it, or check `ctx.has_result`. If this is intended, add "
@@ -383,24 +383,13 @@ def _names_used_by(function: Callable[..., Any]) -> set[str]:
     collected too, recursively.
     """
     names: set[str] = set()
-    seen: set[CodeType] = set()
-    pending: list[object] = [inspect.unwrap(function)]
-    while pending:
-        match pending.pop():
-            case FunctionType() as current:
-                pending.append(current.__code__)
-                module_globals = current.__globals__
-                helpers = [module_globals.get(name) for name in _code_names(current.__code__)]
-                pending += [
-                    helper
-                    for helper in helpers
-                    if isinstance(helper, FunctionType)
-                    and helper.__globals__ is module_globals
-                    and helper.__code__ not in seen
-                ]
-            case CodeType() as code if code not in seen:
-                seen.add(code)
-                names |= _code_names(code)
+    functions = [first] if isinstance(first := inspect.unwrap(function), FunctionType) else []
+    for current in functions:  # the list grows
+        used, module = _code_names(current.__code__), current.__globals__
+        names |= used
+        for helper in map(module.get, used):
+            if isinstance(helper, FunctionType) and helper.__globals__ is module and helper not in functions:
+                functions.append(helper)
     return names
 
 

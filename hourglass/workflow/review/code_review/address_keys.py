@@ -25,6 +25,7 @@ HEX_KEY_TEXT = re.compile(r"0x([0-9a-fA-F]{8}|[0-9a-fA-F]{64})")
 """A selector or a word."""
 _DICT_METHODS = ("get", "pop", "setdefault")
 _SET_METHODS = ("difference", "discard", "intersection", "isdisjoint", "issubset", "issuperset", "remove")
+_LOOKUPS = _DICT_METHODS + _SET_METHODS
 _HASHED_TYPES = ("Counter", "defaultdict", "dict", "frozenset", "set")
 
 
@@ -46,9 +47,8 @@ def find_mixed_address_lookups(names: NameResolver) -> Iterator[Violation]:
                 | ast.Subscript(value=container, slice=key)
             ):
                 pass
-            case ast.Call(func=ast.Attribute(value=container, attr=method), args=[key, *_]) if method in (
-                *_DICT_METHODS,
-                *_SET_METHODS,
+            case ast.Call(func=ast.Attribute(value=container, attr=method), args=[key, *_]) if (
+                method in _LOOKUPS
             ):
                 pass
             case ast.BinOp(key, ast.BitAnd() | ast.Sub(), container) | ast.Compare(key, [_], [container]) if (

@@ -112,10 +112,8 @@ def _is_returned_unawaited(collection: ast.expr, names: NameResolver) -> bool:
     """Return True if an async function returns this collection of coroutines, although its return type is not
     awaitable.
     """
-    function = _enclosing_function(collection, names)
-    if not isinstance(names.parents.get(collection), ast.Return) or not isinstance(
-        function, ast.AsyncFunctionDef
-    ):
+    parent, function = names.parents.get(collection), _enclosing_function(collection, names)
+    if not isinstance(parent, ast.Return) or not isinstance(function, ast.AsyncFunctionDef):
         return False
     return function.returns is not None and not any(
         type_name in ast.unparse(function.returns) for type_name in AWAITABLE

@@ -220,16 +220,10 @@ def _assigned_names(node: ast.AST) -> Iterator[str]:
         match child:
             case ast.Name(id=name, ctx=ast.Store()):
                 yield name
-            case ast.FunctionDef(name=name) | ast.AsyncFunctionDef(name=name) | ast.ClassDef(name=name) if (
-                child is not node
-            ):
-                yield name
-            case (
-                ast.ExceptHandler(name=str(name))
-                | ast.MatchAs(name=str(name))
-                | ast.MatchStar(name=str(name))
-            ):
-                yield name
+            case ast.FunctionDef() | ast.AsyncFunctionDef() | ast.ClassDef() if child is not node:
+                yield child.name
+            case ast.ExceptHandler() | ast.MatchAs() | ast.MatchStar() if child.name:
+                yield child.name
             case ast.MatchMapping(rest=str(name)):
                 yield name
 

@@ -247,14 +247,9 @@ def body_of(function: Any) -> list[ast.AST]:
 
 def _iter_function_nodes(tree: ast.AST) -> Iterator[tuple[tuple[int, str], ast.AST]]:
     for node in ast.walk(tree):
-        match node:
-            case (
-                ast.FunctionDef(name=name, decorator_list=decorators)
-                | ast.AsyncFunctionDef(name=name, decorator_list=decorators)
-            ):
-                yield (min([node.lineno, *(decorator.lineno for decorator in decorators)]), name), node
-            case ast.Lambda():
-                yield (node.lineno, "<lambda>"), node
+        if isinstance(node, FUNCTIONS):
+            first_line = min(each.lineno for each in (node, *getattr(node, "decorator_list", ())))
+            yield (first_line, getattr(node, "name", "<lambda>")), node
 
 
 @dataclass(slots=True)

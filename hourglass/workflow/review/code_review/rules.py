@@ -138,16 +138,9 @@ NOT_IN_AFTER = CodeRule(
     "not_in_after", "fails: the phase is not in this phase's `after`", "add it there, or read another result"
 )
 
-RULE_NAMES = frozenset(
-    rule.name
-    for rule in (
-        *(CLOCK, TIME_ZONE, RANDOMNESS, NETWORK, FILES, ENVIRONMENT, HASH, SET_ORDER, OPERATOR),
-        *(UNDEFINED, NOT_AWAITED, BLOCKING, INDEXED, NOT_IN_AFTER, *FAILS_IN_SANDBOX),
-        *(INVALID_CALL, NEVER_MATCHES, NOT_READ, DISCARDED_CALL, ADDRESS_KEY),
-        *(UNDECLARED_HOST, LOOP_VARIABLE),
-    )
-)
-"""The names of all rules."""
+_RULES = {rule for rule in list(globals().values()) if isinstance(rule, CodeRule)}
+RULE_NAMES = frozenset(rule.name for rule in _RULES - {DROPPED_CONDITION})
+"""The names of the rules for handlers. A dropped condition is a fault of the definition, which is registered."""
 
 CONTEXT_TYPES = ("hourglass.Context", "hourglass.TaskContext")
 HTTP_VERBS = ("get", "post", "put", "patch", "delete", "head", "options", "request")
