@@ -11,7 +11,7 @@ from hourglass.chain.contracts.builds import GUARDED_FEEDS, builds_of, identify_
 from hourglass.chain.contracts.upgrades import VERSIONS
 from hourglass.chain.encoding import decoding
 from hourglass.chain.encoding.codec import Contract, load_contract
-from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
+from hourglass.chain.endpoints.block_ranges import search_in_ranges
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.gas_deposits import CONTRACT, GAS_DEPOSITS, GasDeposits
 from hourglass.chain.fees.vault import FeeVault
@@ -90,7 +90,7 @@ async def _check_renewals(
     read = partial(_read_events, chain, chain.machine, "WorkflowRegistered", str(chain.state_machine))
     first, last, names = await chain.start_block(), (await chain.head()).number, list[tuple[Address, str]]()
     try:
-        async for _, events in read_in_ranges(read, first, last, size=sparse_search_range_size()):
+        async for _, events in search_in_ranges(read, first, last):
             names += [(event["creator"], event["name"]) for event in events]
         for creator, name in list(dict.fromkeys(reversed(names)))[:MAX_CHECKED_WORKFLOWS]:
             workflow = await chain.latest_workflow(creator, name)
@@ -264,7 +264,7 @@ async def find_consumers(
         if address is None:
             continue
         read = partial(_read_events, source_chain, load_contract(name), event_name, address)
-        async for _, events in read_in_ranges(read, first, last, size=sparse_search_range_size()):
+        async for _, events in search_in_ranges(read, first, last):
             for event in events:
                 chain_id = event.get("chainId", source_chain.chain_id)
                 consumers[event["workflowId"], event["phaseIndex"], chain_id] = event["consumer"]

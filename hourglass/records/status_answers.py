@@ -181,14 +181,8 @@ class WeightedResponses:
 
     def stake(self, operators: Iterable[Address]) -> tuple[int, ...]:
         """Return the operators' combined stake, per stake weight type."""
-        return tuple(
-            map(
-                sum,
-                zip(
-                    (0,) * len(self.totals), *(self.weights[operator] for operator in operators), strict=True
-                ),
-            )
-        )
+        rows = [self.weights[operator] for operator in operators]
+        return tuple(map(sum, zip((0,) * len(self.totals), *rows, strict=True)))
 
     def stake_share(self, operators: Iterable[Address]) -> float:
         """Return the operators' share of the total stake, from 0 to 1."""

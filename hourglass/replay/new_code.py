@@ -30,6 +30,7 @@ from messages.types import Proposal
 MAX_CHARACTERS = 120
 """Maximum number of characters of a result that are displayed."""
 NO_TICKS = "the recording contains no ticks"
+FORBIDDEN_READS = (Reason.TOO_MANY_READS, Reason.CHAIN_NOT_DECLARED)
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,15 +111,9 @@ async def _rerun(
     recorded = _format_typed_result(decided.result, phase, slot.tick)
     try:
         value = await recompute_result(slot, attempt, tools, decided.result)
-    except ChainError as error:
-        return compared(
-            ReplayVerdict.GAP, recorded, f"the handler's chain reads could not be repeated: {error}"
-        )
-    except (HandlerError, RefusedError) as error:
-        if isinstance(error, ChainReadError) and error.reason not in (
-            Reason.TOO_MANY_READS,
-            Reason.CHAIN_NOT_DECLARED,
-        ):
+    except (ChainError, HandlerError, RefusedError) as error:
+        is_failed_read = isinstance(error, ChainReadError) and error.reason not in FORBIDDEN_READS
+        if is_failed_read or isinstance(error, ChainError):
             return compared(
                 ReplayVerdict.GAP, recorded, f"the handler's chain reads could not be repeated: {error}"
             )

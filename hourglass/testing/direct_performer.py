@@ -2,7 +2,7 @@
 
 import asyncio
 import traceback
-from collections.abc import Awaitable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, TypeVar
@@ -40,21 +40,15 @@ class DirectPerformer:
             return await _run_with_timeout(
                 timeout_s, python_worker.perform_task(self._task_workflow(), self._request(work, timeout_s))
             )
-        workflow = self._find_workflow(work.definition_hash)
         python_worker.DROPPED_KEYS.set("")
-        value = await _run_with_timeout(
-            timeout_s, python_worker.perform(workflow, self._request(work, timeout_s), _chain_source(work))
-        )
+        value = await self._run(python_worker.perform, work, timeout_s)
         if (dropped := python_worker.DROPPED_KEYS.get()) and work.report_dropped is not None:
             work.report_dropped(dropped)
         return value
 
     async def watch(self, work: PerformerCall, timeout_s: float) -> list[bytes] | None:
         """Run the phase's `watch` function, which supplies the value for its trigger condition."""
-        workflow = self._find_workflow(work.definition_hash)
-        return await _run_with_timeout(
-            timeout_s, python_worker.watch(workflow, self._request(work, timeout_s), _chain_source(work))
-        )
+        return await self._run(python_worker.watch, work, timeout_s)
 
     def poll_interval_s(self, definition: bytes, phase_index: PhaseIndex) -> int | None:
         """Return the phase's polling interval in seconds, or None if it is unset or the workflow is unknown."""
@@ -63,14 +57,8 @@ class DirectPerformer:
 
     async def compute_condition(self, work: PerformerCall, timeout_s: float) -> Condition:
         """Run the phase's `when` function and return the trigger condition that it computes."""
-        workflow = self._find_workflow(work.definition_hash)
         try:
-            condition = await _run_with_timeout(
-                timeout_s,
-                python_worker.compute_condition(
-                    workflow, self._request(work, timeout_s), _chain_source(work)
-                ),
-            )
+            condition = await self._run(python_worker.compute_condition, work, timeout_s)
             return decode_filtered_condition(
                 *encode_filtered_condition(condition), [index for index, _ in work.results]
             )
@@ -93,6 +81,10 @@ class DirectPerformer:
         """Run the phase's reducer."""
         request = {"phase": reduction.phase_index, "observations": reduction.observations}
         return python_worker.reduce(self._find_workflow(reduction.definition_hash), request)
+
+    async def _run(self, function: Callable[..., Awaitable[T]], work: PerformerCall, timeout_s: float) -> T:
+        workflow, request = self._find_workflow(work.definition_hash), self._request(work, timeout_s)
+        return await _run_with_timeout(timeout_s, function(workflow, request, _chain_source(work)))
 
     def _request(self, work: PerformerCall, timeout_s: float) -> dict[str, Any]:
         request = build_worker_request(work)

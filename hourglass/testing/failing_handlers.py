@@ -12,7 +12,7 @@ from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.workflow.conditions.trigger_conditions import Condition
-from hourglass.workflow.identifiers import Address, StakeWeight
+from hourglass.workflow.identifiers import Address
 
 T = TypeVar("T")
 Listener = Callable[[str, Invocation, HandlerError | None], None]
@@ -99,8 +99,5 @@ async def waiting(
 
 def _blocks_quorum(failing: set[Address], code: Invocation) -> bool:
     table = code.snapshot.table
-    remaining = [
-        StakeWeight(total - sum(table.operator(operator).weights[column] for operator in failing))
-        for column, total in enumerate(table.total_weights)
-    ]
+    remaining = table.weight_of(table.members - failing)
     return not quorum_reached(remaining, table.total_weights, code.snapshot.view.consensus_threshold)

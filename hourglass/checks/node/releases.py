@@ -3,6 +3,7 @@
 import os
 import shutil
 from collections.abc import AsyncIterator, Iterator, Sequence
+from dataclasses import replace
 
 from agent.config import AgentConfig
 from agent.egress.config import EgressConfig
@@ -42,19 +43,13 @@ async def check_releases(resources: NodeResources) -> AsyncIterator[CheckResult]
         yield result
     store = NatsStore(resources.bus.get())
     for creator in settings.releases.creators:
+        about = f"store of {creator.address}"
         try:
             await store.has(bytes.fromhex(creator.address[2:]), bytes(32))
         except HourglassError as error:
-            yield warns(
-                error.detail or error.reason.summary,
-                error.reason,
-                STORE_ADVICE,
-                f"store of {creator.address}",
-            )
+            yield replace(CheckResult.from_error(error, CheckStatus.WARNS, about), advice=STORE_ADVICE)
         else:
-            yield passes(
-                "The agent may read the creator's bundles on the bus.", about=f"store of {creator.address}"
-            )
+            yield passes("The agent may read the creator's bundles on the bus.", about=about)
 
 
 def _check_directory(setting: ReleasesConfig) -> CheckResult:
