@@ -47,7 +47,7 @@ UNNOTICED = re.compile(r"no single phase|'service-markets' .* would reject|`poli
 """A local network guesses the phase of a consumer that no phase names. Neither markets.py nor the destination entries,
 which name $Policy, are deployed.
 """
-NEEDS_CHAIN = re.compile(r"constructor of \w+ fail|the deposits there")
+NEEDS_CHAIN = re.compile(r"constructor of \w+ fail|the deposits there|the network file has no chain")
 SHARED_STEP = [
     f"hourglass.operations.{each}.check_project" for each in ("project.changes", "releases.publishing")
 ]
@@ -191,6 +191,14 @@ async def find_disagreements(author: Author, template: str, count: int, *publish
 @pytest.mark.parametrize("template", templates())
 async def test_validate_agrees_with_deployment_for_one_edit(author: Author, template: str) -> None:
     assert await find_disagreements(author, template, 1, "--dry-run") == []
+
+
+async def test_any_payload_without_starters_is_rejected_before_anything_is_sent(author: Author) -> None:
+    file = author.create("open", "security-monitor")
+    file.write_text(file.read_text().replace("_age: 1h", "_age: 1h, payload_hash: $any_payload"))
+    has_failed, messages = await author.deploy("--dry-run")
+    assert (has_failed, "lists no starters" in messages) == (True, True), messages
+    assert read_addresses(author.folder, LOCAL_CHAIN) == {}
 
 
 @pytest.mark.soak

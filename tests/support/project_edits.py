@@ -20,7 +20,10 @@ ADDITIONS: dict[str, dict[str, list[Any]]] = {
     "": {
         "workflows": [[], ["missing.py"], ["workflow.py:missing"], ["workflow.py", "story.py"]],
         "release": [{"exclude": ["*.py"]}, {"exclude": ["abi"]}, {"python": "3.12"}],
-        "feeds": [{"Price": {"policy": "Policy"}}],
+        "feeds": [
+            {"Price": {"policy": "Policy"}},
+            {"Price": {"policy": "Policy"}, "Far": {"policy": "Policy", "chains": [8453]}},
+        ],
     },
     "policies": {
         "operator_sets": [[1], [2], [2**32]],
@@ -34,8 +37,17 @@ ADDITIONS: dict[str, dict[str, list[Any]]] = {
         "allow_non_positive": [True],
         "max_age": ["0s", "2m"],
         "max_table_age": ["10s", "5d", "14d"],
+        "chains": [[31337], [8453], [31337, 8453], []],
     },
-    "contracts": {"gas_limit": [500_000], "max_age": ["2m"], "policy": ["$Policy", "$Missing"]},
+    "contracts": {
+        "gas_limit": [500_000],
+        "max_age": ["2m"],
+        "policy": ["$Policy", "$Missing"],
+        "payload_hash": ["$any_payload"],
+        "subscription": [
+            {"max_result_age": "1h", "payload_hash": each} for each in ("$any_payload", "$no_payload")
+        ],
+    },
 }
 """Settings that the templates omit: for the file, and for each entry of a section."""
 

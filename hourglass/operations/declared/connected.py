@@ -110,10 +110,13 @@ def check_feeds(project: ProjectConfig, workflow: Workflow) -> None:
     """Raise ConfigError if no network would accept one of a workflow's declared feeds."""
     definition = workflow.compile()
     taken = dict.fromkeys(consumer_slots(definition, LOCAL_CHAIN), "the phase's `deliver_to`")
-    for name, feed in project.feeds_of(workflow.name).items():
+    feeds = project.feeds_of(workflow.name)
+    # A feed without `chains` is on every chain of the network, and so on those that the other feeds name.
+    known = [LOCAL_CHAIN, *(chain_id for feed in feeds.values() for chain_id in feed.chains or ())]
+    for name, feed in feeds.items():
         with naming_settings(f"feeds.{name}"):
             index = choose_phase(feed, integer_phases(workflow), definition)
-            for chain_id in feed.chains or (LOCAL_CHAIN,):
+            for chain_id in feed.chains or known:
                 _claim(taken, (index, chain_id), name, definition)
             require_prices(workflow, definition.phases[index].name)
             choose_decimals(feed.decimals, definition.phases[index])

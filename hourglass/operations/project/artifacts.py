@@ -17,6 +17,8 @@ from hourglass.workflow.encoding.artifact_formats import Artifact, find_artifact
 
 ARTIFACT_PATH = re.compile(r"(.+\.json)(?::(.+))?")
 """Matches FILE.json, or FILE.json:NAME for one of several contracts in the file."""
+OUTPUT_FOLDERS = ("out", "artifacts", "build", ".build", "node_modules")
+"""The folders that Foundry, Hardhat, Truffle, Ape and npm fill by default."""
 PLACEHOLDER = re.compile(r"__.{36}__")
 """Matches the text with which compilers mark a library's address."""
 MAX_ARTIFACT_BYTES = 256 * 2**20
@@ -89,14 +91,16 @@ def compiled_contract(folder: Path, name: str) -> CompiledContract:
 
 
 def awaits_compiler(folder: Path, name: str) -> bool:
-    """Return True if a contract has no artifact, but the project has its source or names its future artifact."""
+    """Return True if a contract has no artifact, but the project has its source or names a compiler's output."""
     try:
         compiled_contract(folder, name)
     except ConfigError as error:
         declaration = re.compile(rf"\bcontract\s+{re.escape(name.rpartition(':')[2])}\b")
         sources = (path.read_text("utf-8", "replace") for path in folder.rglob("*.sol") if path.is_file())
         is_missing = isinstance(error.__cause__, FileNotFoundError)
-        return is_missing and bool(ARTIFACT_PATH.fullmatch(name) or any(map(declaration.search, sources)))
+        if is_missing and ARTIFACT_PATH.fullmatch(name):
+            return not {*OUTPUT_FOLDERS, foundry_output(folder)[0].name}.isdisjoint(Path(name).parts)
+        return is_missing and any(map(declaration.search, sources))
     return False
 
 

@@ -433,21 +433,26 @@ class _Deployer:
         """
         deliveries = self.references.get("deliveries")
         match arguments:
-            case [["$deliveries", _, _, str(name), *rest], *_] if isinstance(deliveries, Address):
+            case [["$deliveries", _, _, str(name), *_], *_] if isinstance(deliveries, Address):
                 address = known.get(name.removeprefix("$"))
                 policy = None if address is None else await policy_at(self.chain, address)
                 if policy is not None and (objection := await policy.objection_to_reporters(deliveries)):
                     raise invalid_config_error(objection)
-                if (
-                    policy is not None
-                    and "$any_payload" in rest
-                    and not await policy.read_one("listsStarters")
-                ):
-                    raise invalid_config_error(
-                        f"A consumer accepts any payload, but policy {policy} lists no starters. Its owner must "
-                        "first list each schedule with `hourglass policy allow-starter`. Otherwise state the "
-                        "consumer's `payload_hash`."
-                    )
+                listing = {name[1:]: await policy.read_one("listsStarters")} if policy else {}
+                require_starters(self.project, arguments, listing)
+
+
+def require_starters(project: ResolvedProject, arguments: Sequence[Any], listing: Mapping[str, bool]) -> None:
+    """Raise ConfigError for an open payload without starters. `listing` tells which existing policies list any."""
+    match arguments:
+        case [["$deliveries", _, _, str(reference), *rest], *_] if "$any_payload" in rest:
+            is_new = (name := reference[1:]) in project.config.policies.keys() - listing
+            if not (project.policy(name).list_starters if is_new else listing.get(name, True)):
+                first = "It needs `list_starters: true`, and its" if is_new else "Its"
+                raise invalid_config_error(
+                    f"A consumer accepts any payload, but policy {name} lists no starters. {first} owner must list "
+                    "each schedule with `hourglass policy allow-starter`. Or state the consumer's `payload_hash`."
+                )
 
 
 def _mentions(argument: object, reference: str) -> bool:

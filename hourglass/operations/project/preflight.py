@@ -11,7 +11,7 @@ from hourglass.chain.local_networks import LOCAL_AVS
 from hourglass.errors import DefinitionError, HourglassError
 from hourglass.operations.declared.connected import check_feeds
 from hourglass.operations.project.artifacts import awaits_compiler
-from hourglass.operations.project.contracts import creation_code
+from hourglass.operations.project.contracts import creation_code, require_starters
 from hourglass.operations.project.doubtful_terms import find_doubtful_terms
 from hourglass.operations.project.forwarder_checks import NETWORK_CONTRACTS
 from hourglass.operations.project.outlines import Outlines
@@ -19,9 +19,11 @@ from hourglass.operations.project.policies import with_project_references
 from hourglass.operations.project.policy_terms import explain_rejection
 from hourglass.operations.project.resolved import ResolvedProject, naming_entry
 from hourglass.operations.project.settings import ContractSpec, contract_name, is_forwarder
+from hourglass.operations.project.tiny_stakes import require_plausible_stake
 from hourglass.operations.releases.building import load_workflows, prepare_release
 from hourglass.operations.releases.checking import require_locked_imports
 from hourglass.project.contract_addresses import LOCAL_CHAIN, read_all_addresses, unrecorded_lookups
+from hourglass.project.workflow_files import fresh_imports
 from hourglass.releases.build import check_imports
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.review.definition_warnings import Finding, Severity
@@ -53,17 +55,30 @@ def check_project(
         return
     network = with_project_references(config, {"source_chain_id": LOCAL_CHAIN}, LOCAL_CHAIN)
     references = {**dict.fromkeys(sorted(known), LOCAL_AVS), **network}  # any address will do
+    # Only a chain knows the starters of a policy that may exist. `release publish` lists no feed's policy.
+    feeds = (feed.policy for feed in config.feeds.values())
+    existing = set(feeds).union(*read_all_addresses(project.folder, with_local=project.is_local))
     for name, spec in section.items():
         with attempt():
             if name in entries and project.deployable_contracts({name: spec}, lambda _: None):
                 contract, arguments = project.contract(name, spec)
                 with naming_entry(name):
                     creation_code(project.folder, contract, arguments, references)
+                    require_starters(project, arguments, dict.fromkeys(existing, True))
         references[name] = LOCAL_AVS
 
 
 def review_project(folder: Path, workflow: Workflow, imported: Collection[str]) -> list[Finding]:
     """Return what a command would reject in the well-formed project of a workflow that has `imported` these modules."""
+    findings = _review(folder, workflow, imported)
+    if not (missing := [each for each in findings if "has no address of" in each.text]):
+        return findings
+    # Another workflow awaits `deploy contracts`, which loads it with placeholders. This repeats imports' side effects.
+    with fresh_imports(folder, LOCAL_CHAIN):
+        return [replace(missing[0], severity=Severity.WARNING), *_review(folder, workflow, ())]
+
+
+def _review(folder: Path, workflow: Workflow, imported: Collection[str]) -> list[Finding]:
     findings, doubts, workflows = list[Finding](), list[str](), [workflow]
 
     @contextmanager
@@ -77,10 +92,10 @@ def review_project(folder: Path, workflow: Workflow, imported: Collection[str]) 
     project = ResolvedProject.offline(folder, Outlines(folder, reuses_imports=True))
     config, deployed = project.config, set[str]().union(*read_all_addresses(folder, with_local=False))
     # Without the default file, a project serves only the workflows that a command names.
-    if "workflows" in config.model_fields_set or (folder / config.workflows[0]).exists():
+    needs_release = config.model_fields_set & {"release", "feeds", "funding"}
+    if needs_release or "workflows" in config.model_fields_set or (folder / config.workflows[0]).exists():
         # Operators may run local files, which need no bundle. A new project with a policy is bound for a release.
-        is_new = config.policies and not deployed
-        is_released = is_new or config.model_fields_set & {"release", "feeds", "funding"}
+        is_released = needs_release or (config.policies and not deployed)
         with attempt():
             before, workflows = set(sys.modules), load_workflows(folder)
             modules = (sys.modules.keys() - before).union(imported if workflow in workflows else ())
@@ -89,9 +104,7 @@ def review_project(folder: Path, workflow: Workflow, imported: Collection[str]) 
                 check_imports(folder.resolve(), modules & sys.modules.keys(), bundle.files)
                 require_locked_imports(bundle)
     for name, policy in config.policies.items():
-        # Without contracts, a project needs no `deploy contracts`, which alone rejects a policy without a workflow.
-        is_needed = (config.contracts or config.destination_contracts) and name not in deployed
-        with attempt(Severity.ERROR if is_needed else Severity.WARNING):
+        with attempt(Severity.WARNING if name in deployed else Severity.ERROR):
             guarded = project.policy(name).workflow
             for each in (
                 *map(Workflow.compile, workflows),
@@ -99,6 +112,8 @@ def review_project(folder: Path, workflow: Workflow, imported: Collection[str]) 
             ):
                 if each.name == guarded and (text := explain_rejection(policy, each)):
                     findings.append(Finding(Severity.ERROR, PROJECT_RULE, f"`policies.{name}`: {text}"))
+            if policy.follows_workflow and name not in deployed:
+                require_plausible_stake(project.policy(name).min_stake or 0, policy)
     only_local = (
         set[str]().union(*read_all_addresses(folder)).difference(deployed, config.policies, config.stand_ins)
     )

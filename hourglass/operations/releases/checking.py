@@ -122,6 +122,9 @@ def require_locked_imports(bundle: Bundle) -> None:
     loaded = sys.modules.keys() - {name.partition(".")[0] for name in provided}
     origins, locked = packages_distributions(), {each.name for each in bundle.manifest.dependencies}
     for use in uses:
+        # An import inside a block may never run, or its error may be caught. Only a test load can tell.
+        if not bundle.files[use.file].splitlines()[use.line - 1].startswith((b"import ", b"from ")):
+            continue
         module = use.name.partition(".")[0]
         if module in loaded and locked.isdisjoint(map(canonicalize_name, origins.get(module, locked))):
             raise ReleaseError(Reason.BUNDLE_INCOMPLETE, next(_check_imports([use], None)))

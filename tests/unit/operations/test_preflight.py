@@ -13,6 +13,7 @@ from typer.testing import CliRunner
 
 from hourglass.cli.app import app
 from hourglass.errors import ConfigError
+from hourglass.operations.project.artifacts import awaits_compiler
 from hourglass.operations.project.preflight import check_project
 from hourglass.operations.project.resolved import ResolvedProject
 from hourglass.operations.project.settings import load_project
@@ -44,9 +45,9 @@ def append(file: Path, text: str) -> None:
     file.write_text(file.read_text() + text)
 
 
-def validate(folder: Path, *spec: str) -> tuple[int, dict[str, str]]:
+def validate(folder: Path, *spec: str, chain_id: int = LOCAL_CHAIN) -> tuple[int, dict[str, str]]:
     """Return the exit code, and the text of each rule's findings."""
-    with fresh_imports(folder, LOCAL_CHAIN), unrecorded_lookups():
+    with fresh_imports(folder, chain_id), unrecorded_lookups():
         ran = CliRunner().invoke(app, ["workflow", "validate", *spec, "-o", "json"], catch_exceptions=False)
     report, texts = json.loads(ran.stdout), dict[str, str]()
     for finding in (each for part in (report, *report["phases"]) for each in part["findings"]):
@@ -74,6 +75,13 @@ def test_an_unedited_project_has_no_finding(folder: Path, template: str, is_earl
         ("keeper", "funding:", "workflows: [missing.py]\nfunding:", "missing.py"),
         ("price-oracle", "markets.py,", "markets.py, operator_sets: [2],", "would reject the workflow"),
         ("blank", "delay: 2d", "operator_sets: [2]", "would reject the workflow"),
+        ("blank", "workflow: service", "workflow: other", "There is no workflow 'other'"),
+        (
+            "price-oracle",
+            "contracts:",
+            "  Far: {policy: Policy, chains: [8453]}\ncontracts:",
+            "on chain 8453",
+        ),
     ],
 )
 def test_a_project_that_cannot_be_deployed_is_invalid(
@@ -244,3 +252,73 @@ def test_dev_shows_a_doubtful_term_although_it_rejects_the_project(folder: Path)
     assert (ran.returncode, "pauze" in ran.stdout + ran.stderr, "Missing" in ran.stderr) == (2, True, True), (
         ran
     )
+
+
+def test_another_workflows_missing_address_is_one_warning_and_hides_no_error(folder: Path) -> None:
+    write_project(folder, "keeper")
+    code = (folder / "workflow.py").read_text()
+    (folder / "second.py").write_text(code.replace('"service"', '"second"').replace('"Forwarder"', '"Later"'))
+    file = folder / "hourglass.yaml"
+    edit(file, "{delay: 2d}", "{workflow: service}\n  Second: {workflow: second.py}")
+    edit(file, "stand_ins:", f"  Later:\n    calls:\n{CALL}workflows: [workflow.py, second.py]\nstand_ins:")
+    names = "Target", "Policy", "Forwarder"
+    write_addresses(folder, 1, {name: Address(bytes([n]) * 20) for n, name in enumerate(names, 0x70)})
+    found, texts = validate(folder, "workflow.py", chain_id=1)
+    assert (found, texts["invalid_project"].count("no address of 'Later'")) == (0, 1), texts
+    assert validate(folder, "second.py", chain_id=1)[0] == 1
+    edit(file, "[Auctions]", "[Auction]")
+    assert validate(folder, "workflow.py", chain_id=1)[0] == 1
+
+
+def test_any_payload_needs_starters_unless_the_policy_may_have_got_some(folder: Path) -> None:
+    write_project(folder, "security-monitor")
+    edit(folder / "hourglass.yaml", "max_result_age: 1h", "max_result_age: 1h, payload_hash: $any_payload")
+    write_addresses(folder, LOCAL_CHAIN, {"Policy": ADDRESS})
+    code, texts = validate(folder)
+    assert (code, "`list_starters: true`" in texts["invalid_project"]) == (1, True)
+    write_addresses(folder, 1, {"Policy": ADDRESS})
+    assert validate(folder)[0] == 0
+    (folder / "addresses.json").unlink()
+    edit(folder / "hourglass.yaml", "delay: 2d", "list_starters: true")
+    assert validate(folder)[0] == 0
+
+
+@pytest.mark.parametrize(
+    ("setting", "code"), [("", 0), ("funding: {deposit: 1 ether}", 1), ("release: {}", 1)]
+)
+def test_a_release_needs_the_default_workflow_file(folder: Path, setting: str, code: int) -> None:
+    write_project(folder, "blank")
+    (folder / "workflow.py").rename(folder / "oracle.py")
+    (folder / "hourglass.yaml").write_text(setting or "{}")
+    found, texts = validate(folder, "oracle.py")
+    assert (found, "workflow.py" in texts.get("invalid_project", "")) == (code, bool(code))
+
+
+def test_a_tiny_stake_is_an_error_until_the_policy_is_deployed(folder: Path) -> None:
+    write_project(folder, "keeper")
+    edit(folder / "workflow.py", "threshold=", "required_stake=100, threshold=")
+    code, texts = validate(folder)
+    assert (code, "only 100 wei" in texts["invalid_project"]) == (1, True)
+    write_addresses(folder, 1, {"Policy": ADDRESS})
+    assert validate(folder)[0] == 0
+
+
+@pytest.mark.parametrize(
+    ("path", "awaits"),
+    [("abi/A.json", False), ("A.json:A", False), ("artifacts/A.json", True), ("made/A.sol/A.json", True)],
+)
+def test_only_a_path_in_an_output_folder_awaits_a_compiler(folder: Path, path: str, awaits: bool) -> None:
+    (folder / "foundry.toml").write_text('[profile.default]\nout = "made"\n')
+    assert awaits_compiler(folder, path) == awaits
+
+
+def test_an_optional_import_need_not_be_locked(folder: Path) -> None:
+    write_project(folder, "blank")
+    for handler in ("except Exception", "except"):
+        append(folder / "workflow.py", f"try:\n    import pytest\n{handler}:\n    pass\n")
+    append(
+        folder / "workflow.py",
+        "import contextlib\nwith contextlib.suppress(ImportError):\n    import pytest\n",
+    )
+    code, texts = validate(folder)
+    assert (code, texts.get("invalid_project")) == (0, None)
