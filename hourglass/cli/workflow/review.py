@@ -34,7 +34,6 @@ from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.progress import merge_repeated_warnings
 from hourglass.operations.project.changes import review_contracts
 from hourglass.operations.project.policy_settings import PolicyConfig
-from hourglass.operations.project.preflight import PROJECT_RULE, review_project
 from hourglass.operations.project.settings import ProjectConfig, find_spec_project, load_project, resolve_spec
 from hourglass.operations.project.tiny_stakes import review_stakes
 from hourglass.operations.releases.local_source import definition_on_network
@@ -44,6 +43,7 @@ from hourglass.operations.review.funding_review import FundingReview, format_cou
 from hourglass.operations.review.idle_runs import format_gas, warn_about_idle_runs
 from hourglass.operations.review.network_checks import Costs, PlannedRegistration, RegistrationReview
 from hourglass.operations.review.offline import offline_findings
+from hourglass.operations.review.project_review import PROJECT_RULE, review_project
 from hourglass.operations.schedules.creating import WorkflowStartRules
 from hourglass.operations.schedules.renewals import explain_missing_cover
 from hourglass.operations.schedules.sponsoring import EARLIER_SCHEDULES_NOTE, can_sponsor_new
