@@ -44,7 +44,10 @@ class NetworkConfig(StrictModel):
     @classmethod
     def _validate_urls(cls, values: tuple[str, ...]) -> tuple[str, ...]:
         """Validate the URLs early, because an invalid URL would later look like an aggregator with no data."""
-        return tuple(UrlRule(if_several="list each as its own entry")(value).rstrip("/") for value in values)
+        for value in values:
+            # A DevKit project with `api_port: 0` has that port in its network file.
+            UrlRule(if_several="list each as its own entry")(value.rstrip("/").removesuffix(":0"))
+        return tuple(value.rstrip("/") for value in values)
 
     @model_validator(mode="after")
     def _validate_destination_chains(self) -> "NetworkConfig":

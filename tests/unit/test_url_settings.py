@@ -214,3 +214,9 @@ async def test_a_value_that_no_setting_has_checked_opens_no_connection(tmp_path:
             with pytest.raises(ConfigError, match="found several"):
                 await opening.__aenter__()
     assert [line.split()[1] for line in lines] == [b"/marker"]
+
+
+def test_a_network_file_may_name_an_aggregator_whose_port_is_not_chosen_yet() -> None:
+    chain = {"rpc_url": "http://127.0.0.1:1", "chain_id": 1, "state_machine": "0x" + "11" * 20}
+    network = NetworkConfig.model_validate({"chain": chain, "aggregators": ["http://127.0.0.1:0/"]})
+    assert network.aggregators == ("http://127.0.0.1:0",)
