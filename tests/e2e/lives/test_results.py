@@ -48,14 +48,13 @@ async def test_a_pause_acts_once_per_depeg_and_every_payout_waits_for_its_target
 
 
 async def await_executions(project: Project, count: int, or_at_phase: int | None = None) -> None:
-    """Wait until exactly this many executions have started, and each has completed or waits at this phase."""
+    """Wait until exactly this many executions have started, and all have completed, but for one at this phase."""
     rows: list[dict[str, str]] = []
 
     async def are_done() -> bool:
         rows[:] = await project.read_json(f"status --workflow {project.folder.name}")
-        return len(rows) >= count and all(
-            row["status"] == "COMPLETED" or row["at phase"] == str(or_at_phase) for row in rows
-        )
+        waiting = [row["at phase"] for row in rows if row["status"] != "COMPLETED"]
+        return len(rows) >= count and waiting in ([], [str(or_at_phase)])
 
     await eventually(are_done, f"{count} executions", details=lambda: f"{rows}\n{project.world.logs()}")
     assert len(rows) == count
