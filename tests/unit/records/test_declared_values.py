@@ -105,7 +105,7 @@ def test_indexed_arguments_are_read_from_the_topics() -> None:
 
 
 def test_random_types_and_offsets_cost_steps_in_proportion_to_the_data_and_fill_no_cache() -> None:
-    random, caches = Random(2), (abi.parse_type, abi._parse_tuple_type, abi_values._named_type)
+    random, caches = Random(2), (abi.parse_type, abi._parse_tuple_type, abi_values.named_type)
     misses = sum(cache.cache_info().misses for cache in caches)
     for _ in range(150):
         inputs, size = (
