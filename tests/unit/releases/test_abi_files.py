@@ -131,7 +131,7 @@ async def test_a_computed_abi_in_a_handler_gives_a_warning(tmp_path: Path, abi: 
     bundle = build_bundle(with_handler(tmp_path, abi, "LOOP = PATH = ''\nLOOP += 'x'"))
     progress = Mock()
     await check_bundle(tmp_path, bundle, progress, loads=False)
-    assert sum("is computed" in call.args[0] for call in progress.note.call_args_list) == warnings
+    assert sum("is computed" in call.args[0] for call in progress.warn.call_args_list) == warnings
 
 
 @pytest.mark.parametrize("path", ["abi/Target.abi", "zeta/Target.abi"])
