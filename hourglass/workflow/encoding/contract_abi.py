@@ -36,7 +36,7 @@ class ContractAbi:
     unresolved: list[Declaration] = field(default_factory=list)
     """The declarations with an unknown type, which no other field has. Only a use is an error."""
     omitted: list[str] = field(default_factory=list)
-    """What the ABI omits: the name of each missing base contract, "import" and "fallback"."""
+    """The parts that the ABI omits: the name of each missing base contract, "import" and "fallback"."""
 
     @classmethod
     def of(cls, items: Iterable[Declaration | str], contract_name: str = "") -> "ContractAbi":
