@@ -37,29 +37,13 @@ async def check_fee_limit(chain: EvmChain, price: Price, max_fee: str | None) ->
     return formatted_price
 
 
-async def prepare_fee_payment(
-    chain: EvmChain,
-    sender: TransactionSender,
-    vault: FeeVault,
-    price: Price,
-    max_fee: str | None,
-    tell: FeeCallback,
-    taken_by: Address | None = None,
-) -> tuple[int, str]:
-    """Prepare to pay a fee. Return the wei to send with the call, and the price as text.
-
-    A fee in tokens needs an ERC-20 approval, which this function sends. The approved spender is `taken_by` if given,
-    and otherwise the fee vault. If the price exceeds `max_fee`, nothing is sent and ConfigError(FEE_NOT_MET) is raised.
-    """
-    formatted_price = await check_fee_limit(chain, price, max_fee)
-    if price.amount:
-        tell(formatted_price)
+async def approve_fee(chain: EvmChain, sender: TransactionSender, price: Price, spender: Address) -> int:
+    """Send the ERC-20 approval that a fee in tokens needs. Return the wei to send with the call."""
     if price.token is None:
-        return price.amount, formatted_price
-    spender = taken_by or vault.address
+        return price.amount
     for call in await build_approval_calls(chain, price.token, sender.account.address, spender, price.amount):
         await sender.send(call)
-    return 0, formatted_price
+    return 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -165,16 +149,9 @@ async def _explain_shortage(vault: AtCostVault, account: Address, cause: Reverte
 
 
 async def pay_for_start(
-    sender: TransactionSender,
-    vault: FeeVault,
-    payment: StartPayment,
-    tell: FeeCallback,
-    taken_by: Address | None = None,
+    sender: TransactionSender, vault: FeeVault, payment: StartPayment, tell: FeeCallback, spender: Address
 ) -> int:
-    """Report the payment, approve it as `prepare_fee_payment` does, and return the wei to send with the start."""
+    """Report the payment, approve it for `spender`, and return the wei to send with the start."""
     if payment.description:
         tell(payment.description)
-    value_wei, _ = await prepare_fee_payment(
-        vault.chain, sender, vault, payment.price, None, ignore_fee, taken_by
-    )
-    return value_wei
+    return await approve_fee(vault.chain, sender, payment.price, spender)

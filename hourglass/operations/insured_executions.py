@@ -29,7 +29,7 @@ async def start_insured_execution(
     vault = await FeeVault.find(chain)
     if vault is not None:
         payment = await plan_start_payment(chain, vault, workflow, account, payload, max_fee)
-        fee_wei = await pay_for_start(payer.sender, vault, payment, payer.progress.fee, taken_by=account)
+        fee_wei = await pay_for_start(payer.sender, vault, payment, payer.progress.fee, account)
     await _authorize_insurance_account(payer, workflow.creator, account)
     call = cover.build_start_call(offer, amount_wei, payload, fee_wei)
     receipt = await payer.send(call, f"Starting {workflow.definition.name}")

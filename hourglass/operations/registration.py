@@ -18,7 +18,7 @@ from hourglass.extensions.delivery.contracts.remote_consumers import (
 )
 from hourglass.operations.aggregator_features import check_aggregators
 from hourglass.operations.consumer_lookup import find_unlisted_destinations
-from hourglass.operations.fees import check_fee_limit, prepare_fee_payment
+from hourglass.operations.fees import approve_fee, check_fee_limit
 from hourglass.operations.pay.delivery_gas import sponsor_deliveries
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.admission import admit
@@ -173,7 +173,10 @@ async def _prepare_fee(payer: Payer, max_fee: str | None) -> tuple[int, str]:
     if (vault := await FeeVault.find(payer.chain)) is None:
         return 0, ""
     price = await _read_price(vault)
-    return await prepare_fee_payment(payer.chain, payer.sender, vault, price, max_fee, payer.progress.fee)
+    fee = await check_fee_limit(payer.chain, price, max_fee)
+    if price.amount:
+        payer.progress.fee(fee)
+    return await approve_fee(payer.chain, payer.sender, price, vault.address), fee
 
 
 def is_already_registered(

@@ -26,7 +26,7 @@ from hourglass.operations.running_executions import is_running, recent_starts, r
 from hourglass.operations.safe_mode import is_simulated, start_later_part
 from hourglass.operations.schedules.account import find_successor
 from hourglass.operations.schedules.owned import is_closed
-from hourglass.operations.starting import start
+from hourglass.operations.starting import start_workflow
 from hourglass.operations.streaming import verified_proofs
 from hourglass.records.sources import Sources
 from hourglass.workflow.definition import RegisteredWorkflow
@@ -221,9 +221,7 @@ class StreamMover:
     async def _start_replacement(self, old: WorkflowExecutionStarted, starter: Address) -> ExecutionId:
         payer = self.payer
         if starter == payer.address:
-            return await start(
-                payer.chain, payer.sender, self.latest, old.payload, self.max_fee, payer.progress.fee
-            )
+            return await start_workflow(payer, self.latest, old.payload, self.max_fee)
         if self.max_fee is not None and (vault := await FeeVault.find(payer.chain)) is not None:
             phases = len(self.latest.definition.phases)
             price = await vault.quote(self.latest.workflow_id, starter, old.payload, phases)

@@ -24,7 +24,7 @@ from hourglass.operations.releases.waiting import RestartPlan, is_waiting, plan_
 from hourglass.operations.running_executions import is_running
 from hourglass.operations.safe_mode import is_for_safe, start_later_part
 from hourglass.operations.schedules.account import open_schedule_account
-from hourglass.operations.starting import start
+from hourglass.operations.starting import start_workflow
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, ExecutionId
@@ -175,14 +175,7 @@ class Restarter:
         """Return the replacement, or None if the schedule is about to start one."""
         payer = self.payer
         if plan.schedule is None:
-            return await start(
-                payer.chain,
-                payer.sender,
-                self.latest,
-                plan.execution.payload,
-                self.max_fee,
-                payer.progress.fee,
-            )
+            return await start_workflow(payer, self.latest, plan.execution.payload, self.max_fee)
         account, address = await open_schedule_account(payer), plan.schedule.address
         # In a Safe's batch, no occurrence can start between the cancellation and `startNow`.
         if not is_for_safe() and plan.schedule.schedule.overlap is not Overlap.START:
