@@ -8,7 +8,7 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
-from hourglass.operations.insured_executions import build_insured_cancel_call
+from hourglass.operations.insurance.executions import build_insured_cancel_call
 from hourglass.operations.payer import Payer
 from hourglass.operations.running_executions import is_running, recent_starts, recent_versions
 from hourglass.reasons import Reason

@@ -25,16 +25,15 @@ from hourglass.extensions.insurance.contract import (
     CoverOffer,
     EvmCover,
 )
+from hourglass.operations.insurance.executions import collect_fee_refunds, settle_execution, withdraw_owed
 from hourglass.operations.insurance.offers import (
     close_offers,
     make_offer,
     renew_offer,
     require_no_event,
-    warn_about_streams,
+    warn_about_uninsurable,
 )
-from hourglass.operations.insurance.payouts import collect_fee_refunds, settle_execution, withdraw_owed
 from hourglass.operations.payer import Payer
-from hourglass.operations.releases.insurance import warn_about_withdrawn
 from hourglass.reasons import Reason
 
 app = typer.Typer()
@@ -68,8 +67,7 @@ async def list_(
     await _warn_about_legacy_offers(payer)
     workflow_id = None if workflow is None else (await context.workflow(workflow, creator)).workflow_id
     offers = await cover.list_offers(workflow_id)
-    await warn_about_withdrawn(payer, offers)
-    await warn_about_streams(payer, offers)
+    await warn_about_uninsurable(payer, offers)
     rows = [await _offer_row(cover, cover_offer) for cover_offer in offers]
     print_rows(
         output, "" if rows else "There is no offer yet: create one with `hourglass cover offer`.", rows

@@ -281,7 +281,7 @@ async def execute(
     """
     from hourglass.cli.common.amounts import parse_ether_to_wei
     from hourglass.cli.workflow.executing import follow_execution, start_execution
-    from hourglass.operations.insured_executions import start_insured_execution
+    from hourglass.operations.insurance.executions import start_insured_execution
 
     payload, cover_wei = parse_payload(input), 0 if cover is None else parse_ether_to_wei(cover)
     payer = await context.payer()

@@ -1,14 +1,13 @@
 """Plans the return of what an account has in insurance contracts, as an underwriter and as a buyer."""
 
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import suppress
 from functools import partial
 
 from hourglass.chain.fees.tokens import ETHER
-from hourglass.errors import ConfigError
 from hourglass.extensions.insurance.contract import FIRST_VERSION, EvmCover
 from hourglass.operations.closing.outcome import ClosePlan, Money
 from hourglass.operations.declared.plan import Step
+from hourglass.operations.insurance.executions import find_covers, withdraw_owed
 from hourglass.operations.pay.contract_events import search_events
 from hourglass.operations.payer import Payer
 from hourglass.releases.text import quoted
@@ -19,18 +18,11 @@ Includes = Callable[[tuple[Address, str]], bool]
 """Takes a workflow's creator and name, and returns True if that workflow's money returns."""
 
 
-async def _find_contracts(payer: Payer) -> list[EvmCover]:
-    covers = list((await EvmCover.find_earlier(payer.chain)).values())
-    with suppress(ConfigError):
-        covers.append(await EvmCover.find(payer.chain))
-    return covers
-
-
 async def find_buyer_accounts(payer: Payer) -> list[Address]:
     """Return the contracts that have started the payer's insured executions. Raises ChainError."""
     accounts = [
         await cover.buyer_account_address(payer.address)
-        for cover in await _find_contracts(payer)
+        for cover in await find_covers(payer)
         if cover.contract is not FIRST_VERSION.contract
     ]
     return [account for account in accounts if await payer.chain.has_code(account)]
@@ -38,7 +30,7 @@ async def find_buyer_accounts(payer: Payer) -> list[Address]:
 
 async def is_insured(payer: Payer, execution: ExecutionId) -> bool:
     """Return True if an execution has insurance that is not settled. Raises ChainError."""
-    return any([await cover.insured_amount_wei(execution) for cover in await _find_contracts(payer)])
+    return any([await cover.insured_amount_wei(execution) for cover in await find_covers(payer)])
 
 
 async def plan_insurance(plan: ClosePlan, payer: Payer, includes: Includes, closes: Includes) -> None:
@@ -52,7 +44,7 @@ async def plan_insurance(plan: ClosePlan, payer: Payer, includes: Includes, clos
         version = await chain.workflow(workflow_id)
         return version is not None and includes((version.creator, version.definition.name))
 
-    for cover in await _find_contracts(payer):
+    for cover in await find_covers(payer):
         offers = await _choose_offers(plan, payer, cover, closes)
         first_step = len(plan.steps)
         await _plan_settlements(plan, payer, cover, list(offers), is_included)
@@ -119,7 +111,6 @@ async def _withdraw(plan: ClosePlan, payer: Payer, cover: EvmCover, offers: Sequ
     for number in offers:
         if free_wei := (await cover.read_offer(number)).free_wei:
             await payer.send(cover.build_call("reduce", number, free_wei))
-    if wei := await cover.withdrawable_wei(payer.address):
-        await payer.send(cover.build_call("withdraw"))
+    if wei := await withdraw_owed(payer, [cover]):
         what = "the insurance offers, premiums and payouts"
         plan.returned.append(Money(payer.chain.chain_id, cover.address, what, wei))
