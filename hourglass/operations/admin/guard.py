@@ -101,10 +101,7 @@ async def veto_policy(payer: Payer, address: Address, revoked: bytes | None) -> 
     found = await chain.view_or_none(load_contract("GuardedPriceFeed"), address, "policy") or address
     if await chain.view_or_none(abi, found, "guard") is None:
         return None
-    return await _veto(payer, DeployedContract(chain, found, abi), revoked)
-
-
-async def _veto(payer: Payer, policy: DeployedContract, revoked: bytes | None) -> Veto:
+    policy = DeployedContract(chain, found, abi)
     before, (pending, admitted_at) = await policy.read_one("current"), await policy.read("pending")
     receipt = None
     # `revoke` reverts for a hash that is neither pending nor trusted by then, and the veto must happen anyway.

@@ -140,7 +140,9 @@ class ConsumerDeployer:
         fee = await execution_fee(machine, started, self.creator)
         starter = await self.deploy("WorkflowStarter", str(machine.state_machine), started.workflow_id, fee)
         if is_same_machine and started.creator == self.payer.address:
-            await self.authorize_starter(starter.deployed.address)
+            # Consumers then treat its executions as if the paying account had started them.
+            if not await self.deliveries.is_sponsored_starter(self.payer.address, starter.deployed.address):
+                await self.payer.send(self.deliveries.build_set_starter_call(starter.deployed.address))
         return starter, fee
 
     async def deploy(self, contract: str, *arguments: object) -> DeployedConsumer:
@@ -185,14 +187,6 @@ class ConsumerDeployer:
             if await identify_consumer(self.payer.chain, consumer.account) is kind:
                 others.append(consumer.account)
         return tuple(dict.fromkeys(others))
-
-    async def authorize_starter(self, starter: Address) -> None:
-        """Authorize a starter contract to start executions on behalf of the paying account.
-
-        Consumer contracts then treat those executions as if the paying account had started them.
-        """
-        if not await self.deliveries.is_sponsored_starter(self.payer.address, starter):
-            await self.payer.send(self.deliveries.build_set_starter_call(starter))
 
 
 async def check_call_permission(

@@ -139,19 +139,16 @@ class Admission:
 
         If a delay ends later than the timeout, the proposals that are still waiting are returned at once.
         """
-        return await self.creator.progress.during(
-            "Waiting for trust policies", self._wait(loop_time() + timeout_s)
-        )
-
-    async def _wait(self, deadline: float) -> list[Proposal]:
-        while True:
-            for proposal in self.proposals:
-                await proposal.refresh()
-            waiting = [proposal for proposal in self.proposals if proposal.ready_at > loop_time()]
-            last = max((proposal.ready_at for proposal in waiting), default=inf)
-            if not waiting or last > deadline:
-                return waiting
-            await asyncio.sleep(min(POLL_S, last - loop_time()))
+        deadline = loop_time() + timeout_s
+        with self.creator.progress.step("Waiting for trust policies"):
+            while True:
+                for proposal in self.proposals:
+                    await proposal.refresh()
+                waiting = [proposal for proposal in self.proposals if proposal.ready_at > loop_time()]
+                last = max((proposal.ready_at for proposal in waiting), default=inf)
+                if not waiting or last > deadline:
+                    return waiting
+                await asyncio.sleep(min(POLL_S, last - loop_time()))
 
     async def _explain(self, proposal: Proposal, state: PolicyState) -> None:
         policy, name = proposal.found.policy, proposal.definition.name

@@ -94,7 +94,7 @@ async def find_policies(
             f"! Chain {chain_id} is not in `chains`, so its consumers' trust policies were not checked."
         )
     async with AsyncExitStack() as stack:
-        found += await _policies_on(chain, name, by_chain.get(source_id, ()), project)
+        found += await find_policies_on(chain, name, by_chain.get(source_id, ()), project)
         for chain_id, other in destinations.items():
             if chain_id not in by_chain and not project_policies(chain_id, project):
                 continue
@@ -103,7 +103,7 @@ async def find_policies(
             )
             try:
                 await remote.read_config()
-                found += await _policies_on(remote.chain, name, by_chain.get(chain_id, ()), project)
+                found += await find_policies_on(remote.chain, name, by_chain.get(chain_id, ()), project)
             except ChainError as error:
                 if is_strict and await _has_guard(chain, network):
                     error.detail += (
@@ -126,14 +126,10 @@ async def require_policy_at(chain: EvmChain, address: Address) -> TrustPolicy:
     return policy
 
 
-async def find_project_policies(chain: EvmChain, name: str, project: Path | None) -> list[TrustPolicy]:
-    """Return the project's policies for the workflow `name` on one chain. Raises ChainError."""
-    return await _policies_on(chain, name, (), project)
-
-
-async def _policies_on(
+async def find_policies_on(
     chain: EvmChain, name: str, consumers: Iterable[Address], project: Path | None
 ) -> list[TrustPolicy]:
+    """Return the policies for the workflow `name` of these consumers and of the project, on one chain."""
     candidates = [await policy_of(chain, consumer) for consumer in dict.fromkeys(consumers)]
     candidates += [
         await policy_at(chain, address) for address in project_policies(chain.chain_id, project).values()

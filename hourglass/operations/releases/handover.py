@@ -291,12 +291,10 @@ async def hand_over_streams(
     for mover, _ in moving:
         payer.progress.note(f"Waiting for the first certified values of version {mover.latest.version}.")
 
-    async def wait_for_values() -> list[set[bytes]]:
-        return await asyncio.gather(
+    with payer.progress.step("Handing over the streams"):
+        live_payloads = await asyncio.gather(
             *(mover.live_payloads({old.payload for old, _ in pairs}, timeout_s) for mover, pairs in moving)
         )
-
-    live_payloads = await payer.progress.during("Handing over the streams", wait_for_values())
     for (_, pairs), live in zip(moving, live_payloads, strict=True):
         for old, new in pairs:
             if old.payload in live:

@@ -41,8 +41,8 @@ from hourglass.operations.schedules.account import ScheduleAccount
 from hourglass.operations.schedules.funding import (
     describe_allowance,
     estimate_start,
+    find_funding_warnings,
     find_token_shortfall,
-    warn_about_funding,
 )
 from hourglass.operations.schedules.history import read_schedule_history
 from hourglass.operations.schedules.owned import has_ended, is_closed
@@ -432,7 +432,10 @@ class ScheduleCreator:
         # A declared schedule's warnings are part of its plan.
         for plan in () if self.is_declared or self.vault is not None else new:
             limits = await self.fit_limits(workflow, plan.schedule)
-            await warn_about_funding(self.account, workflow, payer, plan.schedule, limits, self.deposit_wei)
+            for warning in await find_funding_warnings(
+                chain, workflow, payer, plan.schedule, limits, self.deposit_wei
+            ):
+                self.account.progress.warn(warning)
 
     async def _authorize_starter(self, schedule: Address) -> None:
         """Authorize the schedule as a starter, so that consumers accept its executions.

@@ -14,27 +14,11 @@ from hourglass.extensions.fees.earlier.meter import StreamMeter
 from hourglass.extensions.schedules.contracts.budget import START_GAS, peak_starts
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
 from hourglass.extensions.schedules.contracts.status import format_ether
-from hourglass.operations.payer import Payer
 from hourglass.operations.schedules.account import ScheduleAccount
 from hourglass.project.contract_addresses import PROJECT
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.schedules.terms import Schedule, estimate_starts_per_day, longest_stream_s
-
-
-async def warn_about_funding(
-    payer: Payer,
-    workflow: RegisteredWorkflow,
-    initiator: Address,
-    schedule: Schedule | None,
-    limits: SpendingLimits,
-    deposit_wei: int,
-) -> None:
-    """Report a warning for each limit or deposit that is too low. `schedule` is None for an event-driven schedule."""
-    for warning in await find_funding_warnings(
-        payer.chain, workflow, initiator, schedule, limits, deposit_wei
-    ):
-        payer.progress.note(f"! {warning}")
 
 
 async def find_funding_warnings(
@@ -152,7 +136,10 @@ async def warn_about_new_limits(
             )
     elif workflow is not None and limits.runs:
         terms = None if overview.is_for_events else (await account.schedules.view(schedule_address)).schedule
-        await warn_about_funding(account, workflow, schedule_address, terms, limits, overview.balance_wei)
+        for warning in await find_funding_warnings(
+            account.chain, workflow, schedule_address, terms, limits, overview.balance_wei
+        ):
+            account.progress.warn(warning)
 
 
 async def warn_about_used_limit(account: ScheduleAccount, address: Address) -> None:

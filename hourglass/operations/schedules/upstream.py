@@ -7,7 +7,7 @@ from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.trust_policy import policy_at
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.operations.payer import Payer
-from hourglass.operations.policies.finding import find_project_policies
+from hourglass.operations.policies.finding import find_policies_on
 from hourglass.project.contract_addresses import check_addresses_match_chain
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
@@ -39,7 +39,7 @@ async def choose_upstream_trust(payer: Payer, rule: AwaitedResult, is_guarded: b
     if policy is not None:
         await _require_policy_for(payer, policy, rule.workflow)
     elif is_guarded or rule.payload is not None:
-        candidates = await find_project_policies(payer.chain, rule.workflow, payer.project)
+        candidates = await find_policies_on(payer.chain, rule.workflow, (), payer.project)
         policy = candidates[0].address if len(candidates) == 1 else None
     if policy is None:
         if rule.payload is not None:
