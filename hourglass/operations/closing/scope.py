@@ -11,7 +11,7 @@ from hourglass.operations.closing.insurance import find_buyer_accounts
 from hourglass.operations.pay.credit import AnyVault, find_vaults
 from hourglass.operations.pay.locks import Lock, find_locks
 from hourglass.operations.payer import Payer
-from hourglass.operations.releases.history import events_from_block, events_since
+from hourglass.operations.releases.history import events_since
 from hourglass.operations.running_executions import recent_versions
 from hourglass.operations.schedules.history import find_end_block
 from hourglass.operations.schedules.owned import OwnedAccount, find_owned_accounts
@@ -148,8 +148,8 @@ async def _is_in_use(
     ends = [await find_end_block(chain, each.address, first) for each in accounts if each.workflow == key]
     starters = {
         logged.event.initiator
-        async for logged in events_from_block(
-            chain, first, "WorkflowExecutionStarted", (None, ids), payer.progress
+        async for logged in events_since(
+            chain, since, "WorkflowExecutionStarted", (None, ids), payer.progress
         )
         if isinstance(logged.event, WorkflowExecutionStarted) and logged.block >= max(ends, default=0)
     }.difference(each.address for each in accounts)

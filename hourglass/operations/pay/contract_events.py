@@ -1,6 +1,7 @@
 """Searches a contract's whole history for the events of several accounts at once."""
 
 from collections.abc import Collection
+from functools import partial
 from itertools import product
 from typing import Any
 
@@ -22,9 +23,20 @@ async def search_events(
     """
     chain, signature = emitter.chain, f"0x{emitter.contract.event_topic(name).hex()}"
     first, last = await chain.start_block(), (await chain.head()).number
+
+    def decode(logs: list[Any]) -> tuple[dict[str, Any], ...]:
+        return tuple(event[1] for log in logs if (event := decoding.decode_log(emitter.contract, log)))
+
+    async def read(topics: list[Any], start: BlockNumber, end: BlockNumber) -> tuple[dict[str, Any], ...]:
+        query = {"address": str(emitter.address), "fromBlock": hex(start), "toBlock": hex(end)}
+        return await chain.logs(query | {"topics": topics}, decode)
+
     found: list[dict[str, Any]] = []
     for topics in product(*map(_split_topics, indexed)):
-        found += await _search(emitter, [signature, *topics], first, last)
+        ranges = read_in_ranges(
+            partial(read, [signature, *topics]), first, last, size=sparse_search_range_size()
+        )
+        found += [event async for _, events in ranges for event in events]
     return found
 
 
@@ -33,17 +45,3 @@ def _split_topics(values: Collection[bytes] | None) -> list[list[str] | None]:
         return [None]
     words = ["0x" + value.rjust(WORD_BYTES, b"\0").hex() for value in values]
     return [words[start : start + MAX_TOPICS] for start in range(0, len(words), MAX_TOPICS)]
-
-
-async def _search(
-    emitter: DeployedContract, topics: list[Any], first: BlockNumber, last: BlockNumber
-) -> list[dict[str, Any]]:
-    def decode(logs: list[Any]) -> tuple[dict[str, Any], ...]:
-        return tuple(event[1] for log in logs if (event := decoding.decode_log(emitter.contract, log)))
-
-    async def read(start: BlockNumber, end: BlockNumber) -> tuple[dict[str, Any], ...]:
-        query = {"address": str(emitter.address), "fromBlock": hex(start), "toBlock": hex(end)}
-        return await emitter.chain.logs(query | {"topics": topics}, decode)
-
-    ranges = read_in_ranges(read, first, last, size=sparse_search_range_size())
-    return [event async for _, events in ranges for event in events]

@@ -170,21 +170,7 @@ async def events_since(
     indexed: Sequence[Sequence[bytes] | None],
     progress: Progress,
 ) -> AsyncIterator[LoggedEvent]:
-    """Yield the events as `events_from_block` does, from the first block at or after a time."""
-    async for logged in events_from_block(
-        chain, await find_block_at_time(chain, since), name, indexed, progress
-    ):
-        yield logged
-
-
-async def events_from_block(
-    chain: EvmChain,
-    first: BlockNumber,
-    name: str,
-    indexed: Sequence[Sequence[bytes] | None],
-    progress: Progress,
-) -> AsyncIterator[LoggedEvent]:
-    """Yield the state machine's events with this name. `indexed` lists the accepted values of each indexed field."""
+    """Yield the state machine's events with this name from a time on. `indexed` lists each field's accepted values."""
     topics = [
         None if values is None else [f"0x{value.hex()}" for value in values]
         for values in ([chain.machine.event_topic(name)], *indexed)
@@ -194,7 +180,7 @@ async def events_from_block(
         query = {"address": str(chain.state_machine), "fromBlock": hex(first), "toBlock": hex(last)}
         return await chain.logs(query | {"topics": topics}, partial(decoding.decode_events, chain.machine))
 
-    last = (await chain.head()).number
+    first, last = await find_block_at_time(chain, since), (await chain.head()).number
     async for start, events in read_in_ranges(read, first, last, size=sparse_search_range_size()):
         progress.advance(start - first, last + 1 - first)
         for logged in events:
