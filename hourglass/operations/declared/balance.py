@@ -129,8 +129,6 @@ class BalancePlanner:
     """The project's workflows, followed by those that it no longer lists."""
     later: list[Step] = field(default_factory=list)
     """The steps that need the sponsorship."""
-    event_limits: list[int] = field(default_factory=list)
-    """The daily limits that the declared event schedules will have."""
     _first_step: int = field(init=False)
     _spenders: list[tuple[str, Callable[[], Address | None]]] = field(default_factory=list)
     _has_schedules: bool = False
@@ -206,7 +204,7 @@ class BalancePlanner:
         plan.steps += self.later
         if pays_executions:
             others_wei = await self._read_other_spending(review) if part.limit or not per_day else 0
-            found = replace(review.forecast, event_limits=tuple(self.event_limits), others_day=others_wei)
+            found = replace(review.forecast, event_limits=tuple(plan.event_limits), others_day=others_wei)
             plan.funding = replace(review, forecast=found, balance=part.balance + wei, budget=per_day)
 
     def _choose_budget(self, part: Part, advised: int, is_new: bool) -> tuple[int, int]:

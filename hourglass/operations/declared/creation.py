@@ -22,6 +22,7 @@ class Creation:
     """A schedule that a plan creates, or whose creation it finishes."""
 
     creator: ScheduleCreator
+    version: RegisteredWorkflow
     starts: WorkflowStartRules
     """A single rule."""
     defaults: SpendingLimits
@@ -43,9 +44,8 @@ class Creation:
         defaults = replace(defaults, per_day_wei=per_day_wei, runs=timing.runs if timing else UNLIMITED_RUNS)
         if (hold := plan.holds.pop(key, None)) is not None:
             plan.steps.append(hold)
-        return cls(
-            creator, starts, defaults, inheritance.apply(defaults) if inheritance else defaults, inheritance
-        )
+        limits = inheritance.apply(defaults) if inheritance else defaults
+        return cls(creator, version, starts, defaults, limits, inheritance)
 
     @property
     def is_paused(self) -> bool:

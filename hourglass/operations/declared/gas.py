@@ -348,19 +348,9 @@ class _GasPlanner:
             interval_s = DEFAULT_FEED_INTERVAL_S
         if (max_gas, interval_s) != (target.max_gas, target.interval_s):
             text = f"Cover {contract.label}: up to {max_gas:,} gas each, at least {interval_s} s apart."
+            send = partial(send_to_deposits, self.site.target, self.deposits.address, "setTarget")
             self.plan.steps.append(
-                Step(
-                    self._chain_id,
-                    text,
-                    lambda: send_to_deposits(
-                        self.site.target,
-                        self.deposits.address,
-                        "setTarget",
-                        contract.address(),
-                        max_gas,
-                        interval_s,
-                    ),
-                )
+                Step(self._chain_id, text, lambda: send(contract.address(), max_gas, interval_s))
             )
         if 0 < (heartbeat_s := min(contract.heartbeats_s, default=0)) < interval_s:
             self.plan.notes.append(

@@ -16,6 +16,7 @@ from hourglass.operations.schedules.sponsoring import NO_DAILY_LIMIT
 from hourglass.workflow.identifiers import Address, ExecutionId
 from hourglass.workflow.schedules.terms import Schedule
 
+Action = Callable[[], Awaitable[object]]
 RuleKey = tuple[str, WorkflowStartRules]
 """A workflow's name, and one of its triggers."""
 DailyLimits = dict[tuple[RuleKey, SpendingLimits], int]
@@ -29,7 +30,7 @@ class Step:
     chain_id: int
     description: str
     """The change, with every amount and immutable choice."""
-    apply: Callable[[], Awaitable[object]] | None
+    apply: Action | None
     """Makes the change once the release is registered. None if the switch to the release makes it."""
     wei: int = 0
     """The ether that the step takes from the creator's account, without gas."""
@@ -88,7 +89,7 @@ class Plan:
     started: list[ExecutionId] = field(default_factory=list)
     funding: FundingReview | None = None
     """The forecast, if a balance in the fee vault pays for the executions."""
-    repairs: list[Callable[[], Awaitable[object]]] = field(default_factory=list)
+    repairs: list[Action] = field(default_factory=list)
     """Calls that precede the steps, and send a transaction only to finish a step that an earlier run began."""
     ending: set[Address] = field(default_factory=set)
     """The schedules that the steps end."""
@@ -106,6 +107,8 @@ class Plan:
     """Each workflow's starters. Applying the steps adds the new ones to `existing`."""
     unscheduled: set[str] = field(default_factory=set)
     """The workflows with a trigger for which nothing funds a schedule."""
+    event_limits: list[int] = field(default_factory=list)
+    """The daily limits that the declared event schedules will have."""
     daily_limits: DailyLimits = field(default_factory=dict)
     """A default follows the gas price, so a later plan of the same run keeps the limits that were reviewed."""
 

@@ -42,22 +42,16 @@ def _describe(limits: SpendingLimits) -> str:
 
 
 def _plan_limits(
-    plan: Plan,
-    payer: Payer,
-    label: str,
-    account: Address,
-    current: SpendingLimits,
-    budget: Budget,
-    default_wei: int | None,
+    funds: PlannedPayer, label: str, account: Address, current: SpendingLimits, default_wei: int | None
 ) -> SpendingLimits:
     """Return the limits that the account will have. `default_wei` replaces a daily limit that is not declared."""
     wanted = with_budget(
-        current if default_wei is None else replace(current, per_day_wei=default_wei), budget
+        current if default_wei is None else replace(current, per_day_wei=default_wei), funds.budget
     )
     if wanted != current:
         call = EvmSchedules.build_owner_call(account, "setLimits", wanted.as_tuple())
         text = f"Let {label} {account} pay {_describe(wanted)}, instead of {_describe(current)}."
-        plan.steps.append(Step(payer.chain.chain_id, text, lambda: payer.send(call)))
+        funds.plan.steps.append(Step(funds.owner.chain.chain_id, text, partial(funds.owner.send, call)))
     return wanted
 
 
@@ -72,7 +66,7 @@ async def plan_renewals(funds: PlannedPayer, versions: Sequence[RegisteredWorkfl
     starters = [plan.starters[version.definition.name] for version in streams]
     if (account := await renewals.account_of(payer.address)) and not is_closed(account.limits):
         default_wei = await funds.add_renewal_account(account)
-        _plan_limits(plan, payer, "the renewal account", account.address, account.limits, budget, default_wei)
+        _plan_limits(funds, "the renewal account", account.address, account.limits, default_wei)
         for each in starters:
             each.existing.add(account.address)
         return
@@ -180,7 +174,7 @@ class SchedulePlanner:
             existing = replace(existing, is_paused=creation.is_paused, limits=creation.limits)
         keeps_limit = creation.inheritance is not None and creation.inheritance.per_day_wei is not None
         if existing is None:
-            estimate = await funds.describe_allowance(self.version, creation) + creation.describe_runs()
+            estimate = await funds.describe_allowance(creation) + creation.describe_runs()
             text = (
                 f"Create a schedule of {name}{funds.describe_deposit()}, once. It may pay "
                 f"{_describe(creation.limits)}{estimate}. Immutable: {label}.{creation.describe_pause()}"
@@ -188,14 +182,14 @@ class SchedulePlanner:
             plan.steps.append(Step(chain_id, text, create, creator.deposit_wei, estimate=estimate))
             funds.add_new(f"the new schedule of {name}", lambda: address)
             if not rule.times:
-                funds.add_event_limit(creation.limits.per_day_wei)
+                plan.event_limits.append(creation.limits.per_day_wei)
         elif await self._review(existing, keeps_limit) and creation.unfinished is None:
             text = f"Trust the schedule {address} to start {name}."
             plan.steps.append(Step(chain_id, text, partial(creator.create, rule)))
         finished = None if creation.unfinished else existing
         if timed is not None and (creation.is_paused or not await self._needs_first_start(timed, finished)):
             timed = None
-        await funds.plan_first_start(self.version, creation, existing, timed, start)
+        await funds.plan_first_start(creation, existing, timed, start)
 
     async def _review(self, overview: ScheduleOverview, keeps_limit: bool) -> bool:
         """Plan an existing schedule's limits. Return True if it runs, but the creator does not trust it yet.
@@ -209,16 +203,10 @@ class SchedulePlanner:
         default_wei = await self.funds.add_schedule(overview)
         if overview.limits is not None and overview.limits.runs:
             limits = _plan_limits(
-                plan,
-                account,
-                "the schedule",
-                address,
-                overview.limits,
-                self.funds.budget,
-                None if keeps_limit else default_wei,
+                self.funds, "the schedule", address, overview.limits, None if keeps_limit else default_wei
             )
             if overview.is_for_events:
-                self.funds.add_event_limit(limits.per_day_wei)
+                plan.event_limits.append(limits.per_day_wei)
         deliveries = await open_deliveries(account.chain, account.network.chain)
         return (
             is_active(overview)

@@ -1,6 +1,6 @@
 """Plans schedules and a renewal account that the owner's balance in an `AtCostVault` pays for."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 from hourglass.chain.fees.vault import Price
@@ -12,7 +12,7 @@ from hourglass.extensions.schedules.contracts.status import is_active
 from hourglass.operations.declared.balance import BalancePlanner
 from hourglass.operations.declared.creation import Creation
 from hourglass.operations.declared.payers.base import PlannedPayer
-from hourglass.operations.declared.plan import Step
+from hourglass.operations.declared.plan import Action, Step
 from hourglass.operations.declared.triggers import describe_payload
 from hourglass.operations.fees import check_fee_limit
 from hourglass.operations.schedules.sponsoring import (
@@ -40,10 +40,6 @@ class PlannedBalance(PlannedPayer):
     def add_new(self, label: str, address: Callable[[], Address | None], is_schedule: bool = True) -> None:
         """Sponsor the account."""
         self.balance.add_new(label, address, is_schedule)
-
-    def add_event_limit(self, wei: int) -> None:
-        """Record the limit."""
-        self.balance.event_limits.append(wei)
 
     async def add_schedule(self, overview: ScheduleOverview) -> int | None:
         """Sponsor the schedule, which then gets the default limit of a sponsored one."""
@@ -84,12 +80,7 @@ class PlannedBalance(PlannedPayer):
         return NO_DAILY_LIMIT if becomes_sponsored else None
 
     async def plan_first_start(
-        self,
-        version: RegisteredWorkflow,
-        creation: Creation,
-        existing: ScheduleOverview | None,
-        timed: Schedule | None,
-        start: Callable[[], Awaitable[None]],
+        self, creation: Creation, existing: ScheduleOverview | None, timed: Schedule | None, start: Action
     ) -> None:
         """Start the stream after the sponsorship."""
         if timed is not None:

@@ -1,14 +1,14 @@
 """The parts of a plan that depend on who pays for a schedule or a renewal account."""
 
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import ClassVar
 
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
 from hourglass.extensions.schedules.contracts.renewals import RenewalAccount
 from hourglass.operations.declared.creation import Creation
-from hourglass.operations.declared.plan import Plan
+from hourglass.operations.declared.plan import Action, Plan
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.funding_settings import Budget
 from hourglass.workflow.definition import RegisteredWorkflow
@@ -48,12 +48,7 @@ class PlannedPayer(ABC):
 
     @abstractmethod
     async def plan_first_start(
-        self,
-        version: RegisteredWorkflow,
-        creation: Creation,
-        existing: ScheduleOverview | None,
-        timed: Schedule | None,
-        start: Callable[[], Awaitable[None]],
+        self, creation: Creation, existing: ScheduleOverview | None, timed: Schedule | None, start: Action
     ) -> None:
         """Add the step `start` for the stream of `timed`, if there is one and the funds can pay for it."""
 
@@ -67,16 +62,12 @@ class PlannedPayer(ABC):
         """Return a phrase about the ether that a new account gets, or ""."""
         return ""
 
-    async def describe_allowance(self, version: RegisteredWorkflow, creation: Creation) -> str:
+    async def describe_allowance(self, creation: Creation) -> str:
         """Return a phrase about the starts that a new schedule's limits allow at the current gas price, or ""."""
         return ""
 
     def add_new(self, label: str, address: Callable[[], Address | None], is_schedule: bool = True) -> None:
         """Pay for an account that an earlier step creates."""
-        return
-
-    def add_event_limit(self, wei: int) -> None:
-        """Take an event schedule's daily limit into the forecast."""
         return
 
     async def add_undeclared(self, overview: ScheduleOverview) -> None:

@@ -1,7 +1,5 @@
 """Plans schedules and a renewal account that pay from deposits of their own."""
 
-from collections.abc import Awaitable, Callable
-
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
@@ -9,7 +7,7 @@ from hourglass.extensions.schedules.contracts.renewals import RenewalAccount
 from hourglass.extensions.schedules.contracts.status import is_active
 from hourglass.operations.declared.creation import Creation
 from hourglass.operations.declared.payers.base import PlannedPayer, with_budget
-from hourglass.operations.declared.plan import Step
+from hourglass.operations.declared.plan import Action, Step
 from hourglass.operations.declared.triggers import describe_payload
 from hourglass.operations.fees import check_fee_limit
 from hourglass.operations.schedules.funding import (
@@ -38,10 +36,10 @@ class PlannedDeposit(PlannedPayer):
         """Name the declared deposit."""
         return f" with {ETHER.format_amount(self.budget.deposit)}"
 
-    async def describe_allowance(self, version: RegisteredWorkflow, creation: Creation) -> str:
+    async def describe_allowance(self, creation: Creation) -> str:
         """Count each start's whole payment against the limit."""
         owner, limits, timed = self.owner, creation.limits, next(iter(creation.starts.times), None)
-        start_wei, _ = await estimate_start(owner.chain, version, owner.address, timed, limits)
+        start_wei, _ = await estimate_start(owner.chain, creation.version, owner.address, timed, limits)
         return f" ({describe_allowance(limits.per_day_wei // start_wei)})" if start_wei else ""
 
     async def add_schedule(self, overview: ScheduleOverview) -> None:
@@ -60,16 +58,11 @@ class PlannedDeposit(PlannedPayer):
             self.plan.notes.append(f"! The renewal account {account.address} {account.obstacle}.")
 
     async def plan_first_start(
-        self,
-        version: RegisteredWorkflow,
-        creation: Creation,
-        existing: ScheduleOverview | None,
-        timed: Schedule | None,
-        start: Callable[[], Awaitable[None]],
+        self, creation: Creation, existing: ScheduleOverview | None, timed: Schedule | None, start: Action
     ) -> None:
         """Note low limits and missing funds, and start the stream if its schedule can pay."""
         plan, name = self.plan, creation.creator.workflow
-        await self._note_low_limits(version, creation, existing)
+        await self._note_low_limits(creation, existing)
         lacks_tokens = await self._note_missing_tokens(creation, existing)
         if timed is None:
             return
@@ -78,7 +71,7 @@ class PlannedDeposit(PlannedPayer):
             plan.notes.append(
                 f"! The stream of {name} is not started. Run this command again once its schedule has the tokens."
             )
-        elif shortfall := await self._explain_missing_ether(version, timed, existing):
+        elif shortfall := await self._explain_missing_ether(creation.version, timed, existing):
             plan.notes.append(f"! The stream of {name} is not started, because {shortfall}.")
         else:
             payload = describe_payload(timed.payload)
@@ -95,9 +88,7 @@ class PlannedDeposit(PlannedPayer):
             self.owner.progress.fee(await check_fee_limit(chain, price, max_fee))
         return True
 
-    async def _note_low_limits(
-        self, version: RegisteredWorkflow, creation: Creation, existing: ScheduleOverview | None
-    ) -> None:
+    async def _note_low_limits(self, creation: Creation, existing: ScheduleOverview | None) -> None:
         """Warn if a schedule could not pay for this release's starts.
 
         The starts that `publish` sends ignore the limits, so the next occurrence would be the first to fail.
@@ -111,7 +102,7 @@ class PlannedDeposit(PlannedPayer):
         else:
             return
         warnings = await find_funding_warnings(
-            self.owner.chain, version, initiator, timed, limits, balance_wei, is_declared=True
+            self.owner.chain, creation.version, initiator, timed, limits, balance_wei, is_declared=True
         )
         self.plan.notes += [f"! {creator.workflow}: {warning}" for warning in warnings]
 
