@@ -75,31 +75,17 @@ def look_up_address(folder: Path, name: str, chain_id: int | None) -> Address:
     """Return a contract's address as `contract_address` does, and record the lookup. Raises DefinitionError."""
     requested_contracts.add((folder, name))
     current = int(os.environ.get(CHAIN, LOCAL_CHAIN))
-    if chain_id is not None and chain_id != current:
-        return _destination_address(folder, name, chain_id, current)
-    chain_id = current
-    known = read_addresses(folder, chain_id).get(name)
-    if known is not None:
-        return _record_lookup(known, folder, name, chain_id)
-    if chain_id not in LOCAL_SOURCE_CHAINS:
-        raise DefinitionError(
-            f"{folder / ADDRESSES} has no address of {name!r} on chain {chain_id}: deploy the contract with "
-            "`hourglass deploy contracts`, or add its address to the file."
-        )
-    return _record_lookup(placeholder_address(name), folder, name, chain_id)
-
-
-def _destination_address(folder: Path, name: str, chain_id: int, current: int) -> Address:
-    """Look up a contract on a destination chain. Only a placeholder depends on the current chain, and is recorded."""
-    known = read_addresses(folder, chain_id).get(name)
-    if known is not None:
-        return known
+    chain_id = current if chain_id is None else chain_id
+    if (known := read_addresses(folder, chain_id).get(name)) is not None:
+        # On a destination chain, only a placeholder depends on the current chain, and is recorded.
+        return _record_lookup(known, folder, name, current) if chain_id == current else known
     if current not in LOCAL_SOURCE_CHAINS:
+        option = "" if chain_id == current else f" --chain {chain_id}"
         raise DefinitionError(
             f"{folder / ADDRESSES} has no address of {name!r} on chain {chain_id}: deploy the contract with "
-            f"`hourglass deploy contracts --chain {chain_id}`, or add its address to the file."
+            f"`hourglass deploy contracts{option}`, or add its address to the file."
         )
-    label = f"{name} on chain {chain_id}"
+    label = name if chain_id == current else f"{name} on chain {chain_id}"
     return _record_lookup(placeholder_address(label), folder, label, current)
 
 

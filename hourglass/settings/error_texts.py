@@ -51,32 +51,33 @@ def error_texts(error: ValidationError, given: RawSettings, model: type[BaseMode
 def _format_error(error: Any, given: RawSettings, model: type[BaseModel]) -> str:
     path: SettingPath = tuple(part for part in error["loc"] if part != "[key]")
     name = f"`{format_safe_path(path)}`" if path else "this"
+    origin = given.nearest_origin(path)
     match error["type"]:
         case "extra_forbidden":
-            return f"{given.nearest_origin(path)}: {_format_unknown_setting(path, model)}"
+            return f"{origin}: {_format_unknown_setting(path, model)}"
         case "missing":
             remedy = f"set {_variable_hint(model, path)}" if given.file is None else "add it there"
-            return f"{given.nearest_origin(path)}: {name} is missing: {remedy}."
+            return f"{origin}: {name} is missing: {remedy}."
         case _ if path and has_variable_reference(error["input"]):
-            return f"{given.nearest_origin(path)}: {name} {explain_variable_reference(given, model, path)}."
+            return f"{origin}: {name} {explain_variable_reference(given, model, path)}."
         case _ if given.text is not None and (line := given.text.find_closing_quote(path)):
             return (
-                f"{given.nearest_origin(path)}: the quote that opens the value of {name} closes only in line {line}: "
+                f"{origin}: the quote that opens the value of {name} closes only in line {line}: "
                 "add the missing quotes."
             )
         case "value_error":
             # A rule that spans several settings may fail because of an environment variable, so name those variables.
             changed = ", ".join(given.overrides_in_section(path)) if given.file else ""
-            where = f"{given.nearest_origin(path)}{f' with {changed}' if changed else ''}"
+            where = f"{origin}{f' with {changed}' if changed else ''}"
             subject = f"{name}: " if path else ""
             return f"{where}: {subject}{_redact_values(error['input'], str(error['ctx']['error']))}."
         case "string_type" if isinstance(error["input"], int | float | date):
-            return f"{given.nearest_origin(path)}: {name} should be text: put it into quotes."
+            return f"{origin}: {name} should be text: put it into quotes."
         case kind:
             expectation = TYPE_ERROR_MESSAGES.get(kind) or PYDANTIC_SUBJECT_PATTERN.sub(
                 "", _redact_values(error["input"], error["msg"])
             )
-            return f"{given.nearest_origin(path)}: {name} {expectation}."
+            return f"{origin}: {name} {expectation}."
 
 
 def _variable_hint(model: type[BaseModel], path: SettingPath) -> str:
@@ -86,15 +87,10 @@ def _variable_hint(model: type[BaseModel], path: SettingPath) -> str:
 
 
 def _format_unknown_setting(path: SettingPath, model: type[BaseModel]) -> str:
-    suggestion = suggest_setting(model, path)
-    if suggestion is not None:
-        return (
-            f"unknown setting `{format_safe_path(path)}`; did you mean `{format_setting_path(suggestion)}`?"
-        )
-    return (
-        f"unknown setting `{format_safe_path(path)}`; there are "
-        f"{', '.join(field_names(annotation_at(model, path[:-1])))}."
-    )
+    problem = f"unknown setting `{format_safe_path(path)}`"
+    if (suggestion := suggest_setting(model, path)) is not None:
+        return f"{problem}; did you mean `{format_setting_path(suggestion)}`?"
+    return f"{problem}; there are {', '.join(field_names(annotation_at(model, path[:-1])))}."
 
 
 def _redact_values(value: object, message: str) -> str:

@@ -41,8 +41,7 @@ def _explain_terms(resolved: ResolvedProject, text: YamlText) -> Iterator[tuple[
     for path, value in iter_leaves(text.values):
         if path[0] in ("policies", "feeds", "funding"):
             yield path, _explain_setting(path, value)
-    known = {*project.policies, *project.all_contracts, *project.destination_contracts}
-    known.update(*read_all_addresses(folder))
+    known = project.entry_names.union(*read_all_addresses(folder))
     for section in ("contracts", "destination_contracts"):
         for name, spec in getattr(project, section).items():
             for number in text.find_split_numbers((section, name)):

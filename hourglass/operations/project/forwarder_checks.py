@@ -106,8 +106,7 @@ def _find_missing_entries(
 ) -> Iterator[tuple[PhaseIndex, str]]:
     """Yield the lines to paste for each forwarder that is neither declared nor has an address."""
     requested = {name for _, name in requested_contracts}
-    declared = *project.policies, *project.all_contracts, *project.destination_contracts
-    for name in sorted(requested.difference(declared, *read_all_addresses(folder))):
+    for name in sorted(requested.difference(project.entry_names, *read_all_addresses(folder))):
         if phases := list(filter(returns_calls, phases_delivering_to(name, workflow, folder))):
             chain_id = consumers_of(phases[0])[0].chain_id
             known = _read_known_addresses(folder, project, chain_id, [f"${each}" for each in requested])
@@ -183,12 +182,7 @@ def _read_known_addresses(
     folder: Path, project: ProjectConfig, chain_id: int | None, listed: Sequence[str]
 ) -> dict[str, set[Address]]:
     """Return each name's addresses on all chains. The code may have a name where the list has an address."""
-    names = (
-        *project.policies,
-        *project.all_contracts,
-        *project.destination_contracts,
-        *(each[1:] for each in listed if each[0] == "$"),
-    )
+    names = project.entry_names.union(each[1:] for each in listed if each[0] == "$")
     known = defaultdict[str, set[Address]](set, {name: set() for name in names})
     for addresses in read_all_addresses(folder):
         for name, address in addresses.items():

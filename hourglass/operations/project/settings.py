@@ -133,6 +133,11 @@ class ProjectConfig(StrictModel):
         """All contracts to deploy on a local network, mocks first."""
         return self.stand_ins | self.contracts
 
+    @property
+    def entry_names(self) -> set[str]:
+        """The names of all policies and contracts."""
+        return {*self.policies, *self.all_contracts, *self.destination_contracts}
+
     def feeds_of(self, workflow: str) -> dict[str, FeedConfig]:
         """Return the feeds of the workflow with this name."""
         return {
@@ -194,8 +199,7 @@ def unknown_contracts() -> Iterator[str]:
         if not (folder / PROJECT).is_file():
             continue
         project = load_project(folder)
-        known = {*project.policies, *project.all_contracts, *project.destination_contracts}
-        known.update(*read_all_addresses(folder))
+        known = project.entry_names.union(*read_all_addresses(folder))
         if name not in known:
             close = get_close_matches(name, known, n=1)
             advice = f"did you mean {close[0]!r}?" if close else "add it there."

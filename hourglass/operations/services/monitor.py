@@ -72,12 +72,9 @@ def list_declared_services(folder: Path, network: NetworkConfig) -> list[Declare
     )
     for outline in Outlines(folder).of_project():
         service = declare_service(outline.definition, outline.triggers)
-        feeds = [
-            feed for feed in project.feeds.values() if project.policies[feed.policy].workflow == service.name
-        ]
         slots = {
             (feed.phase, chain_id)
-            for feed in feeds
+            for feed in project.feeds_of(service.name).values()
             for chain_id in feed.chains or every_chain
             if chain_id in every_chain
         }
