@@ -14,6 +14,7 @@ from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.consumer_errors import error_text
 from hourglass.extensions.delivery.contracts.consumer_kinds import ConsumerKind, identify_consumer
+from hourglass.operations.admin.roles import set_starter
 from hourglass.operations.feeds.bounds import Bounds
 from hourglass.operations.feeds.decimals import check_meaning, choose_decimals
 from hourglass.operations.feeds.site import DeployedContract, DeploymentSite, choose_build
@@ -140,9 +141,8 @@ class ConsumerDeployer:
         fee = await execution_fee(machine, started, self.creator)
         starter = await self.deploy("WorkflowStarter", str(machine.state_machine), started.workflow_id, fee)
         if is_same_machine and started.creator == self.payer.address:
-            # Consumers then treat its executions as if the paying account had started them.
-            if not await self.deliveries.is_sponsored_starter(self.payer.address, starter.deployed.address):
-                await self.payer.send(self.deliveries.build_set_starter_call(starter.deployed.address))
+            # Consumers then treat the contract's executions as if the paying account had started them.
+            await set_starter(self.payer, starter.deployed.address, True)
         return starter, fee
 
     async def deploy(self, contract: str, *arguments: object) -> DeployedConsumer:
