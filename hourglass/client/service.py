@@ -9,7 +9,7 @@ from hourglass.chain.fees.tokens import ETHER
 from hourglass.client.execution import resolve_phase_index
 from hourglass.operations.closing.outcome import Closing
 from hourglass.operations.feeds.bounds import BoundOptions, parse_period
-from hourglass.operations.feeds.consumers import ConsumerDeployer
+from hourglass.operations.feeds.consumers import ConsumerDeployer, PolicyOptions
 from hourglass.operations.feeds.decimals import DEFAULT_DECIMALS
 from hourglass.operations.feeds.policy import PolicyTerms, deploy_trust_policy
 from hourglass.operations.feeds.site import DeployedContract, open_site
@@ -19,7 +19,6 @@ from hourglass.operations.feeds.stream_feeds import (
     deploy_keyed_feed,
     deploy_stream_feed,
 )
-from hourglass.operations.feeds.subscribing import PolicyOptions
 from hourglass.operations.payer import Payer
 from hourglass.operations.schedules.account import open_schedule_account
 from hourglass.operations.schedules.creating import ScheduleCreator, WorkflowStartRules, parse_limits

@@ -19,11 +19,11 @@ from hourglass.extensions.delivery.contracts.remote_consumers import (
 from hourglass.operations.aggregator_features import check_aggregators
 from hourglass.operations.consumer_lookup import find_unlisted_destinations
 from hourglass.operations.fees import approve_fee, check_fee_limit
-from hourglass.operations.pay.delivery_gas import sponsor_deliveries
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.admission import admit
 from hourglass.operations.review.network_checks import operator_sets_of
 from hourglass.operations.review.timing_checks import check_timeouts
+from hourglass.operations.schedules.sponsoring import sponsor_deliveries
 from hourglass.project.contract_addresses import check_addresses_match_chain
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition

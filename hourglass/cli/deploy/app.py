@@ -50,16 +50,15 @@ from hourglass.operations.deploying.load_pricer import deploy_load_pricer
 from hourglass.operations.feeds.bounds import BoundOptions, parse_period
 from hourglass.operations.feeds.consumers import (
     ConsumerDeployer,
+    PolicyOptions,
     check_call_permission,
     check_starter_balance,
 )
-from hourglass.operations.feeds.subscribing import PolicyOptions
 from hourglass.operations.payer import Payer
-from hourglass.operations.project.changes import deploy_project
+from hourglass.operations.project.changes import deploy_project, find_published_policies
 from hourglass.operations.project.contracts import (
     DeployOptions,
 )
-from hourglass.operations.project.published_policies import find_published_policies
 from hourglass.operations.project.settings import require_project
 from hourglass.settings.abi_values import build_calldata
 from hourglass.settings.usage_errors import invalid_config_error

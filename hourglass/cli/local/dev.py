@@ -234,11 +234,10 @@ def dev(
     import_aiohttp()
     from hourglass.cli.common.missing_sandbox import waive_missing_sandbox
     from hourglass.cli.local.handler_access import parse_secrets, with_access, with_sandbox
-    from hourglass.operations.project.dev_settings import DevConfig
     from hourglass.operations.project.outlines import Outlines
     from hourglass.operations.project.preflight import check_project
     from hourglass.operations.project.resolved import ResolvedProject
-    from hourglass.operations.project.settings import find_project, load_project, require_project
+    from hourglass.operations.project.settings import DevConfig, find_project, load_project, require_project
     from hourglass.operations.releases.package_index import find_index
 
     served = tuple(

@@ -13,7 +13,7 @@ from hourglass.workflow.handler.permissions import Permissions, overlap
 
 if TYPE_CHECKING:
     from hourglass.localnet.local_network import NetworkPlan
-    from hourglass.operations.project.dev_settings import DevConfig
+    from hourglass.operations.project.settings import DevConfig
 
 PRICE_FEED_URL = "PRICE_FEED_URL"
 """The name of the environment variable that holds the URL of the mock price source. Sandboxed handlers do not get it.

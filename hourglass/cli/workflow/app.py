@@ -182,7 +182,7 @@ async def register(
     from hourglass.operations.project.changes import review_contracts
     from hourglass.operations.project.forwarder_checks import FORWARDER_RULE
     from hourglass.operations.registration import register
-    from hourglass.operations.releases.local_source import definition_to_register
+    from hourglass.operations.releases.building import definition_to_register
     from hourglass.operations.review.deployed_forwarders import review_deployed_forwarders
     from hourglass.operations.review.offline import offline_findings
     from hourglass.project.workflow_files import load_workflow

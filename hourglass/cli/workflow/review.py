@@ -36,7 +36,7 @@ from hourglass.operations.project.changes import review_contracts
 from hourglass.operations.project.policy_settings import PolicyConfig
 from hourglass.operations.project.settings import ProjectConfig, find_spec_project, load_project, resolve_spec
 from hourglass.operations.project.tiny_stakes import review_stakes
-from hourglass.operations.releases.local_source import definition_on_network
+from hourglass.operations.releases.building import definition_on_network
 from hourglass.operations.review.deployed_forwarders import review_deployed_forwarders
 from hourglass.operations.review.forecast import ASSUMED_BASE_FEE_WEI, forecast
 from hourglass.operations.review.funding_review import FundingReview, format_count

@@ -11,7 +11,7 @@ from hourglass.operations.payer import ReportingSender
 from hourglass.operations.progress import Progress
 from hourglass.operations.project.contracts import DeployedProjectContract, deploy_contracts
 from hourglass.operations.project.outlines import Outlines
-from hourglass.operations.project.references import References, read_references
+from hourglass.operations.project.policies import References, read_references
 from hourglass.operations.project.resolved import ResolvedProject
 from hourglass.operations.project.settings import load_project
 

@@ -10,8 +10,8 @@ from dataclasses import dataclass, replace
 
 from hourglass.extensions.schedules.contracts.holds import HELD_GAS_PRICE_WEI
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
-from hourglass.operations.declared.inheritance import Inheritance
 from hourglass.operations.declared.plan import Plan
+from hourglass.operations.declared.trigger_diff import Inheritance
 from hourglass.operations.schedules.creating import CreatedSchedule, ScheduleCreator, WorkflowStartRules
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.schedules.terms import UNLIMITED_RUNS

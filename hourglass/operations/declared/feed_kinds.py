@@ -17,7 +17,7 @@ from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.trust_policy import PolicyRules
 from hourglass.operations.arguments import resolve_phase
 from hourglass.operations.feeds.bounds import BoundOptions, Bounds, parse_period, recovery_time_s
-from hourglass.operations.feeds.consumers import ConsumerDeployer
+from hourglass.operations.feeds.consumers import DELIVERY_TIME_S, ConsumerDeployer, PolicyOptions
 from hourglass.operations.feeds.decimals import choose_decimals
 from hourglass.operations.feeds.limits import choose_min_stake, low_stake_warning, parse_table_age
 from hourglass.operations.feeds.site import DeploymentSite
@@ -29,7 +29,6 @@ from hourglass.operations.feeds.stream_feeds import (
     deploy_keyed_feed,
     deploy_stream_feed,
 )
-from hourglass.operations.feeds.subscribing import DELIVERY_TIME_S, PolicyOptions
 from hourglass.operations.feeds.verifiers import find_verifier
 from hourglass.operations.project.feed_settings import FeedConfig, decode_payload
 from hourglass.project.contract_addresses import PROJECT

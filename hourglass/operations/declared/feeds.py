@@ -27,6 +27,7 @@ from hourglass.operations.declared.feed_kinds import (
     require_stake,
 )
 from hourglass.operations.declared.plan import FeedAddress, Plan, Step
+from hourglass.operations.feeds.consumers import connect_consumer
 from hourglass.operations.feeds.decimals import check_meaning
 from hourglass.operations.feeds.policy import (
     PolicyTerms,
@@ -37,7 +38,6 @@ from hourglass.operations.feeds.policy import (
 )
 from hourglass.operations.feeds.site import DeploymentSite
 from hourglass.operations.feeds.stream_feeds import expiry_warning
-from hourglass.operations.feeds.subscribing import connect_consumer
 from hourglass.operations.feeds.verifiers import find_verifier, require_verifier
 from hourglass.operations.policies.finding import project_policies
 from hourglass.operations.policies.objections import has_meaning

@@ -9,7 +9,7 @@ from hourglass.common.amounts import format_gwei
 from hourglass.extensions.schedules.contracts.budget import EVENT_LIMITS
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.extensions.schedules.contracts.status import format_ether
-from hourglass.operations.declared.inheritance import Inheritance
+from hourglass.operations.declared.trigger_diff import Inheritance
 from hourglass.operations.review.funding_review import FundingReview
 from hourglass.operations.schedules.creating import CreatedSchedule, WorkflowStartRules
 from hourglass.operations.schedules.sponsoring import NO_DAILY_LIMIT

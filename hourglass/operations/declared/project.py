@@ -28,8 +28,12 @@ from hourglass.operations.declared.needs import find_deliveries, read_needs
 from hourglass.operations.declared.payers.factory import resolve_payer
 from hourglass.operations.declared.plan import DailyLimits, Plan, Step
 from hourglass.operations.declared.replacing import ReplacementPlanner
-from hourglass.operations.declared.requested import RequestedDeposits, plan_requested_schedules
-from hourglass.operations.declared.schedules import SchedulePlanner, plan_renewals
+from hourglass.operations.declared.schedules import (
+    RequestedDeposits,
+    SchedulePlanner,
+    plan_renewals,
+    plan_requested_schedules,
+)
 from hourglass.operations.declared.split import (
     Needs,
     Split,
@@ -39,7 +43,6 @@ from hourglass.operations.declared.split import (
 )
 from hourglass.operations.declared.triggers import read_trigger_changes
 from hourglass.operations.feeds.site import DeploymentSite, open_site
-from hourglass.operations.pay.delivery_gas import explain_unpaid_deliveries
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.feed_settings import decode_payload
 from hourglass.operations.project.funding_settings import Budget, FundingConfig, GasBudget
@@ -49,7 +52,7 @@ from hourglass.operations.review.funding_review import FundingReview, forecast_o
 from hourglass.operations.safe_mode import is_for_safe, start_later_part
 from hourglass.operations.schedules.account import open_schedule_account
 from hourglass.operations.schedules.creating import WorkflowStartRules
-from hourglass.operations.schedules.sponsoring import EARLIER_SCHEDULES_NOTE
+from hourglass.operations.schedules.sponsoring import EARLIER_SCHEDULES_NOTE, explain_unpaid_deliveries
 from hourglass.project.contract_addresses import PROJECT
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error

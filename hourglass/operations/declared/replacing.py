@@ -14,6 +14,7 @@ from functools import partial
 from hourglass.chain.calls import CallContract
 from hourglass.chain.contracts.schedule_marks import ScheduleMark
 from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.fees.tokens import ETHER
 from hourglass.errors import RevertedError
 from hourglass.extensions.schedules.contracts.calls import encode_start
 from hourglass.extensions.schedules.contracts.holds import HELD_GAS_PRICE_WEI, is_held
@@ -25,23 +26,32 @@ from hourglass.extensions.schedules.contracts.port import (
 )
 from hourglass.operations.cancelling import cancel_if_running
 from hourglass.operations.closing.stopping import plan_schedule_end
-from hourglass.operations.declared.inheritance import Inheritance, inherit
-from hourglass.operations.declared.plan import Plan, Step
-from hourglass.operations.declared.successors import find_successor, inherit_funding, plan_successor
+from hourglass.operations.declared.creation import Creation
+from hourglass.operations.declared.plan import Plan, Step, describe_limits
+from hourglass.operations.declared.trigger_diff import Inheritance, inherit
 from hourglass.operations.declared.triggers import (
     OldSchedule,
     Rule,
     TriggerChanges,
     describe_payload,
+    find_same,
 )
+from hourglass.operations.pay.credit import find_reachable_vaults
 from hourglass.operations.policies.starters import allow_in_policies, find_workflow_policies
 from hourglass.operations.releases.handover import StreamMover
 from hourglass.operations.safe_mode import is_for_safe
-from hourglass.operations.schedules.account import ScheduleAccount
-from hourglass.operations.schedules.creating import parse_sponsored_limits
+from hourglass.operations.schedules.account import ScheduleAccount, read_funds
+from hourglass.operations.schedules.creating import (
+    ScheduleCreator,
+    list_own_schedules,
+    parse_sponsored_limits,
+)
+from hourglass.operations.schedules.funding import find_fee_token, find_funding_warnings
+from hourglass.operations.schedules.sponsoring import find_sponsoring_vault, sponsor
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution.watching import starts_by_watching
 from hourglass.workflow.identifiers import Address, BlockNumber
+from hourglass.workflow.schedules.terms import UNLIMITED_RUNS
 from hourglass.workflow.starting_event import (
     max_start_delay_s,
 )
@@ -465,3 +475,68 @@ async def _has_started(account: ScheduleAccount, occurrence: Occurrence) -> bool
 def _identity(occurrence: Occurrence) -> tuple[bytes, int]:
     assert occurrence.event is not None
     return occurrence.event.transaction_hash, occurrence.event.index
+
+
+async def inherit_funding(account: ScheduleAccount, old: OldSchedule, rule: Rule) -> ScheduleCreator:
+    """Return a creator of schedules with the old schedule's limits, and its deposit including refunds."""
+    overview = old.overview
+    assert overview.limits is not None
+    limits = replace(overview.limits, runs=UNLIMITED_RUNS)
+    if is_held(overview.limits):
+        wei = (old.history.chosen or parse_sponsored_limits(account.network)).max_gas_price_wei
+        limits = replace(limits, max_gas_price_wei=wei)
+    deposit_wei = 0
+    if overview.sponsor is None:
+        funds = await read_funds(account.chain, await find_reachable_vaults(account), overview.schedule)
+        deposit_wei = funds.get(None, 0)
+    elif (old.timing is None) != (rule.timing is None):
+        limits = replace(limits, per_day_wei=parse_sponsored_limits(account.network).per_day_wei)
+    return ScheduleCreator(account, account.address, rule.workflow, limits, deposit_wei, is_declared=True)
+
+
+async def plan_successor(
+    plan: Plan, account: ScheduleAccount, old: OldSchedule, rule: Rule, version: RegisteredWorkflow
+) -> None:
+    """Add the step that creates, finishes or repairs a successor. Raises ConfigError or ChainError."""
+    address, creator = old.overview.schedule, await inherit_funding(account, old, rule)
+    vault = await find_sponsoring_vault(account.chain, account.address, address)
+    wei = creator.deposit_wei
+    creation = await Creation.prepare(plan, creator, version, rule.starts)
+
+    async def create() -> None:
+        if rule.existing is None or creation.unfinished is not None:
+            created = await creation.apply()
+        else:
+            (created,) = await creator.create(rule.starts)
+        plan.schedules.append(created)
+        if vault is not None:
+            await sponsor(account, vault, [created.address])
+
+    if creation.unfinished is not None and not creation.waits:
+        plan.steps.append(Step(account.chain.chain_id, creation.describe_finish(), create))
+        return
+    if rule.existing is not None:
+        plan.repairs.append(create)
+        return
+    limits, runs = creation.limits, creation.describe_runs()
+    funds = "which the balance pays for" if vault is not None else f"with {ETHER.format_amount(wei)}"
+    text = (
+        f"Create a schedule of {rule.workflow} {funds}, like {address}. It may pay "
+        f"{describe_limits(limits.per_day_wei, limits.max_gas_price_wei)}{runs}. Immutable: {rule.label}."
+        f"{creation.describe_pause()}"
+    )
+    plan.steps.append(Step(account.chain.chain_id, text, create, wei, estimate=runs))
+    if vault is not None:
+        return
+    warnings = await find_funding_warnings(account.chain, version, account.address, rule.timing, limits, wei)
+    plan.notes += [f"! {rule.workflow}: {warning}" for warning in warnings]
+    if token := await find_fee_token(account.chain):
+        plan.notes.append(
+            f"! Fees are paid in the token {token}. Transfer some to each new schedule once it exists."
+        )
+
+
+async def find_successor(account: ScheduleAccount, rule: Rule) -> ScheduleOverview:
+    """Return the newest schedule with a rule's terms, which an earlier step has created. Raises ChainError."""
+    owned = await list_own_schedules(account, account.address)
+    return (await find_same(account, rule.workflow, rule.starts, owned))[-1]

@@ -1,17 +1,21 @@
-"""Decides which of a creator's schedules a project replaces, ends or leaves alone. Does no I/O.
+"""Decides which of a creator's schedules a project replaces, ends or leaves alone, and what a successor keeps.
 
-A schedule belongs to no release, so its mark is the evidence that a project once declared it. A schedule from before
-marks existed has other evidence only if it is for events or results, which no command's options can describe. Such a
-schedule is claimed by a similar new trigger in a changed release.
+The module does no I/O. A schedule belongs to no release, so its mark is the evidence that a project once declared it. A
+schedule from before marks existed has other evidence only if it is for events or results, which no command's options
+can describe. Such a schedule is claimed by a similar new trigger in a changed release.
 """
 
 from collections.abc import Hashable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Literal
 
 from hourglass.chain.contracts.schedule_marks import ScheduleMark
+from hourglass.extensions.schedules.contracts.holds import is_held
+from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
+from hourglass.operations.schedules.history import ScheduleHistory
+from hourglass.operations.schedules.sponsoring import is_meant_for_sponsorship
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.schedules.terms import Schedule
+from hourglass.workflow.schedules.terms import UNLIMITED_RUNS, Schedule
 from hourglass.workflow.starting_event import LOGGED_TOPIC_COUNT, is_phase_result_log
 
 
@@ -141,3 +145,50 @@ def _may_succeed(new: Declared, old: Undeclared) -> bool:
         return False
     is_similar = trigger.kind != "time" and trigger.resemblance(old.trigger) > 0
     return _is_claimed(old) or (is_similar and (new.has_new_release or new.is_unfinished))
+
+
+@dataclass(frozen=True, slots=True)
+class Inheritance:
+    """The state of a schedule that its trigger's code does not determine. None keeps the successor's default."""
+
+    predecessor: Address
+    stop: str = ""
+    """Why the successor is paused, as a predicate of the predecessor, or "" if it runs."""
+    per_day_wei: int | None = None
+    max_gas_price_wei: int | None = None
+    runs: int | None = None
+    unfinished: ScheduleOverview | None = None
+    """The successor, if an interrupted run has created it but not set it up."""
+    waits: bool = False
+    """True if the successor stays unfinished, because the predecessor acts until the policies list it."""
+
+    def apply(self, defaults: SpendingLimits) -> SpendingLimits:
+        """Return the successor's limits."""
+        return SpendingLimits(
+            defaults.per_day_wei if self.per_day_wei is None else self.per_day_wei,
+            defaults.max_gas_price_wei if self.max_gas_price_wei is None else self.max_gas_price_wei,
+            defaults.runs if self.runs is None else self.runs,
+        )
+
+
+def inherit(old: ScheduleOverview, history: ScheduleHistory, timing: Schedule | None) -> Inheritance:
+    """Return what a schedule passes on. `timing` has the successor's terms, and is None for events."""
+    assert old.limits is not None
+    limits, settings = old.limits, [limits for _, limits in history.changes]
+    chosen = history.chosen if is_held(limits) else limits
+    is_default = is_meant_for_sponsorship(limits) or (
+        bool(settings) and settings[0].per_day_wei == limits.per_day_wei
+    )
+    # A paused successor is created without runs, so the first number is the one that the code declared.
+    declared_runs = next((each.runs for each in settings if each.runs), None)
+    keeps_runs = timing is not None and not old.is_for_events and timing.runs == declared_runs
+    found = Inheritance(
+        old.schedule,
+        "is paused" if old.is_paused else "",
+        None if is_default else limits.per_day_wei,
+        None if chosen is None else chosen.max_gas_price_wei,
+        limits.runs if keeps_runs and 0 < limits.runs < UNLIMITED_RUNS else None,
+    )
+    if not limits.runs and history.chosen is not None and not history.chosen.runs:
+        return replace(found, stop="was deleted")
+    return replace(found, stop="has used all its runs") if not limits.runs and keeps_runs else found

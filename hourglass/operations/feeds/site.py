@@ -6,18 +6,23 @@ from dataclasses import dataclass
 
 from hourglass.chain.contracts.builds import FIRST_HALTING_RELEASE, in_every_build
 from hourglass.chain.contracts.create2 import SALT, compute_create2_address
-from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.local_networks import is_local_network
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.consumers import require_deliveries
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.operations.consumer_lookup import consumers_newest_first
-from hourglass.operations.feeds.unguarded import warn_if_unguarded
 from hourglass.operations.payer import Payer
+from hourglass.operations.progress import Progress
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.streams.decimals import decimals_of
+
+CONSUMER_FUNCTIONS = ("onResult", "onReport", "tableOverlap")
+"""A function of each kind of consumer: result consumers, CRE receivers and stream feeds."""
+RISK = "the creator's key alone can decide what it receives"
+REMEDY = "Deploy it with --policy, or let your own contract inherit from GuardedConsumer."
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,3 +116,19 @@ async def _find_in_use(
         f"This contract exists in several builds, at {' and '.join(map(str, deployed))}, and the workflow uses none "
         "of them. Anyone can deploy a build. Use the address that you recorded, or name your feed in `deliver_to`."
     )
+
+
+def is_unguarded_consumer(contract: Contract) -> bool:
+    """Return True if the contract accepts results or stream values without asking a trust policy."""
+    return any(map(contract.has_function, CONSUMER_FUNCTIONS)) and not contract.has_function("policy")
+
+
+def warn_if_unguarded(progress: Progress, chain_id: int, name: str, contract: Contract) -> None:
+    """Warn if the contract that is about to be deployed is an unguarded consumer."""
+    if not is_unguarded_consumer(contract):
+        return
+    # WorkflowStarter has no guarded variant.
+    remedy = (
+        "Start the next workflow with `after` instead." if contract.has_function("nextWorkflow") else REMEDY
+    )
+    progress.note(f"! {name} has no trust policy, so on chain {chain_id} {RISK}. {remedy}")

@@ -16,6 +16,7 @@ from hourglass.extensions.delivery.contracts.consumer_kinds import ConsumerKind,
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
 from hourglass.operations.consumer_lookup import consumers_newest_first
 from hourglass.operations.feeds.bounds import Bounds
+from hourglass.operations.feeds.consumers import connect_consumer, require_policy_of
 from hourglass.operations.feeds.decimals import check_meaning, choose_decimals
 from hourglass.operations.feeds.limits import (
     avs_table_age,
@@ -24,7 +25,6 @@ from hourglass.operations.feeds.limits import (
     parse_table_age,
 )
 from hourglass.operations.feeds.site import DeployedContract, DeploymentSite
-from hourglass.operations.feeds.subscribing import connect_consumer, require_policy_of
 from hourglass.operations.feeds.verifiers import find_verifier, require_verifier
 from hourglass.operations.payer import Payer
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error

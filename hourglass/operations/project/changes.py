@@ -7,6 +7,8 @@ from pathlib import Path
 from hourglass.chain.client import EvmChain
 from hourglass.chain.local_networks import is_local_network
 from hourglass.errors import ConfigError, DefinitionError
+from hourglass.extensions.delivery.contracts.trust_policy import policy_of
+from hourglass.operations.consumer_lookup import read_consumer
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.contracts import (
     DeployedProjectContract,
@@ -17,11 +19,15 @@ from hourglass.operations.project.contracts import (
 )
 from hourglass.operations.project.forwarder_checks import replacement_advice
 from hourglass.operations.project.outlines import Outlines
-from hourglass.operations.project.policies import policy_code, with_project_references
+from hourglass.operations.project.policies import (
+    References,
+    policy_code,
+    read_references,
+    with_project_references,
+)
 from hourglass.operations.project.preflight import check_project
-from hourglass.operations.project.references import References, read_references
 from hourglass.operations.project.resolved import ResolvedProject
-from hourglass.operations.project.settings import ProjectConfig, is_forwarder
+from hourglass.operations.project.settings import ProjectConfig, is_forwarder, load_project
 from hourglass.project.contract_addresses import (
     ADDRESSES,
     LOCAL_SOURCE_CHAINS,
@@ -32,7 +38,7 @@ from hourglass.project.contract_addresses import (
 )
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.identifiers import Address
+from hourglass.workflow.identifiers import Address, PhaseIndex
 from hourglass.workflow.review.definition_warnings import Finding, Severity
 
 
@@ -140,3 +146,25 @@ async def deploy_project(
     for name, address in changed_contracts(folder, payer.chain.chain_id, references, resolved).items():
         payer.progress.note(f"! {changed_contract_message(name, address, resolved.config)}")
     return deployed
+
+
+async def find_published_policies(source: Payer, folder: Path, chain: EvmChain) -> dict[str, Address]:
+    """Return the policies of the connected feeds on `chain`, by name. Raises ConfigError or ChainError."""
+    project, config, found = load_project(folder), source.network.chain, dict[str, Address]()
+    if (config.deliveries if chain.chain_id == source.chain.chain_id else config.reports) is None:
+        return found
+    for feed in project.feeds.values():
+        workflow = project.policies[feed.policy].workflow
+        if (latest := await source.chain.latest_workflow(source.address, workflow)) is None:
+            continue
+        others = {*feed.replaces, *map(str, read_addresses(folder, chain.chain_id).values())}
+        for index, phase in enumerate(latest.definition.phases):
+            if feed.phase is not None and str(feed.phase) not in (phase.name, str(index)):
+                continue
+            consumer = await read_consumer(source, latest, PhaseIndex(index), chain.chain_id)
+            if consumer is None or str(consumer.account) in others:
+                continue
+            policy = await policy_of(chain, consumer.account)
+            if policy is not None and not await policy.began_with_placeholder(workflow):
+                found.setdefault(feed.policy, policy.address)
+    return found

@@ -19,7 +19,7 @@ from hourglass.errors import DefinitionError
 from hourglass.extensions.delivery.contracts.forwarder import RESULT_FORWARDER, STREAM_FORWARDER
 from hourglass.extensions.delivery.contracts.trust_policy import policy_at
 from hourglass.operations.feeds.decimals import find_unchecking_policy
-from hourglass.operations.feeds.unguarded import warn_if_unguarded
+from hourglass.operations.feeds.site import warn_if_unguarded
 from hourglass.operations.payer import ReportingSender
 from hourglass.operations.progress import AskConsent
 from hourglass.operations.project.allowed_calls import CALLS_KEY, encode_prefix, parse_allowed_calls
@@ -32,9 +32,14 @@ from hourglass.operations.project.feed_settings import HASHED_TEXT, SELECTOR
 from hourglass.operations.project.forwarder_checks import describe_missing_target
 from hourglass.operations.project.mocks import clear_storage, constructing_at, mark_as_mock
 from hourglass.operations.project.outlines import Outlines
-from hourglass.operations.project.policies import policy_code, require_separate_owner, with_project_references
+from hourglass.operations.project.policies import (
+    References,
+    policy_code,
+    read_references,
+    require_separate_owner,
+    with_project_references,
+)
 from hourglass.operations.project.policy_terms import explain_rejection, require_no_relaxation
-from hourglass.operations.project.references import References, read_references
 from hourglass.operations.project.resolved import ResolvedProject, naming_entry
 from hourglass.operations.project.settings import CALLS_LIMIT, MAX_CREATION_BYTES, ContractSpec, is_forwarder
 from hourglass.operations.project.stated_decimals import read_stated_decimals

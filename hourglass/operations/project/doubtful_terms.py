@@ -3,24 +3,39 @@
 import re
 from collections.abc import Iterator
 from contextlib import suppress
+from difflib import SequenceMatcher, get_close_matches
+from itertools import chain
+from pathlib import Path
 
 from hourglass.common.keccak import keccak
-from hourglass.operations.project.allowed_calls import CALLS_KEY, explain_open_arguments, listed_functions
+from hourglass.operations.project.allowed_calls import (
+    CALLS_KEY,
+    explain_open_arguments,
+    listed_functions,
+    parse_allowed_calls,
+)
 from hourglass.operations.project.argument_units import takes_bare_seconds
+from hourglass.operations.project.artifacts import compiled_contract
 from hourglass.operations.project.feed_settings import HASHED_TEXT, SELECTOR
 from hourglass.operations.project.named_arguments import setting_name
 from hourglass.operations.project.resolved import ResolvedProject
-from hourglass.operations.project.settings import ProjectConfig
-from hourglass.operations.project.target_abis import explain_mismatch
-from hourglass.project.contract_addresses import PROJECT, read_all_addresses
+from hourglass.operations.project.settings import ProjectConfig, contract_name, is_forwarder
+from hourglass.project.contract_addresses import PROJECT, read_all_addresses, requested_names
+from hourglass.project.contract_objects import loaded_abis
 from hourglass.settings.doubts import explain_bare_duration, find_doubts
 from hourglass.settings.loading import explain_misread_numbers, read_raw_settings
 from hourglass.settings.model_fields import SettingPath, annotation_at, format_setting_path
 from hourglass.settings.raw_settings import iter_leaves
 from hourglass.settings.yaml_text import YamlText
+from hourglass.workflow.encoding.abi_json import read_abi
+from hourglass.workflow.encoding.abi_signatures import parse_function_signature
+from hourglass.workflow.encoding.contract_abi import ContractAbi, kind_of
 
 OMITTED = {"max_change": "the price may move without limit", "stale_after": "no price is too old to read"}
 NOT_PLAIN_TEXT = re.compile(r"""["'`“”„‘’«»]|^\s|\s$|^\$|^0x""")
+TOKEN_CALLS = "transfer(address,uint256)", "approve(address,uint256)", "transferFrom(address,address,uint256)"
+"""Authors list these to move a forwarder's tokens, and rarely declare or mock them."""
+JSON_WORD = re.compile(r"""["'](inputs|constructor)\\*["']""")
 
 
 def find_doubtful_terms(project: ResolvedProject) -> Iterator[str]:
@@ -83,3 +98,63 @@ def _explain_hash(text: str) -> str:
         f"is {text}, which hashes every character, including quotes, spaces, `$` and `0x`: write only the text, "
         f'as in keccak(ETH/USD), or write "0x{keccak(hashed[1].encode()).hex()}" to keep this hash'
     )
+
+
+def explain_mismatch(entry: object, project: ResolvedProject, section: str) -> str:
+    """Return why a valid entry of `calls` probably cannot act, as a sentence without its subject, or ""."""
+    ((target, (signature, *_)),) = parse_allowed_calls([entry], CALLS_KEY)
+    listed = parse_function_signature(signature).declaration
+    views, is_complete, may_be_declared = dict[str, bool](), False, False
+    for abi, members, is_mock in _find_abis(target, project.folder, project.config, section == "contracts"):
+        functions = {each.signature: each.declaration.is_view for each in chain(*members.functions.values())}
+        lacks_listed = may_be_declared and listed.name not in members.functions
+        if is_mock and (views.keys() - functions.keys() or lacks_listed):
+            continue  # It lacks a declared function, so it is a template's leftover.
+        # Solidity declarations usually cover only what the handlers use, and a fallback function may accept any call.
+        words, views = set(JSON_WORD.findall(str(abi))), functions | views
+        is_proof = signature not in TOKEN_CALLS or ("constructor" in words and not is_mock)
+        is_complete |= is_proof and "inputs" in words and "fallback" not in members.omitted
+        for each in (each for each in members.unresolved if kind_of(each) == "function"):
+            if any(parameter.unknown for parameter in each.inputs):
+                may_be_declared |= (each.name, len(each.inputs)) == (listed.name, len(listed.inputs))
+            else:
+                views.setdefault(each.signature, each.is_view)
+    if views.get(signature):
+        return f"lists the view function {signature}, whose call changes nothing: list the function that acts"
+    acting = {each for each, is_view in views.items() if not is_view}
+    similar = sorted(each for each in acting.union(TOKEN_CALLS) if _is_slip(signature, each))
+    is_returned = any(signature in outline.returned_signatures for outline in project.outlines.loaded)
+    is_doubtful = similar or (views and signature not in TOKEN_CALLS and not is_returned)
+    if signature in views or not (is_complete or (is_doubtful and not may_be_declared)):
+        return ""
+    hint = " or ".join(similar or get_close_matches(signature, acting, 1))
+    advice = "If the contract has this function, declare it in the `abi` of a `contract()`"
+    return (
+        f"lists {signature}, which no known ABI of {target} has. {hint and f'Did you mean {hint}? '}{advice}"
+    )
+
+
+def _find_abis(
+    name: str, folder: Path, project: ProjectConfig, is_source: bool
+) -> Iterator[tuple[object, ContractAbi, bool]]:
+    """Yield the ABIs that `contract` has loaded for a target and then its compiled one, each with True for a mock's."""
+    pairs = [(f"${key}", str(at).lower()) for each in read_all_addresses(folder) for key, at in each.items()]
+    spellings = {name, name.lower()}.union(*(pair for pair in pairs if name in pair or name.lower() in pair))
+    names = [each[1:] for each in spellings if each.startswith("$")]
+    for (file, *_), (address, chain_id, abi, members) in loaded_abis.items():
+        if Path(file).resolve().is_relative_to(folder.resolve()) and (
+            str(address).lower() in spellings or requested_names(folder, address, chain_id, names)
+        ):
+            yield abi, members, False
+    for key, spec in (project.all_contracts if is_source else project.destination_contracts).items():
+        if key in names and not is_forwarder(spec):
+            with suppress(ValueError):  # It has no members, or is not compiled, which the deployment reports.
+                abi = compiled_contract(folder, contract_name(spec)).contract.abi
+                yield abi, ContractAbi.of(read_abi(abi)), key in project.stand_ins
+
+
+def _is_slip(listed: str, known: str) -> bool:
+    """Return True if two signatures differ only in their types, in letter case or by one letter, unlike `unpause`."""
+    first, second = (each.partition("(")[0].lower() for each in (listed, known))
+    shared = sum(block.size for block in SequenceMatcher(None, first, second).get_matching_blocks())
+    return listed != known and max(len(first), len(second)) - shared <= 1

@@ -10,7 +10,7 @@ from typing import Any
 from hourglass.errors import ConfigError
 from hourglass.operations.project.allowed_calls import CALLS_KEY, EXAMPLE, parse_allowed_calls
 from hourglass.operations.project.artifacts import compiled_contract
-from hourglass.operations.project.references import MACHINE_VIEWS
+from hourglass.operations.project.policies import MACHINE_VIEWS
 from hourglass.operations.project.settings import (
     ContractSpec,
     ProjectConfig,

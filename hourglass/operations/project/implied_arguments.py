@@ -7,8 +7,8 @@ from typing import Any
 
 from hourglass.chain.quorum_limits import MAX_TABLE_AGE_S
 from hourglass.common.keccak import keccak
+from hourglass.operations.feeds.consumers import DELIVERY_TIME_S
 from hourglass.operations.feeds.stream_feeds import DEFAULT_MAX_AGE_S
-from hourglass.operations.feeds.subscribing import DELIVERY_TIME_S
 from hourglass.operations.project.allowed_calls import ALLOWED_CALL
 from hourglass.operations.project.argument_units import BOUNDS, LIMITS, SOURCE, SUBSCRIPTION
 from hourglass.operations.project.named_arguments import Parameter, find_stated, struct_name

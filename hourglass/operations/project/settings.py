@@ -13,7 +13,6 @@ from typing import Annotated, Any
 from pydantic import BeforeValidator, Field, model_validator
 
 from hourglass.operations.project.allowed_calls import CALLS_KEY
-from hourglass.operations.project.dev_settings import DevConfig
 from hourglass.operations.project.feed_settings import FeedConfig
 from hourglass.operations.project.funding_settings import FundingConfig
 from hourglass.operations.project.policy_settings import PolicyConfig
@@ -28,6 +27,7 @@ from hourglass.project.trusted_files import require_trusted_owner
 from hourglass.project.workflow_files import find_module_file
 from hourglass.releases.config import ReleaseConfig
 from hourglass.settings.loading import check_settings, explain_misread_numbers, read_raw_settings
+from hourglass.settings.secret_binding import SecretBinding
 from hourglass.settings.types import ChecksummedAddress, StrictModel
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.authoring.workflow import Workflow
@@ -40,6 +40,26 @@ CALLS_LIMIT = (
     f"EIP-3860 allows {MAX_CREATION_BYTES:,} bytes, which hold 234 calls of a forwarder, or 195 with one fixed "
     "argument each. Fix fewer arguments, so that one entry covers several calls, or use several forwarders."
 )
+
+
+class SecretPlacement(SecretBinding):
+    """Where in an HTTP request the operators of a local network allow a secret to be sent."""
+
+    hosts: tuple[str, ...] = ()
+    """The hosts that receive the secret. Default: all hosts of the workflows that declare it."""
+
+
+class DevConfig(StrictModel):
+    """How local networks run the project's handlers. Real operators ignore these settings."""
+
+    sandbox: bool = False
+    """Run the handlers in the sandbox that operators use for releases, if this system supports the sandbox.
+    `hourglass new` turns this setting on.
+    """
+    secrets: dict[str, SecretPlacement] = Field(default={})
+    """Maps a secret's name to the part of an HTTP request in which it may be sent. Secrets sent in a common header such
+    as `Authorization` need no entry. Pass the values with `hourglass dev --secret`.
+    """
 
 
 def is_forwarder(spec: object) -> bool:

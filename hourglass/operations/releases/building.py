@@ -1,15 +1,24 @@
-"""Builds a project's bundle from its `hourglass.yaml`."""
+"""Builds a project's bundle, and adds its digest to a local definition that the network runs as a release."""
 
 from collections.abc import Callable
 from pathlib import Path
 
-from hourglass.operations.project.settings import load_project
+from hourglass.certificate.digests import definition_hash
+from hourglass.chain.client import EvmChain
+from hourglass.chain.config import ChainConfig
+from hourglass.chain.contracts.releases import open_releases
+from hourglass.errors import ConfigError, ReleaseError
+from hourglass.operations.project.settings import find_project, load_project
 from hourglass.project.contract_addresses import PROJECT, requested_contracts
 from hourglass.project.workflow_files import load_workflow
+from hourglass.reasons import Reason
 from hourglass.releases.build import build_bundle, verify_source
 from hourglass.releases.bundle import Bundle
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.authoring.workflow import Workflow
+from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.identifiers import Address
+from hourglass.workflow.release import release_of, with_release
 
 
 def build_project(folder: Path) -> Bundle:
@@ -53,3 +62,64 @@ def rebuild_project(folder: Path, digest: bytes, warn: Callable[[str], None]) ->
     for warning in verdict.warnings():
         warn(warning)
     return verdict.bundle
+
+
+async def definition_on_network(
+    chain: EvmChain,
+    config: ChainConfig,
+    creator: Address | None,
+    definition: WorkflowDefinition,
+    warn: Callable[[str], None],
+) -> WorkflowDefinition:
+    """Return the definition as it would be registered on this network.
+
+    The digest of the current project's bundle is added in two cases. Either the workflow's latest version runs a
+    release, or the creator has announced exactly this bundle.
+
+    Raises ChainError. Raises ReleaseError if the latest version runs a release and the project cannot be bundled.
+    """
+    if creator is None:
+        return definition
+    latest = await chain.latest_workflow(creator, definition.name)
+    releases = await open_releases(chain, config)
+    released = None if latest is None else release_of(latest.definition)
+    is_released = released is not None
+    announced = {entry.digest for entry in await releases.announcements(creator)} if releases else set()
+    if not (is_released or announced) or (folder := find_project()) is None:
+        return definition
+    try:
+        bundle = build_project(folder) if released is None else rebuild_project(folder, released, warn)
+    except ReleaseError:
+        if is_released:
+            raise
+        return definition
+    if definition.name in bundle.manifest.names and (is_released or bundle.digest in announced):
+        return with_release(definition, bundle.digest)
+    return definition
+
+
+async def definition_to_register(
+    chain: EvmChain,
+    config: ChainConfig,
+    creator: Address,
+    definition: WorkflowDefinition,
+    warn: Callable[[str], None],
+) -> WorkflowDefinition:
+    """Return the definition that `workflow register` should register.
+
+    If the workflow's latest version runs a release, the definition keeps that release. Raises
+    ConfigError(RELEASE_DIFFERS) if the current project does not build the same release.
+    """
+    latest = await chain.latest_workflow(creator, definition.name)
+    if latest is None or (released := release_of(latest.definition)) is None:
+        return definition
+    local = await definition_on_network(chain, config, creator, definition, warn)
+    if definition_hash(local) != latest.definition_hash:
+        built = release_of(local)
+        source = "is not in the current project" if built is None else f"builds 0x{built.hex()}"
+        raise ConfigError(
+            Reason.RELEASE_DIFFERS,
+            f"Version {latest.version} of {definition.name!r} runs release 0x{released.hex()}, but this source "
+            f"{source}.",
+        )
+    return local

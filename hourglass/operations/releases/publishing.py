@@ -28,7 +28,7 @@ from hourglass.extensions.delivery.contracts.remote_consumers import reports_cli
 from hourglass.operations.aggregator_features import check_aggregators
 from hourglass.operations.declared.plan import Blocker, Plan, Step
 from hourglass.operations.declared.project import Confirm, Declarations, batch_cancelling_steps
-from hourglass.operations.declared.requested import RequestedDeposits
+from hourglass.operations.declared.schedules import RequestedDeposits
 from hourglass.operations.declared.split import has_own_deposit
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.changes import review_contracts

@@ -34,7 +34,11 @@ from hourglass.extensions.schedules.contracts.port import ScheduleOverview, Spen
 from hourglass.extensions.schedules.contracts.status import format_ether, is_active
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.payer import Payer
-from hourglass.operations.policies.causes import AFTER_ADVICE
+from hourglass.operations.policies.causes import (
+    AFTER_ADVICE,
+    choose_upstream_trust,
+    find_overlapping_schedules,
+)
 from hourglass.operations.policies.starters import allow_in_policies, find_workflow_policies
 from hourglass.operations.review.funding_review import FundingReview, forecast_on_network
 from hourglass.operations.schedules.account import ScheduleAccount
@@ -55,7 +59,6 @@ from hourglass.operations.schedules.sponsoring import (
     read_event_limit,
     sponsor,
 )
-from hourglass.operations.schedules.upstream import choose_upstream_trust, find_overlapping_schedules
 from hourglass.project.contract_addresses import check_addresses_match_chain
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error

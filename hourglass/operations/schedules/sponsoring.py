@@ -12,6 +12,7 @@ from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.extensions.schedules.contracts.sponsors import supports_sponsors
 from hourglass.operations.payer import Payer
+from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address
 
 NO_DAILY_LIMIT = 2**96 - 1
@@ -82,3 +83,42 @@ async def end_sponsorship(payer: Payer, account: Address) -> None:
     """End the payer's sponsorship of an account, if there is one. Raises ChainError."""
     if vault := await find_sponsoring_vault(payer.chain, payer.address, account):
         await payer.send(vault.build_allow_call(account, 0))
+
+
+async def sponsor_deliveries(payer: Payer, definition: WorkflowDefinition) -> int:
+    """Sponsor `Deliveries` if the workflow has a consumer on this chain, and return the gas used.
+
+    A limit that the creator has set with `hourglass fees allow` stays, even a limit of zero. Raises ChainError.
+    """
+    chain, address = payer.chain, payer.network.chain.deliveries
+    # A gas deposit pays for a stream's updates.
+    has_results = any(not definition.phases[index].is_stream for index in definition.consumers)
+    if address is None or not has_results or (vault := await AtCostVault.current(chain)) is None:
+        return 0
+    deliveries = Address.parse(address)
+    allowance = await vault.allowance(payer.address, deliveries)
+    if allowance is not None and allowance.per_day:
+        return 0
+    if not await lacks_allowance(vault, payer.address, deliveries):
+        return 0
+    receipt = await payer.sender.send(vault.build_sponsor_call([deliveries]))
+    payer.progress.note(
+        "Your balance in the fee vault now pays for the gas of deliveries, within its daily budget. Aggregators "
+        "deliver only while it does: see `hourglass fees deposit`."
+    )
+    return receipt.gas_used
+
+
+async def explain_unpaid_deliveries(payer: Payer, deliveries: Address) -> str:
+    """Return a warning if the creator's balance would pay for no delivery, or "". Raises ChainError."""
+    if (vault := await AtCostVault.current(payer.chain)) is None:
+        return ""
+    account, allowance = await vault.account(payer.address), await vault.allowance(payer.address, deliveries)
+    has_limit = account.budget or (allowance is not None and allowance.per_day)
+    if account.balance and has_limit:
+        return ""
+    return (
+        f"! Aggregators may not deliver this release's results, because {payer.address} has no "
+        f"{'daily budget' if account.balance else 'balance'} in the fee vault. A schedule's own deposit does not pay "
+        "for deliveries. Declare `funding.deposit`, or run `hourglass fees deposit ETHER --per-day ETHER`."
+    )

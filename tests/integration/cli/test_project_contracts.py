@@ -19,8 +19,7 @@ from hourglass.localnet.deployment import OperatorRegistration, deploy_local
 from hourglass.localnet.project.contracts import deploy_locally
 from hourglass.localnet.second_chain import start_destination_chain
 from hourglass.operations.feeds.consumers import ConsumerDeployer
-from hourglass.operations.feeds.site import DeploymentSite
-from hourglass.operations.feeds.unguarded import is_unguarded_consumer
+from hourglass.operations.feeds.site import DeploymentSite, is_unguarded_consumer
 from hourglass.operations.network_config import network_of
 from hourglass.operations.payer import Payer, ReportingSender
 from hourglass.operations.project.contracts import deploy_contracts

@@ -18,8 +18,7 @@ from typer.testing import CliRunner
 from hourglass.certificate.digests import definition_hash
 from hourglass.cli.app import app
 from hourglass.errors import ConfigError
-from hourglass.operations.releases.building import build_project
-from hourglass.operations.releases.local_source import definition_to_register
+from hourglass.operations.releases.building import build_project, definition_to_register
 from hourglass.project.contract_addresses import LOCAL_CHAIN
 from hourglass.project.workflow_files import fresh_imports, load_workflow
 from hourglass.reasons import Reason

@@ -13,7 +13,7 @@ from hourglass.cli.local.handler_access import parse_secrets, with_access, with_
 from hourglass.errors import ConfigError
 from hourglass.localnet.local_network import NetworkPlan, OperatorPlan
 from hourglass.localnet.node_files import NodeFolder
-from hourglass.operations.project.dev_settings import DevConfig
+from hourglass.operations.project.settings import DevConfig
 from hourglass.testing.mock_server import serve_mock
 from hourglass.workflow.handler.permissions import Permissions, placeholder_for
 
