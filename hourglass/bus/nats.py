@@ -27,6 +27,7 @@ from hourglass.bus.config import BusConfig
 from hourglass.bus.nats_client import (
     TRACEPARENT,
     TRANSIENT_REASONS,
+    TTL_HEADER,
     Error,
     NatsDelivery,
     close_client,
@@ -42,7 +43,6 @@ from hourglass.bus.nats_connection import (
     HEARTBEAT_TIMEOUT_S,
     INITIAL_ATTEMPT_TIMEOUT_S,
     RETRY_S,
-    TTL_HEADER,
     NatsConnection,
 )
 from hourglass.bus.nats_consumer import DurableConsumer, PullSubscription

@@ -36,6 +36,8 @@ from hourglass.reasons import Reason
 from hourglass.runtime.timeouts import SharedTimeouts
 
 TRACEPARENT = "traceparent"
+TTL_HEADER = "Nats-TTL"
+"""The header with a message's time to live in seconds (NATS ADR-43). Servers before NATS 2.11 ignore it."""
 STATUS = re.compile(rb"NATS/1\.0 (\d{3}) ?([^\r\n]*)")
 """Matches the header line of a server status message."""
 
@@ -52,7 +54,7 @@ OnMessage = Callable[[bytes, bytes, bytes, bytes], None]
 
 
 class MessageParser(parser.Parser):
-    """Passes complete, header-less messages directly to their callbacks, and all other input to nats-py's parser."""
+    """Passes complete messages directly to their callbacks, and all other input to nats-py's parser."""
 
     def __init__(self, callbacks: dict[int, OnMessage], client: Client) -> None:
         super().__init__(client)
@@ -63,16 +65,21 @@ class MessageParser(parser.Parser):
         """Parse the bytes received from the socket."""
         offset = 0
         is_between_messages = not self.buf and self.state == parser.AWAITING_CONTROL_LINE
-        while is_between_messages and (found := parser.MSG_RE.match(data, offset)) is not None:
-            subject, subscription, _, reply, size = found.groups()
+        while is_between_messages:
+            if found := parser.MSG_RE.match(data, offset):
+                (subject, subscription, _, reply, size), header_size = found.groups(), b"0"
+            elif found := parser.HMSG_RE.match(data, offset):
+                subject, subscription, _, reply, header_size, size = found.groups()
+            else:
+                break
             start = found.end()
-            end = start + int(size)
+            body, end = start + int(header_size), start + int(size)
             if (
                 end + parser.CRLF_SIZE > len(data)
                 or (on_message := self.callbacks.get(int(subscription))) is None
             ):
                 break
-            on_message(subject, reply or b"", data[start:end], b"")
+            on_message(subject, reply or b"", data[body:end], data[start:body])
             offset = end + parser.CRLF_SIZE
         if offset < len(data):
             await super().parse(data[offset:])
@@ -111,7 +118,8 @@ class NatsDelivery:
     @property
     def traceparent(self) -> str | None:
         """The `traceparent` header, if any. The value comes from an untrusted publisher."""
-        return Client._parse_header_lines(self.headers).get(TRACEPARENT) if self.headers else None
+        is_traced = TRACEPARENT.encode() in self.headers
+        return Client._parse_header_lines(self.headers).get(TRACEPARENT) if is_traced else None
 
     async def ack(self) -> None:
         """Acknowledge the message. If the connection is lost first, the server redelivers it."""
@@ -258,16 +266,23 @@ class NodeClient(Client):
     async def publish(
         self, subject: str, payload: bytes = b"", reply: str = "", headers: dict[str, str] | None = None
     ) -> None:
-        """Publish a message, using a fast path if it has no headers and fits in the write buffer."""
+        """Publish a message, using a fast path if it has no header but a TTL and fits in the write buffer."""
+        ttl = headers.get(TTL_HEADER, "") if headers and len(headers) == 1 else ""
         if (
-            headers is not None
+            (headers is not None and not ttl.isdecimal())
             or not self.can_publish_immediately(payload)
             or len(payload) > self._max_payload
         ):
             await super().publish(subject, payload, reply, headers)
             return
         _validate_subject(subject)
-        self._send(b"PUB %b %b %d\r\n%b\r\n" % (subject.encode(), reply.encode(), len(payload), payload))
+        route = f"{subject} {reply}".encode()
+        if ttl:
+            head = f"NATS/1.0\r\n{TTL_HEADER}: {ttl}\r\n\r\n".encode()
+            size = len(head) + len(payload)
+            self._send(b"HPUB %b %d %d\r\n%b%b\r\n" % (route, len(head), size, head, payload))
+        else:
+            self._send(b"PUB %b %d\r\n%b\r\n" % (route, len(payload), payload))
 
     def can_publish_immediately(self, payload: bytes) -> bool:
         """Return True if the client is connected and the payload fits in the write buffer."""

@@ -17,6 +17,7 @@ from nats.js import JetStreamContext
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats_client import (
     TRANSIENT_REASONS,
+    TTL_HEADER,
     Error,
     NodeClient,
     describe_error,
@@ -26,9 +27,7 @@ from hourglass.bus.nats_client import (
     strip_credentials,
 )
 from hourglass.bus.nats_streams import NatsStreams
-from hourglass.bus.permissions import (
-    stream_info_subject,
-)
+from hourglass.bus.permissions import stream_info_subject
 from hourglass.bus.port import StreamSpec
 from hourglass.bus.server_errors import RejectionTracker
 from hourglass.common.logger import Logger
@@ -55,8 +54,6 @@ NO_RESOURCES = 10023
 """JetStream's error code for "insufficient resources". For a publish, it means that a storage limit was reached. For
 other requests, it can also mean that servers are down.
 """
-TTL_HEADER = "Nats-TTL"
-"""The header with a message's time to live in seconds (NATS ADR-43). Servers before NATS 2.11 ignore it."""
 TTL_DISABLED = 10166
 """JetStream's error code for a message with a TTL in a stream that does not allow TTLs."""
 TTL_RETRY_S = 60.0
