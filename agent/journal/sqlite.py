@@ -26,6 +26,7 @@ import threading
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
+from operator import attrgetter
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -111,9 +112,11 @@ INSERT INTO generation VALUES (0);
 """
 ATTESTATION_VALUES = f"attestations VALUES ({', '.join('?' * 15)})"
 OBSERVATION_VALUES = f"observations VALUES ({', '.join('?' * 12)})"
-PHASES = """
-SELECT execution_id, phase_index FROM attestations UNION ALL SELECT execution_id, phase_index FROM observations
+SLOTS = """
+SELECT execution_id, phase_index, tick FROM attestations
+UNION ALL SELECT execution_id, phase_index, tick FROM observations
 """
+_filter_key = attrgetter("execution_id", "phase_index", "tick")
 TIMES = """
 CREATE TABLE times (alive INTEGER, watermark INTEGER NOT NULL) STRICT;
 INSERT INTO times VALUES (NULL, 0);
@@ -211,9 +214,9 @@ class Journal:
                 has_pruned = connection.execute("SELECT 1 FROM past LIMIT 1").fetchone() is not None
             opened = cls(path, connection, mark, generation, alive, watermark, lock, generation)
             opened._may_have_pruned = has_pruned
-            with _translate_storage_errors(path, sqlite3.Error):
+            with _translate_storage_errors(path, sqlite3.Error, TypeError):  # A corrupt tick is no number.
                 opened._may_have_deferrals = bool(opened._fetch_first_row("SELECT 1 FROM deferrals LIMIT 1"))
-                opened._slots.add(connection.execute(PHASES))
+                opened._slots.add(connection.execute(SLOTS))
                 opened._set_watermarks = {
                     OperatorSetId(Address(avs), number): since
                     for avs, number, since in connection.execute("SELECT * FROM operator_sets")
@@ -463,12 +466,12 @@ class Journal:
         misses a stored row.
         """
         for entry in entries:
-            self._slots.add([(entry.attestation.slot.execution_id, entry.attestation.slot.phase_index)])
+            self._slots.add([_filter_key(entry.attestation.slot)])
             yield _attestation_row(entry.digest, entry.attestation)
 
     def _observation_rows(self, observations: Iterable[Observation]) -> Iterator[tuple[object, ...]]:
         for observation in observations:
-            self._slots.add([(observation.slot.execution_id, observation.slot.phase_index)])
+            self._slots.add([_filter_key(observation.slot)])
             yield _observation_row(observation)
 
     def _iter_table(self, table: str, read: Callable[[tuple[object, ...]], T]) -> Iterator[T]:
