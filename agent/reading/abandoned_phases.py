@@ -1,8 +1,8 @@
 """Stops a running handler once the chain shows that its result can no longer be used."""
 
 import asyncio
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from collections.abc import Awaitable
+from contextlib import suppress
 from dataclasses import dataclass
 
 from hourglass.certificate.slots import ContractKind, ObservationSlot
@@ -25,27 +25,35 @@ class AbandonedPhases:
     chain: Chain
     _running: int = 0
 
-    @asynccontextmanager
-    async def cancel_if_abandoned(self, slot: ObservationSlot, deadline: ChainTime) -> AsyncIterator[None]:
-        """Cancel the body and raise HandlerError if the execution fails or is cancelled, or the deadline passes."""
+    async def cancel_if_abandoned(
+        self, slot: ObservationSlot, deadline: ChainTime, handler: Awaitable[bytes]
+    ) -> bytes:
+        """Await the handler. Raises HandlerError if the execution fails or is cancelled, or the deadline passes."""
         self._running += 1
-        scope = asyncio.timeout(None)
-        poller = asyncio.create_task(self._poll(slot, deadline, scope))
+        scope, loop = asyncio.timeout(None), asyncio.get_running_loop()
+        pollers: list[asyncio.Task[HandlerError]] = []
+        # Most handlers end before the first read, and a timer costs much less than a task.
+        timer = loop.call_later(
+            CHECK_INTERVAL_S, lambda: pollers.append(loop.create_task(self._poll(slot, deadline, scope)))
+        )
         try:
             async with scope:
-                yield
+                value = await handler
         except TimeoutError:
             if not scope.expired():
                 raise
         finally:
             self._running -= 1
-            poller.cancel()
-        if scope.expired():  # also if the body caught the cancellation
-            raise poller.result()
+            (pollers[0] if pollers else timer).cancel()
+        if scope.expired():  # also if the handler caught the cancellation
+            raise pollers[0].result()
+        return value
 
     async def _poll(self, slot: ObservationSlot, deadline: ChainTime, scope: asyncio.Timeout) -> HandlerError:
+        waited_s = CHECK_INTERVAL_S
         while True:
-            await asyncio.sleep(max(CHECK_INTERVAL_S, self._running / MAX_CHECKS_PER_S))
+            await asyncio.sleep(max(CHECK_INTERVAL_S, self._running / MAX_CHECKS_PER_S) - waited_s)
+            waited_s = 0.0
             # A task cannot be cancelled, and an endpoint's failure says nothing about the phase.
             with suppress(ChainError):
                 is_phase = slot.kind is ContractKind.PHASE

@@ -23,9 +23,25 @@ async def test_reads_are_bounded_and_end_with_the_handlers(
     abandoned = AbandonedPhases(cast(Any, chain))
 
     async def run() -> None:
-        async with abandoned.cancel_if_abandoned(samples.OBSERVATION_SLOT, samples.DEADLINE):
-            await asyncio.sleep(runs_s)
+        handler = asyncio.sleep(runs_s, b"value")
+        assert (
+            await abandoned.cancel_if_abandoned(samples.OBSERVATION_SLOT, samples.DEADLINE, handler)
+            == b"value"
+        )
 
     await asyncio.gather(*(run() for _ in range(handlers)))
     await asyncio.sleep(600)
     assert max_reads / 2 <= chain.phase.await_count <= max_reads
+
+
+@on_virtual_time
+async def test_a_fast_handler_starts_no_task() -> None:
+    async def count_tasks() -> bytes:
+        await asyncio.sleep(CHECK_INTERVAL_S - 0.1)
+        return bytes([len(asyncio.all_tasks())])
+
+    abandoned, before = AbandonedPhases(cast(Any, None)), await count_tasks()
+    assert (
+        await abandoned.cancel_if_abandoned(samples.OBSERVATION_SLOT, samples.DEADLINE, count_tasks())
+        == before
+    )
