@@ -135,7 +135,7 @@ def certify(
         reference_timestamp=table.reference_timestamp,
         message_hash=message_hash,
         signature=backend.g1_sum(list(signatures.values())),
-        apk=backend.g2_sum(keys),
+        apk=backend.g2_sum(keys) if non_signers else table.aggregate_g2,
         non_signer_witnesses=tuple(
             NonSignerWitness(index, table.proof(index), table.operators[index].info) for index in non_signers
         ),

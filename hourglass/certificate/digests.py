@@ -281,6 +281,7 @@ def observation_seed_digest(operator: Address, operator_set: OperatorSetId) -> D
 # ── Digests signed by secp256k1 keys (EIP-712) ────────────────────────────────────────────────────────
 
 
+@lru_cache(16)  # Operators mostly observe the same value. Values can be large.
 def observation_digest(
     slot: ObservationSlot, operator_set: OperatorSetId, inputs: InputsHash, value: bytes
 ) -> Digest:
