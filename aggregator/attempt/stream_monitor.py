@@ -291,7 +291,7 @@ class StreamMonitor:
             if id not in keys.positions and key.expected_tick >= oldest
         }
         if before is not None and before is not keys:
-            for id in before.positions.keys() - keys.positions.keys():
+            for id in sorted(before.positions.keys() - keys.positions.keys()):
                 self._expect_key(id, before, previous_tick + 1)
         for id, named_by in self._keys_short_of_quorum(keys, now):
             self._expect_key(id, named_by, self._tick)
@@ -318,7 +318,7 @@ class StreamMonitor:
             return []
         listed_in: dict[bytes, list[KeyList]] = defaultdict(list)
         for keys in lists:
-            for id in keys.positions.keys() - certified.positions.keys():
+            for id in sorted(keys.positions.keys() - certified.positions.keys()):
                 listed_in[id].append(keys)
         return [(id, group[0]) for id, group in listed_in.items() if is_credible(tuple(group))]
 

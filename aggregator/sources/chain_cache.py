@@ -1,7 +1,7 @@
 """A read-through cache for chain data, for callers that can wait only briefly."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Set
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Generic, TypeVar
 
@@ -30,7 +30,7 @@ class ChainCache(Generic[Key, Value]):
 
         Slower reads continue in the background, and their values are cached for the next call.
         """
-        wanted = set(keys)
+        wanted = dict.fromkeys(keys)
         self.prefetch(wanted)
         waited_for = [self._in_flight[key] for key in wanted if key in self._in_flight]
         if waited_for:
@@ -38,10 +38,11 @@ class ChainCache(Generic[Key, Value]):
             await asyncio.wait(waited_for, timeout=timeout_s)
         return {key: self._values[key] for key in wanted if key in self._values}
 
-    def prefetch(self, keys: Set[Key]) -> None:
+    def prefetch(self, keys: Iterable[Key]) -> None:
         """Start background reads for the keys that are neither cached nor in flight."""
-        for key in keys - self._values.keys() - self._in_flight.keys():
-            if len(self._in_flight) < MAX_IN_FLIGHT:
+        for key in keys:
+            is_missing = key not in self._values and key not in self._in_flight
+            if is_missing and len(self._in_flight) < MAX_IN_FLIGHT:
                 self._in_flight[key] = asyncio.create_task(self._read(key), name="lookup")
 
     def peek(self, key: Key | None) -> Value | None:

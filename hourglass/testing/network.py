@@ -136,7 +136,9 @@ async def memory_network(
         }
         if weights is WEIGHTS:
             weights = scale_stakes(WEIGHTS, max(phase.required_stake for phase in phases))
-    sets = {operator_set: (stakes or {}).get(operator_set.number, weights) for operator_set in used_sets}
+    sets = {
+        operator_set: (stakes or {}).get(operator_set.number, weights) for operator_set in sorted(used_sets)
+    }
     _validate_overrides(
         len(weights),
         {operator_set.number: members for operator_set, members in sets.items()},

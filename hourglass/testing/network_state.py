@@ -85,7 +85,7 @@ class NetworkState:
         distinct_refusals = {
             (refusal.operator, refusal.reason_code) for refusal in self._refusal_messages(execution)
         }
-        return [code for _, code in distinct_refusals]
+        return [code for _, code in sorted(distinct_refusals)]
 
     async def known(self, execution: ExecutionId, phase: int) -> dict[str, Any]:
         """Fetch a phase's entry from the first aggregator's status API.

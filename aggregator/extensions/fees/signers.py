@@ -38,7 +38,7 @@ async def find_phase_participants(edges: SessionDependencies, session: PhaseSess
     if responses is None or (decision := responses.decision) is None:
         return None
     held = responses.tally.signatures_of(decision.digest) | responses.tally.late
-    late = {operator: held[operator] for operator in held.keys() - set(decision.signers)}
+    late = {operator: held[operator] for operator in sorted(held.keys() - set(decision.signers))}
     excused = {operator for operator, reason in responses.rejections.items() if reason in EXCUSES}
     # A session keeps no signature from another round.
     in_other_round = (session.signers() - held.keys()) | (

@@ -107,7 +107,7 @@ def _build_start_job(core: NodeCore, schedules: Schedules) -> StartWork:
 
     def find_streaming() -> dict[Address, ExecutionId]:
         known = core.source.history.executions
-        return {known[id].initiator: id for id in core.ticking.executions() if id in known}
+        return {known[id].initiator: id for id in sorted(core.ticking.executions()) if id in known}
 
     return StartWork(
         find_streaming=find_streaming,

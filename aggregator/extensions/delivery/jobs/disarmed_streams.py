@@ -83,7 +83,7 @@ class DisarmedStreamWork(Work[Any]):
     async def trusts_successor(self, running: RegisteredWorkflow, successor: RegisteredWorkflow) -> bool:
         """Return False if the policy of either version's consumer rejects `successor`. Raises ChainError."""
         consumers = await self._read_consumers(running) | await self._read_consumers(successor)
-        for policy in await self._read_policies(consumers):
+        for policy in sorted(await self._read_policies(consumers)):
             if await self._view("TrustPolicy", policy, "isTrusted", successor.definition_hash) is False:
                 return False
         return True
@@ -121,10 +121,10 @@ class DisarmedStreamWork(Work[Any]):
         execution = action.execution
         if action.consumers and execution.started_at <= await self._read_resumed_at():
             return True
-        for consumer in action.consumers:
+        for consumer in sorted(action.consumers):
             if execution.started_at < (await self._view("FixedCall", consumer, "notBefore") or 0):
                 return True
-        for policy in action.policies:
+        for policy in sorted(action.policies):
             if await self._view("TrustPolicy", policy, "isTrusted", action.definition_hash) is False:
                 # A stranger must not raise an alert by starting a retired version.
                 return await self.deliveries.is_sponsored_initiator(
@@ -158,7 +158,9 @@ class DisarmedStreamWork(Work[Any]):
         return frozenset(consumer.account for consumer in found if consumer)
 
     async def _read_policies(self, consumers: Iterable[Address]) -> frozenset[Address]:
-        policies = [await self._view("GuardedFixedCall", consumer, "policy") for consumer in consumers]
+        policies = [
+            await self._view("GuardedFixedCall", consumer, "policy") for consumer in sorted(consumers)
+        ]
         return frozenset(filter(None, policies))
 
     async def _view(self, name: str, address: Address, function: str, *arguments: Any) -> Any:

@@ -199,7 +199,7 @@ class RefundWork(Work[OpenBill]):
         if self._bills_searched_to is not None:
             first = BlockNumber(max(first, min(self._bills_searched_to, last) - REREAD_BLOCKS))
         for meter in tuple(self._known_meters.values()):
-            for execution in await meter.open_bills(first, last, await last_final_block(self.chain)):
+            for execution in sorted(await meter.open_bills(first, last, await last_final_block(self.chain))):
                 self._watch(execution, meter)
         self._bills_searched_to = last
 

@@ -219,7 +219,7 @@ class RenewalWork(Work[DueRenewal]):
         for executions in streams.values():
             if not any(self.tables.chains_rejecting({running.table}, running.key) for running in executions):
                 continue
-            for execution_id in {running.execution_id for running in executions}:
+            for execution_id in sorted({running.execution_id for running in executions}):
                 check_at, is_sponsored = self._sponsored.get(execution_id, (self.now, True))
                 if self.now >= check_at:
                     with suppress(ChainError):  # The next scan reads it again.

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any, cast
+from unittest.mock import AsyncMock
 
 import pytest
 from support.samples import SLOT
@@ -126,3 +127,14 @@ def test_a_bill_is_found_refunded_and_forgotten_without_the_finalized_tag(block_
         assert (while_reversible, work.bills) == ((1, 1), {})
 
     run_simulated(run, 0)
+
+
+async def test_bills_are_visited_in_an_order_that_does_not_depend_on_the_hash_seed() -> None:
+    executions = [bytes([number]) * 32 for number in range(20)]
+    meter = AsyncMock(**{"open_bills.return_value": set(executions)})
+    chain = AsyncMock(**{"find_current.return_value": meter, "find_installed.return_value": ()})
+    chain.head.return_value = SimpleNamespace(number=1)
+    chain.start_block.return_value = chain.finalized_block_number.return_value = 0
+    work = RefundWork(turns=LeaderRotation(ME), chain=chain, meters=chain, send=AsyncMock())
+    await work._search_bills()
+    assert [bill.execution for bill in work.pending_items()] == executions
