@@ -9,16 +9,10 @@ from hourglass.chain.fees.tokens import ETHER
 from hourglass.client.execution import resolve_phase_index
 from hourglass.operations.closing.outcome import Closing
 from hourglass.operations.feeds.bounds import BoundOptions, parse_period
-from hourglass.operations.feeds.consumers import ConsumerDeployer, PolicyOptions
 from hourglass.operations.feeds.decimals import DEFAULT_DECIMALS
 from hourglass.operations.feeds.policy import PolicyTerms, deploy_trust_policy
 from hourglass.operations.feeds.site import DeployedContract, open_site
-from hourglass.operations.feeds.stream_feeds import (
-    DEFAULT_MAX_AGE_S,
-    FeedOptions,
-    deploy_keyed_feed,
-    deploy_stream_feed,
-)
+from hourglass.operations.feeds.stream_feeds import DEFAULT_MAX_AGE_S, FeedOptions, deploy_guarded_feed
 from hourglass.operations.payer import Payer
 from hourglass.operations.schedules.account import open_schedule_account
 from hourglass.operations.schedules.creating import ScheduleCreator, WorkflowStartRules, parse_limits
@@ -30,7 +24,6 @@ from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.encoding.value_codecs import Struct, payload_bytes
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.phase_arguments import Duration, parse_threshold
-from hourglass.workflow.streams.series import keyed_plan_of
 
 MAX_DECIMALS = 255
 MAX_GAS_PRICE_GWEI = 10**10
@@ -300,20 +293,13 @@ class ServiceMethods(ABC):
                 "`required_stake`."
             )
         async with open_site(payer, chain) as site:
-            if not definition.is_stream:
-                subscription = PolicyOptions(address, phase.name, accepted, connect, max_age_s)
-                deployer = await ConsumerDeployer.guarded(site, registered, subscription, ())
-                return (
-                    await deployer.deploy_price_feed(decimals, description, bounds.parse(max_age_s or 0))
-                ).deployed
             options = FeedOptions(
                 payload=accepted,
                 decimals=decimals,
                 policy=address,
-                bounds=bounds.parse(max_age_s or DEFAULT_MAX_AGE_S),
+                bounds=bounds.parse(max_age_s or (DEFAULT_MAX_AGE_S if definition.is_stream else 0)),
                 connects=connect,
+                description=description,
                 min_stake=min_stake,
             )
-            if keyed_plan_of(definition) is None:
-                return (await deploy_stream_feed(site, registered, index, options, description)).deployed
-            return (await deploy_keyed_feed(site, registered, index, options)).deployed
+            return await deploy_guarded_feed(site, registered, index, options)

@@ -1,5 +1,6 @@
 """`hourglass deploy stream-feed`, `keyed-feed` and `key-adapter`: deploy pull oracles for a stream's values."""
 
+from dataclasses import replace
 from typing import Annotated
 
 import typer
@@ -141,10 +142,8 @@ async def stream_feed(
     registered = await context.workflow(workflow, creator)
     index = select_stream_phase(registered.definition, phase)
     site = await select_site(context, on_chain)
-    feed = await deploy_stream_feed(
-        site, registered, index, options, description, raw_id or bytes(WORD_BYTES)
-    )
-    show_feed(feed, registered, output)
+    options = replace(options, description=description, price_id=raw_id or bytes(WORD_BYTES))
+    show_feed(await deploy_stream_feed(site, registered, index, options), registered, output)
 
 
 def show_feed(feed: StreamFeed, workflow: RegisteredWorkflow, output: Format) -> None:

@@ -3,7 +3,7 @@ a deployed contract.
 """
 
 import re
-from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import Any
@@ -17,17 +17,14 @@ from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.trust_policy import PolicyRules
 from hourglass.operations.arguments import resolve_phase
 from hourglass.operations.feeds.bounds import BoundOptions, Bounds, parse_period, recovery_time_s
-from hourglass.operations.feeds.consumers import DELIVERY_TIME_S, ConsumerDeployer, PolicyOptions
+from hourglass.operations.feeds.consumers import DELIVERY_TIME_S
 from hourglass.operations.feeds.decimals import choose_decimals
 from hourglass.operations.feeds.limits import choose_min_stake, low_stake_warning, parse_table_age
-from hourglass.operations.feeds.site import DeploymentSite
 from hourglass.operations.feeds.stream_feeds import (
     DEFAULT_MAX_AGE_S,
     FeedOptions,
     check_format,
     choose_table_age,
-    deploy_keyed_feed,
-    deploy_stream_feed,
 )
 from hourglass.operations.feeds.verifiers import find_verifier
 from hourglass.operations.project.feed_settings import FeedConfig, decode_payload
@@ -142,8 +139,8 @@ class FeedDesign:
 
     contract: str
     terms: list[Term]
-    deploy: Callable[[DeploymentSite, RegisteredWorkflow, Address], Awaitable[Address]]
-    """Deploys the feed for a registered version, with the policy at an address."""
+    options: FeedOptions
+    """They lack the policy, which may not exist yet."""
     warning: str = ""
 
 
@@ -188,20 +185,58 @@ async def design_feed(
 
     The defaults that depend on today's stake or timeouts are terms only of a feed that `is_new`.
     """
-    phase, payload = version.definition.phases[index], decode_payload(config.payload)
-    decimals = choose_decimals(config.decimals, phase)
-    common = [
+    phase = version.definition.phases[index]
+    options = FeedOptions(
+        payload=decode_payload(config.payload),
+        decimals=choose_decimals(config.decimals, phase),
+        policy=None,
+        bounds=parse_bounds(config, phase),
+        connects=False,
+        description=config.description or version.definition.name,
+        price_id=bytes.fromhex(config.price_id[2:]) if config.price_id else bytes(WORD_BYTES),
+        min_stake=config.min_stake,
+        max_table_age=None if config.max_table_age is None else f"{config.max_table_age}s",
+        keeps_earlier=False,  # The plan has found any existing feed, and shown the new one's limits.
+    )
+    terms = [
         Term("the creator", "workflowCreator", version.creator),
         Term("the workflow", "workflowNameHash", keccak(version.definition.name.encode())),
         Term("phase", "phaseIndex", index, f"{phase.name} (number {index})"),
-        Term("payload", "payloadHash", keccak(payload), repr(config.payload)),
-        Term("decimals", "decimals", decimals, str(decimals)),
+        Term("payload", "payloadHash", keccak(options.payload), repr(config.payload)),
+        Term("decimals", "decimals", options.decimals, str(options.decimals)),
+        *bound_terms(options.bounds),
     ]
-    if phase.is_stream:
-        design = await _design_stream_feed(chain, config, version, index, is_new)
+    description = Term("description", "description", options.description, repr(options.description))
+    if not phase.is_stream:
+        terms.append(description)
+        if is_new and config.max_age is None:
+            default_s = phase.timeout_s + DELIVERY_TIME_S
+            terms.append(Term("max_age", "maxResultAge", default_s, exact_duration(default_s)))
+        return FeedDesign("GuardedPriceFeed", terms, options)
+
+    operator_set, keyed = version.operator_set(index), keyed_plan_of(phase)
+    terms += [
+        Term("the AVS", "avs", operator_set.avs),
+        Term("the phase's operator set", "operatorSetId", operator_set.number, str(operator_set.number)),
+    ]
+    if keyed is None:
+        terms += [description, Term("price_id", "priceId", options.price_id, config.price_id or "zero")]
     else:
-        design = _design_price_feed(config, version, index, is_new)
-    return FeedDesign(design.contract, common + design.terms, design.deploy, design.warning)
+        interval_s = keyed.interval_s
+        terms.append(Term("the stream's interval", "interval", interval_s, exact_duration(interval_s)))
+    state = await operator_set_state(chain, operator_set, with_members=False)
+    if is_new:
+        await find_verifier(chain, operator_set.avs, operator_set.number)
+        options = replace(options, min_stake=choose_min_stake(config.min_stake, state, phase.required_stake))
+        threshold = phase.consensus_threshold
+        terms.append(Term("the phase's threshold", "threshold", threshold, f"{threshold / 100:g}%"))
+    if options.min_stake is not None:
+        terms.append(Term("min_stake", "minStake", options.min_stake, format_stake(options.min_stake)))
+    if is_new or config.max_table_age is not None:
+        age_s = choose_table_age(options.max_table_age, phase, state)
+        terms.append(Term("max_table_age", "maxTableAge", age_s, exact_duration(age_s)))
+    warning = low_stake_warning(config.min_stake, sum(state.total_weights[:1]), phase.required_stake)
+    return FeedDesign("GuardedStreamFeed" if keyed is None else "KeyedFeed", terms, options, warning)
 
 
 def parse_bounds(config: FeedConfig, phase: PhaseDefinition) -> Bounds:
@@ -215,86 +250,10 @@ def parse_bounds(config: FeedConfig, phase: PhaseDefinition) -> Bounds:
     if config.max_table_age is not None:
         parse_table_age(f"{config.max_table_age}s")
     options = BoundOptions(config.max_change, config.stale_after, config.allow_non_positive)
-    return options.parse(_max_age_s(config) or (DEFAULT_MAX_AGE_S if phase.is_stream else 0))
-
-
-def _max_age_s(config: FeedConfig) -> int | None:
-    return None if config.max_age is None else parse_period(config.max_age, "--max-age")
+    default_s = DEFAULT_MAX_AGE_S if phase.is_stream else 0
+    return options.parse(default_s if config.max_age is None else parse_period(config.max_age, "--max-age"))
 
 
 def _reject_settings(config: FeedConfig, contract: str, *names: str) -> None:
     if given := [name for name in names if getattr(config, name) is not None]:
         raise invalid_config_error(f"The phase gets a {contract}, which has no `{given[0]}`: remove it.")
-
-
-def _design_price_feed(
-    config: FeedConfig, version: RegisteredWorkflow, index: PhaseIndex, is_new: bool
-) -> FeedDesign:
-    phase, max_age_s = version.definition.phases[index], _max_age_s(config)
-    bounds = parse_bounds(config, phase)
-    description = config.description or version.definition.name
-    terms = [*bound_terms(bounds), Term("description", "description", description, repr(description))]
-    if is_new and max_age_s is None:
-        default_s = phase.timeout_s + DELIVERY_TIME_S
-        terms.append(Term("max_age", "maxResultAge", default_s, exact_duration(default_s)))
-
-    async def deploy(site: DeploymentSite, registered: RegisteredWorkflow, policy: Address) -> Address:
-        options = PolicyOptions(policy, phase.name, decode_payload(config.payload), False, max_age_s)
-        deployer = await ConsumerDeployer.guarded(site, registered, options, (phase.name,))
-        deployer, decimals = replace(deployer, keeps_earlier=False), choose_decimals(config.decimals, phase)
-        return (await deployer.deploy_price_feed(decimals, description, bounds)).deployed.address
-
-    return FeedDesign("GuardedPriceFeed", terms, deploy)
-
-
-async def _design_stream_feed(
-    chain: EvmChain, config: FeedConfig, version: RegisteredWorkflow, index: PhaseIndex, is_new: bool
-) -> FeedDesign:
-    phase, operator_set = version.definition.phases[index], version.operator_set(index)
-    bounds, keyed = parse_bounds(config, phase), keyed_plan_of(phase)
-    description = config.description or version.definition.name
-    table_age = None if config.max_table_age is None else f"{config.max_table_age}s"
-    price_id = bytes.fromhex(config.price_id[2:]) if config.price_id else bytes(WORD_BYTES)
-    terms = [
-        *bound_terms(bounds),
-        Term("the AVS", "avs", operator_set.avs),
-        Term("the phase's operator set", "operatorSetId", operator_set.number, str(operator_set.number)),
-    ]
-    if keyed is None:
-        terms += [
-            Term("description", "description", description, repr(description)),
-            Term("price_id", "priceId", price_id, config.price_id or "zero"),
-        ]
-    else:
-        interval_s = keyed.interval_s
-        terms.append(Term("the stream's interval", "interval", interval_s, exact_duration(interval_s)))
-    state, min_stake = await operator_set_state(chain, operator_set, with_members=False), config.min_stake
-    if is_new:
-        await find_verifier(chain, operator_set.avs, operator_set.number)
-        min_stake = choose_min_stake(min_stake, state, phase.required_stake)
-        threshold = phase.consensus_threshold
-        terms.append(Term("the phase's threshold", "threshold", threshold, f"{threshold / 100:g}%"))
-    if min_stake is not None:
-        terms.append(Term("min_stake", "minStake", min_stake, format_stake(min_stake)))
-    if is_new or config.max_table_age is not None:
-        age_s = choose_table_age(table_age, phase, state)
-        terms.append(Term("max_table_age", "maxTableAge", age_s, exact_duration(age_s)))
-
-    async def deploy(site: DeploymentSite, registered: RegisteredWorkflow, policy: Address) -> Address:
-        options = FeedOptions(
-            payload=decode_payload(config.payload),
-            decimals=choose_decimals(config.decimals, phase),
-            policy=policy,
-            bounds=bounds,
-            connects=False,
-            min_stake=min_stake,
-            max_table_age=table_age,
-            keeps_earlier=False,  # The plan has found any existing feed, and shown the new one's limits.
-        )
-        if keyed is not None:
-            return (await deploy_keyed_feed(site, registered, index, options)).deployed.address
-        feed = await deploy_stream_feed(site, registered, index, options, description, price_id)
-        return feed.deployed.address
-
-    warning = low_stake_warning(config.min_stake, sum(state.total_weights[:1]), phase.required_stake)
-    return FeedDesign("GuardedStreamFeed" if keyed is None else "KeyedFeed", terms, deploy, warning)

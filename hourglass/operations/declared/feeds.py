@@ -37,7 +37,7 @@ from hourglass.operations.feeds.policy import (
     require_guard,
 )
 from hourglass.operations.feeds.site import DeploymentSite
-from hourglass.operations.feeds.stream_feeds import expiry_warning
+from hourglass.operations.feeds.stream_feeds import deploy_guarded_feed, expiry_warning
 from hourglass.operations.feeds.verifiers import find_verifier, require_verifier
 from hourglass.operations.policies.finding import project_policies
 from hourglass.operations.policies.objections import has_meaning
@@ -267,8 +267,11 @@ class PolicyPlanner:
 
         async def deploy() -> None:
             assert self.address is not None
+            options = replace(design.options, policy=self.address)
             with naming_settings(f"feeds.{feed.name}"):
-                feed.address = await design.deploy(self.site, self.version, self.address)
+                feed.address = (
+                    await deploy_guarded_feed(self.site, self.version, feed.phase, options)
+                ).address
             if str(feed.address) in feed.config.replaces:
                 self.site.source.progress.note(
                     f"! {feed.address} on chain {feed.chain_id} is its own successor, because none of its terms has "

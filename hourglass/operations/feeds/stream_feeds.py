@@ -1,4 +1,4 @@
-"""Deploys pull oracles for a stream's values, and the adapters that serve single keys through Chainlink's interface."""
+"""Deploys the feed that fits a phase, and the adapters that serve single keys through Chainlink's interface."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
@@ -16,7 +16,12 @@ from hourglass.extensions.delivery.contracts.consumer_kinds import ConsumerKind,
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
 from hourglass.operations.consumer_lookup import consumers_newest_first
 from hourglass.operations.feeds.bounds import Bounds
-from hourglass.operations.feeds.consumers import connect_consumer, require_policy_of
+from hourglass.operations.feeds.consumers import (
+    ConsumerDeployer,
+    PolicyOptions,
+    connect_consumer,
+    require_policy_of,
+)
 from hourglass.operations.feeds.decimals import check_meaning, choose_decimals
 from hourglass.operations.feeds.limits import (
     avs_table_age,
@@ -44,7 +49,7 @@ DEFAULT_MAX_AGE_S = 60
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FeedOptions:
-    """The options that every kind of stream feed has."""
+    """The options of a feed. Each kind of feed uses those that it has."""
 
     payload: bytes
     decimals: int
@@ -52,6 +57,8 @@ class FeedOptions:
     bounds: Bounds
     """A feed without a policy uses only the maximum age."""
     connects: bool
+    description: str = ""
+    price_id: bytes = bytes(WORD_BYTES)
     min_stake: int | None = None
     max_table_age: str | None = None
     keeps_earlier: bool = True
@@ -68,18 +75,28 @@ class StreamFeed:
     max_table_age_s: int
 
 
+async def deploy_guarded_feed(
+    site: DeploymentSite, registered: RegisteredWorkflow, index: PhaseIndex, options: FeedOptions
+) -> DeployedContract:
+    """Deploy the kind of feed with a policy that takes the phase's values. Raises ConfigError or ChainError."""
+    assert options.policy is not None
+    phase = registered.definition.phases[index]
+    if phase.is_stream:
+        deploy = deploy_stream_feed if keyed_plan_of(phase) is None else deploy_keyed_feed
+        return (await deploy(site, registered, index, options)).deployed
+    accepted = PolicyOptions(options.policy, phase.name, options.payload, options.connects, options.bounds[0])
+    deployer = await ConsumerDeployer.guarded(site, registered, accepted, ())
+    deployer = replace(deployer, keeps_earlier=options.keeps_earlier)
+    return (await deployer.deploy_price_feed(options.decimals, options.description, options.bounds)).deployed
+
+
 async def deploy_stream_feed(
-    site: DeploymentSite,
-    registered: RegisteredWorkflow,
-    index: PhaseIndex,
-    options: FeedOptions,
-    description: str = "",
-    price_id: bytes = bytes(WORD_BYTES),
+    site: DeploymentSite, registered: RegisteredWorkflow, index: PhaseIndex, options: FeedOptions
 ) -> StreamFeed:
     """Deploy a feed for a stream of single values. Raises ConfigError or ChainError."""
     check_format(registered.definition.phases[index], has_policy=options.policy is not None)
     name = "StreamFeed" if options.policy is None else "GuardedStreamFeed"
-    labels = price_id, description or registered.definition.name
+    labels = options.price_id, options.description or registered.definition.name
     return await _deploy_feed(site, registered, index, options, name, *labels)
 
 
