@@ -33,6 +33,7 @@ from hourglass.extensions.delivery.contracts.remote_deliveries import open_remot
 from hourglass.extensions.fees.earlier.meter import StreamMeter
 from hourglass.operations.feeds.decimals import find_unchecking_policy
 from hourglass.operations.network_config import NetworkConfig
+from hourglass.operations.payer import NetworkReader
 from hourglass.operations.progress import Progress
 from hourglass.operations.schedules.renewals import can_reject_tables, explain_missing_cover
 from hourglass.project.contract_addresses import project_folder, read_addresses
@@ -95,7 +96,8 @@ async def _check_renewals(
         for creator, name in list(dict.fromkeys(reversed(names)))[:MAX_CHECKED_WORKFLOWS]:
             workflow = await chain.latest_workflow(creator, name)
             if workflow is not None and any(phase.is_stream for phase in workflow.definition.phases):
-                gap = await explain_missing_cover(chain, network, creator, workflow.definition, progress)
+                reader = NetworkReader(network, chain, progress)
+                gap = await explain_missing_cover(reader, creator, workflow.definition)
                 yield warns(gap) if gap else passes(f"Aggregators can replace the streams of {name}.")
     except HourglassError as error:
         yield unclear(f"The workflows' streams could not be checked: {error}")

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
-from hourglass.operations.payer import Payer
+from hourglass.operations.payer import Payer, Reader
 from hourglass.operations.running_executions import versions_newest_first
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import Consumer, RegisteredWorkflow, WorkflowDefinition
@@ -30,23 +30,26 @@ async def read_consumer(
 
 
 async def read_consumers(
-    payer: Payer, version: RegisteredWorkflow, search_destinations: bool = False
+    reader: Reader, version: RegisteredWorkflow, search_destinations: bool = False
 ) -> dict[tuple[PhaseIndex, int], Consumer]:
     """Return a version's consumers by phase and chain ID. Raises ChainError.
 
     Without `search_destinations`, only the network's chains are read.
     """
-    chain_ids = [other.chain_id for other in payer.network.chains]
-    if payer.network.chain.deliveries is not None:
-        chain_ids.insert(0, payer.chain.chain_id)
+    chain, config, identifier = reader.chain, reader.network.chain, version.workflow_id
+    destinations = [other.chain_id for other in reader.network.chains]
     if search_destinations:
-        chain_ids += await find_unlisted_destinations(payer, version.workflow_id)
-    return {
-        (index, chain_id): consumer
-        for index in map(PhaseIndex, range(len(version.definition.phases)))
-        for chain_id in chain_ids
-        if (consumer := await read_consumer(payer, version, index, chain_id))
-    }
+        destinations += await find_unlisted_destinations(reader, identifier)
+    deliveries = await open_deliveries(chain, config)
+    reports = await open_reports(chain, config) if destinations else None
+    found: dict[tuple[PhaseIndex, int], Consumer | None] = {}
+    for index in map(PhaseIndex, range(len(version.definition.phases))):
+        if deliveries is not None:
+            found[index, chain.chain_id] = await deliveries.get_consumer(identifier, index)
+        if reports is not None:
+            for chain_id in map(ChainId, destinations):
+                found[index, chain_id] = await reports.get_consumer(identifier, index, chain_id)
+    return {slot: consumer for slot, consumer in found.items() if consumer is not None}
 
 
 async def consumers_newest_first(
@@ -59,22 +62,22 @@ async def consumers_newest_first(
                 yield index, consumer.account
 
 
-async def find_unlisted_destinations(payer: Payer, workflow_id: WorkflowId) -> list[int]:
+async def find_unlisted_destinations(reader: Reader, workflow_id: WorkflowId) -> list[int]:
     """Return the chains on which a version has had a consumer, and that the network's `chains` lacks.
 
     Pruned logs cause a warning.
     """
-    if (reports := await open_reports(payer.chain, payer.network.chain)) is None:
+    if (reports := await open_reports(reader.chain, reader.network.chain)) is None:
         return []
     try:
         found = await reports.destinations_of(workflow_id)
     except ChainError as error:
-        payer.progress.note(
+        reader.progress.note(
             "! Consumers on chains that `chains` lacks are not taken into account, because their events cannot be "
             f"read. {error.detail}"
         )
         return []
-    return sorted(found.difference(other.chain_id for other in payer.network.chains))
+    return sorted(found.difference(other.chain_id for other in reader.network.chains))
 
 
 def consumer_slots(definition: WorkflowDefinition, source_id: int) -> dict[tuple[PhaseIndex, int], Consumer]:

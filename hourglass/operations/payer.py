@@ -87,3 +87,16 @@ class Payer:
         deploying = deploy_if_missing(self.chain, self.sender, code, salt, name)
         gas_used = await self.progress.during(f"Deploying {name}", deploying)
         return compute_create2_address(code, salt), gas_used
+
+
+@dataclass(frozen=True, slots=True)
+class NetworkReader:
+    """The context of an operation that only reads, and so needs no account. Its fields are those of a `Payer`."""
+
+    network: NetworkConfig
+    chain: EvmChain
+    progress: Progress
+    project: Path | None = None
+
+
+Reader = Payer | NetworkReader

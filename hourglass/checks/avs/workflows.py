@@ -18,6 +18,7 @@ from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy, po
 from hourglass.extensions.schedules.contracts.client import open_schedules
 from hourglass.operations.feeds.site import REMEDY, RISK
 from hourglass.operations.network_config import NetworkConfig
+from hourglass.operations.payer import NetworkReader
 from hourglass.operations.policies.causes import objection_to_starter, warning_about_starter
 from hourglass.operations.policies.starters import find_workflow_policies
 from hourglass.operations.progress import Progress
@@ -76,7 +77,9 @@ async def check_listed_schedules(
     for overview in () if schedules is None else await schedules.list_event_overviews():
         by_workflow.setdefault((overview.creator, overview.workflow), []).append(overview.schedule)
     for (creator, name), starters in by_workflow.items():
-        async with find_workflow_policies(source, network, creator, name, progress) as policies:
+        async with find_workflow_policies(
+            NetworkReader(network, source, progress), creator, name
+        ) as policies:
             for policy, starter in product(policies, starters):
                 if result := await _check_starter(source, policy, starter, name):
                     is_safe = False

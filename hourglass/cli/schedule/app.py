@@ -33,6 +33,7 @@ from hourglass.extensions.schedules.contracts.renewals import RenewalAccount
 from hourglass.extensions.schedules.contracts.status import format_ether
 from hourglass.extensions.schedules.contracts.status_reader import diagnose_schedule
 from hourglass.operations.pay.locks import Lock
+from hourglass.operations.payer import NetworkReader
 from hourglass.operations.policies.starters import allow_in_policies
 from hourglass.operations.schedules.account import (
     find_abandoned,
@@ -441,7 +442,9 @@ async def _read_renewals_without_key(context: AccountContext, workflow: str | No
         )
     if workflow is not None:
         definition = (await require_latest_workflow(chain, creator, workflow)).definition
-        if gap := await explain_missing_cover(chain, network, creator, definition, context.progress):
+        if gap := await explain_missing_cover(
+            NetworkReader(network, chain, context.progress), creator, definition
+        ):
             print_note(f"! {gap}")
     return account
 

@@ -31,6 +31,7 @@ from hourglass.extensions.delivery.contracts.receivers import UNPROTECTED_CONSUM
 from hourglass.extensions.delivery.contracts.remote_consumers import reports_client_or_none
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.operations.network_config import NetworkConfig
+from hourglass.operations.payer import NetworkReader
 from hourglass.operations.progress import merge_repeated_warnings
 from hourglass.operations.project.changes import review_contracts
 from hourglass.operations.project.policy_settings import PolicyConfig
@@ -224,9 +225,8 @@ async def _review_on_network(
         others += (*await review_feed_kinds(chain, definition, network),)
         others += (*await review_deployed_forwarders(chain, network, workflow, creator),)
         others += (*await check_serving_operators(chain, network, definition, creator),)
-        if creator is not None and (
-            gap := await explain_missing_cover(chain, network, creator, definition, TerminalProgress())
-        ):
+        reader = NetworkReader(network, chain, TerminalProgress())
+        if creator is not None and (gap := await explain_missing_cover(reader, creator, definition)):
             others += (Finding(Severity.WARNING, "no_renewal", gap),)
         if network_review.gas_fees is not None and network.chain.schedules is not None:
             schedules = EvmSchedules(chain, parse_address_argument(network.chain.schedules))

@@ -101,9 +101,7 @@ class StarterListings:
         if not successors or not old.overview.is_active:
             return False
         unread: list[int] = []
-        async with find_workflow_policies(
-            account.chain, account.network, account.address, name, account.progress, account.project, unread
-        ) as policies:
+        async with find_workflow_policies(account, account.address, name, unread=unread) as policies:
             if unread:
                 self.plan.notes.append(_describe_unread(old, unread))
                 return True

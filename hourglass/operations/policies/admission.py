@@ -15,8 +15,9 @@ from hourglass.chain.loop_time import loop_time
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.trust_policy import PolicyState
+from hourglass.operations.consumer_lookup import consumer_slots
 from hourglass.operations.payer import Payer
-from hourglass.operations.policies.finding import FoundPolicy, consumers_in, open_policies
+from hourglass.operations.policies.finding import FoundPolicy, open_policies
 from hourglass.operations.policies.objections import objection_to_proposal
 from hourglass.operations.review.network_checks import PlannedRegistration
 from hourglass.operations.safe_mode import is_for_safe
@@ -185,7 +186,8 @@ async def open_admission(
     admission = Admission(payer)
     async with AsyncExitStack() as stack:
         for definition in definitions:
-            policies = open_policies(payer, definition.name, consumers_in(definition), is_strict=not force)
+            consumers = consumer_slots(definition, payer.chain.chain_id).values()
+            policies = open_policies(payer, definition.name, consumers, is_strict=not force)
             admission.proposals += [
                 Proposal(found, definition) for found in await stack.enter_async_context(policies)
             ]

@@ -12,11 +12,10 @@ from hourglass.extensions.delivery.contracts.guards import read_guard_address
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy, policy_at, policy_of
 from hourglass.operations.network_config import NetworkConfig
-from hourglass.operations.payer import Payer
-from hourglass.operations.progress import Progress
+from hourglass.operations.payer import Payer, Reader
 from hourglass.project.contract_addresses import read_addresses
 from hourglass.settings.usage_errors import unknown_name_error
-from hourglass.workflow.definition import Consumer, WorkflowDefinition
+from hourglass.workflow.definition import Consumer
 from hourglass.workflow.identifiers import Address, ChainId
 
 
@@ -26,12 +25,6 @@ class FoundPolicy:
 
     policy: TrustPolicy
     payer: Payer
-
-
-def consumers_in(definition: WorkflowDefinition) -> list[Consumer]:
-    """Return the consumers that a definition names, on all chains."""
-    remote = (consumer for consumers in definition.remote_consumers.values() for consumer in consumers)
-    return [*definition.consumers.values(), *remote]
 
 
 @asynccontextmanager
@@ -44,16 +37,7 @@ async def open_policies(
     unread: list[int] | None = None,
 ) -> AsyncIterator[list[FoundPolicy]]:
     """Yield the policies that `find_policies` finds, each with the payer on its chain."""
-    async with find_policies(
-        payer.chain,
-        payer.network,
-        name,
-        consumers,
-        payer.progress,
-        is_strict=is_strict,
-        project=payer.project,
-        unread=unread,
-    ) as policies:
+    async with find_policies(payer, name, consumers, is_strict=is_strict, unread=unread) as policies:
         payers = {payer.chain.chain_id: payer}
         chains = {policy.chain.chain_id: policy.chain for policy in policies}
         for other in payer.network.chains:
@@ -64,14 +48,11 @@ async def open_policies(
 
 @asynccontextmanager
 async def find_policies(
-    chain: EvmChain,
-    network: NetworkConfig,
+    reader: Reader,
     name: str,
     consumers: Iterable[Consumer],
-    progress: Progress,
     *,
     is_strict: bool,
-    project: Path | None = None,
     unread: list[int] | None = None,
 ) -> AsyncIterator[list[TrustPolicy]]:
     """Yield the policies for the workflow `name` that these consumers use, or that its project has deployed.
@@ -82,6 +63,7 @@ async def find_policies(
     a guard, where no consumer on the source chain can have a policy either. The ID of each chain that is skipped is
     appended to `unread`.
     """
+    chain, network, progress, project = reader.chain, reader.network, reader.progress, reader.project
     unread = [] if unread is None else unread
     source_id, found = chain.chain_id, list[TrustPolicy]()
     by_chain: dict[int, list[Address]] = {}

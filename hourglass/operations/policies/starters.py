@@ -1,20 +1,16 @@
 """Lists a new schedule in the trust policies that name their own starters."""
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager
-from pathlib import Path
 
 from hourglass.chain.client import EvmChain
-from hourglass.extensions.delivery.contracts.client import open_deliveries
-from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
-from hourglass.operations.network_config import NetworkConfig
-from hourglass.operations.payer import Payer
+from hourglass.operations.consumer_lookup import consumer_slots, read_consumers
+from hourglass.operations.payer import Payer, Reader
 from hourglass.operations.policies.causes import objection_to_starter, warning_about_starter
-from hourglass.operations.policies.finding import consumers_in, find_policies, open_policies
-from hourglass.operations.progress import Progress
+from hourglass.operations.policies.finding import find_policies, open_policies
 from hourglass.workflow.definition import Consumer, RegisteredWorkflow, WorkflowDefinition
-from hourglass.workflow.identifiers import Address, ChainId, PhaseIndex
+from hourglass.workflow.identifiers import Address
 
 
 async def allow_in_policies(payer: Payer, workflow: RegisteredWorkflow, starter: Address) -> list[int]:
@@ -23,7 +19,7 @@ async def allow_in_policies(payer: Payer, workflow: RegisteredWorkflow, starter:
     A starter that would bypass the policies is only reported. Return the chains whose policies cannot be read.
     """
     unread: list[int] = []
-    consumers = await read_registered_consumers(payer.chain, payer.network, workflow)
+    consumers = (await read_consumers(payer, workflow)).values()
     async with open_policies(
         payer, workflow.definition.name, consumers, is_strict=False, unread=unread
     ) as policies:
@@ -53,41 +49,29 @@ async def allow_in_policies(payer: Payer, workflow: RegisteredWorkflow, starter:
 
 @asynccontextmanager
 async def find_workflow_policies(
-    chain: EvmChain,
-    network: NetworkConfig,
+    reader: Reader,
     creator: Address,
     name: str,
-    progress: Progress,
-    project: Path | None = None,
+    named: Iterable[Consumer] = (),
     unread: list[int] | None = None,
 ) -> AsyncIterator[list[TrustPolicy]]:
-    """Yield the project's policies for a workflow, and those of its latest version's consumers, on every chain.
+    """Yield the project's policies for a workflow, and those of `named` and of its latest version's consumers.
 
     The ID of each chain that cannot be read is appended to `unread`.
     """
-    workflow = await chain.latest_workflow(creator, name)
-    consumers = [] if workflow is None else await read_registered_consumers(chain, network, workflow)
-    async with find_policies(
-        chain, network, name, consumers, progress, is_strict=False, project=project, unread=unread
-    ) as policies:
+    consumers = list(named)
+    if (latest := await reader.chain.latest_workflow(creator, name)) is not None:
+        consumers += (await read_consumers(reader, latest)).values()
+    async with find_policies(reader, name, consumers, is_strict=False, unread=unread) as policies:
         yield policies
 
 
 async def explain_unlisted_starter(
-    chain: EvmChain,
-    network: NetworkConfig,
-    creator: Address,
-    definition: WorkflowDefinition,
-    starter: Address,
-    progress: Progress,
+    reader: Reader, creator: Address, definition: WorkflowDefinition, starter: Address
 ) -> str:
     """Return a sentence for each of the workflow's policies that rejects the starter, or "" if none does."""
-    consumers = consumers_in(definition)
-    if (workflow := await chain.latest_workflow(creator, definition.name)) is not None:
-        consumers += await read_registered_consumers(chain, network, workflow)
-    async with find_policies(
-        chain, network, definition.name, consumers, progress, is_strict=False
-    ) as policies:
+    chain, named = reader.chain, consumer_slots(definition, reader.chain.chain_id).values()
+    async with find_workflow_policies(reader, creator, definition.name, named) as policies:
         sentences = [
             f"The consumers of policy {policy} reject it until {await _describe_remedy(policy, starter, chain)}."
             for policy in policies
@@ -103,9 +87,7 @@ async def explain_lost_starter(payer: Payer, name: str, old: Address, new: Addre
     """
     if old == new:
         return ""
-    async with find_workflow_policies(
-        payer.chain, payer.network, payer.address, name, payer.progress, payer.project
-    ) as policies:
+    async with find_workflow_policies(payer, payer.address, name) as policies:
         for policy in policies:
             if await _allows(policy, old) and not await _allows(policy, new):
                 return f"the consumers of policy {policy} reject executions that {new} starts"
@@ -119,21 +101,3 @@ async def _allows(policy: TrustPolicy, starter: Address) -> bool:
 async def _describe_remedy(policy: TrustPolicy, starter: Address, source: EvmChain) -> str:
     option = "" if policy.chain is source else f" --chain {policy.chain.chain_id}"
     return f"{await policy.read_one('owner')} runs `hourglass policy allow-starter {policy.address} {starter}{option}`"
-
-
-async def read_registered_consumers(
-    chain: EvmChain, network: NetworkConfig, workflow: RegisteredWorkflow
-) -> list[Consumer]:
-    """Return a version's consumers on the network's chains. Raises ChainError."""
-    deliveries = await open_deliveries(chain, network.chain)
-    reports = await open_reports(chain, network.chain)
-    found = []
-    for index in map(PhaseIndex, range(len(workflow.definition.phases))):
-        if deliveries is not None:
-            found.append(await deliveries.get_consumer(workflow.workflow_id, index))
-        if reports is not None:
-            found += [
-                await reports.get_consumer(workflow.workflow_id, index, ChainId(other.chain_id))
-                for other in network.chains
-            ]
-    return [consumer for consumer in found if consumer is not None]

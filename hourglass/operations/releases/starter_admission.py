@@ -10,11 +10,11 @@ from dataclasses import dataclass
 from hourglass.chain.contracts.account_code import is_contract_account
 from hourglass.chain.contracts.timelock import Timelock
 from hourglass.common.timestamps import format_timestamp
+from hourglass.operations.consumer_lookup import consumer_slots, read_consumers
 from hourglass.operations.declared.plan import Blocker, Starters, Step
 from hourglass.operations.payer import Payer
 from hourglass.operations.policies.causes import objection_to_starter
-from hourglass.operations.policies.finding import FoundPolicy, consumers_in, open_policies
-from hourglass.operations.policies.starters import read_registered_consumers
+from hourglass.operations.policies.finding import FoundPolicy, open_policies
 from hourglass.operations.timelocked import choose_owner, send_as_owner
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address
@@ -103,11 +103,11 @@ async def open_listings(
             name, own = definition.name, starters.get(definition.name, Starters())
             if not (own.existing or own.planned):
                 continue
-            consumers = consumers_in(definition)
+            consumers = consumer_slots(definition, payer.chain.chain_id)
             if is_registered and (latest := await payer.chain.latest_workflow(payer.address, name)):
                 # A definition does not name the feeds that were deployed after its registration.
-                consumers = await read_registered_consumers(payer.chain, payer.network, latest)
-            opening = open_policies(payer, name, consumers, is_strict=False, unread=unread)
+                consumers = await read_consumers(payer, latest)
+            opening = open_policies(payer, name, consumers.values(), is_strict=False, unread=unread)
             for found in await stack.enter_async_context(opening):
                 if not await (policy := found.policy).read_one("listsStarters"):
                     continue

@@ -387,10 +387,7 @@ class ScheduleCreator:
 
     async def _has_policy_with_starters(self) -> bool:
         """Return True if the workflow has a policy that lists starters, as every guarded consumer of events needs."""
-        account = self.account
-        async with find_workflow_policies(
-            account.chain, account.network, self.creator, self.workflow, account.progress, account.project
-        ) as policies:
+        async with find_workflow_policies(self.account, self.creator, self.workflow) as policies:
             for policy in policies:
                 if await policy.read_one("listsStarters"):
                     return True

@@ -20,9 +20,8 @@ from hourglass.extensions.schedules.contracts.renewals import (
 from hourglass.extensions.schedules.contracts.sponsors import Sponsors
 from hourglass.extensions.schedules.contracts.status import format_ether, is_active
 from hourglass.operations.network_config import NetworkConfig
-from hourglass.operations.payer import Payer
+from hourglass.operations.payer import NetworkReader, Payer, Reader
 from hourglass.operations.policies.starters import allow_in_policies, explain_unlisted_starter
-from hourglass.operations.progress import Progress
 from hourglass.operations.schedules.funding import explain_missing_tokens
 from hourglass.operations.schedules.sponsoring import NO_DAILY_LIMIT, find_budgeted_vault, sponsor
 from hourglass.reasons import Reason
@@ -133,9 +132,9 @@ async def cover_scheduled_streams(
 
 async def warn_about_missing_cover(payer: Payer, workflow: RegisteredWorkflow) -> None:
     """Report why a replacement of the workflow's streams would fail, if it would."""
-    chain, network, progress = payer.chain, payer.network, payer.progress
-    if gap := await explain_missing_cover(chain, network, workflow.creator, workflow.definition, progress):
-        progress.note(f"! {gap}")
+    reader = NetworkReader(payer.network, payer.chain, payer.progress)
+    if gap := await explain_missing_cover(reader, workflow.creator, workflow.definition):
+        payer.progress.warn(gap)
 
 
 async def can_reject_tables(chain: EvmChain, network: NetworkConfig) -> bool:
@@ -143,19 +142,14 @@ async def can_reject_tables(chain: EvmChain, network: NetworkConfig) -> bool:
     return bool(network.chains) or await chain.uses_eigenlayer()
 
 
-async def explain_missing_cover(
-    chain: EvmChain,
-    network: NetworkConfig,
-    creator: Address,
-    definition: WorkflowDefinition,
-    progress: Progress,
-) -> str:
+async def explain_missing_cover(reader: Reader, creator: Address, definition: WorkflowDefinition) -> str:
     """Return why a replacement of the workflow's streams would fail, or "" if it works or is never needed."""
+    chain, network = reader.chain, reader.network
     if not any(phase.is_stream for phase in definition.phases) or not await can_reject_tables(chain, network):
         return ""
     gap = f"If a chain disables or skips the operator table of {definition.name}, no replacement starts"
     if acts_on_alarms(definition):
-        obstacle = await _explain_missing_restart(chain, network, creator, definition.name)
+        obstacle = await _explain_missing_restart(reader, creator, definition.name)
         return obstacle and f"{gap}, because {obstacle}."
     command = f"`hourglass schedule renewals {definition.name} --deposit ETHER`"
     if await find_budgeted_vault(chain, creator) is not None:
@@ -177,15 +171,13 @@ async def explain_missing_cover(
     )
     if shortfall:
         return f"{gap}, because the renewal account {account.address} {shortfall}."
-    unlisted = await explain_unlisted_starter(chain, network, creator, definition, account.address, progress)
+    unlisted = await explain_unlisted_starter(reader, creator, definition, account.address)
     return unlisted and f"A replacement of {definition.name} would not reach every feed. {unlisted}"
 
 
-async def _explain_missing_restart(
-    chain: EvmChain, network: NetworkConfig, creator: Address, name: str
-) -> str:
+async def _explain_missing_restart(reader: Reader, creator: Address, name: str) -> str:
     """Return why a watcher's timed schedules, present or future, could not restart it, or ""."""
-    if (renewals := open_renewals(chain, network.chain)) is None:
+    if (renewals := open_renewals(reader.chain, reader.network.chain)) is None:
         return "the network file lacks `chain.schedules` or `chain.deliveries`"
     schedules = renewals.schedules
     if not await schedules.can_restart_watchers():
