@@ -57,12 +57,7 @@ class StartPayment:
 
 
 async def plan_start_payment(
-    chain: EvmChain,
-    vault: FeeVault,
-    workflow: RegisteredWorkflow,
-    account: Address,
-    payload: bytes,
-    max_fee: str | None,
+    vault: FeeVault, workflow: RegisteredWorkflow, account: Address, payload: bytes, max_fee: str | None
 ) -> StartPayment:
     """Decide how an account pays for its own start. Sends nothing.
 
@@ -75,6 +70,7 @@ async def plan_start_payment(
             (BALANCE_SPENT).
         ChainError: A request failed, or the pricer rejects the start.
     """
+    chain = vault.chain
     phases, at_cost = len(workflow.definition.phases), await AtCostVault.at(chain, vault.address)
     if at_cost is not None and max_fee is None and await at_cost.budget(account):
         base_fee_wei = (await chain.fees()).base_fee_wei

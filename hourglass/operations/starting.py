@@ -28,7 +28,7 @@ async def start(
     await require_valid_tables(chain, workflow)
     vault, value_wei = await FeeVault.find(chain), 0
     if vault is not None:
-        payment = await plan_start_payment(chain, vault, workflow, sender.account.address, payload, max_fee)
+        payment = await plan_start_payment(vault, workflow, sender.account.address, payload, max_fee)
         value_wei = await pay_for_start(sender, vault, payment, tell, vault.address)
     receipt = await sender.send(ExecuteWorkflow(workflow.workflow_id, payload, value_wei))
     (started,) = receipt.started_executions

@@ -9,13 +9,13 @@ from hourglass.chain.fees.tokens import read_currency
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.extensions.insurance.contract import build_account_call
 from hourglass.operations.cancelling import cancel_if_running, find_running
-from hourglass.operations.closing.insurance import is_insured
 from hourglass.operations.closing.outcome import ClosePlan, Money, format_total
 from hourglass.operations.closing.scope import Scope, WorkflowKey
 from hourglass.operations.closing.stopping import close_account
 from hourglass.operations.declared.balance import Part
 from hourglass.operations.declared.plan import Step
 from hourglass.operations.feeds.site import DeploymentSite
+from hourglass.operations.insurance.executions import is_insured
 from hourglass.operations.pay.contract_events import search_events
 from hourglass.operations.pay.credit import AnyVault
 from hourglass.operations.pay.locks import Lock, send_refund

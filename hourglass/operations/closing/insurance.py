@@ -1,53 +1,30 @@
 """Plans the return of what an account has in insurance contracts, as an underwriter and as a buyer."""
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 from functools import partial
 
 from hourglass.chain.fees.tokens import ETHER
-from hourglass.extensions.insurance.contract import FIRST_VERSION, EvmCover
+from hourglass.extensions.insurance.contract import EvmCover
 from hourglass.operations.closing.outcome import ClosePlan, Money
+from hourglass.operations.closing.scope import Scope
 from hourglass.operations.declared.plan import Step
 from hourglass.operations.insurance.executions import find_covers, withdraw_owed
 from hourglass.operations.pay.contract_events import search_events
 from hourglass.operations.payer import Payer
 from hourglass.releases.text import quoted
 from hourglass.workflow.execution.state import ExecutionStatus
-from hourglass.workflow.identifiers import Address, ExecutionId, WorkflowId
-
-Includes = Callable[[tuple[Address, str]], bool]
-"""Takes a workflow's creator and name, and returns True if that workflow's money returns."""
 
 
-async def find_buyer_accounts(payer: Payer) -> list[Address]:
-    """Return the contracts that have started the payer's insured executions. Raises ChainError."""
-    accounts = [
-        await cover.buyer_account_address(payer.address)
-        for cover in await find_covers(payer)
-        if cover.contract is not FIRST_VERSION.contract
-    ]
-    return [account for account in accounts if await payer.chain.has_code(account)]
-
-
-async def is_insured(payer: Payer, execution: ExecutionId) -> bool:
-    """Return True if an execution has insurance that is not settled. Raises ChainError."""
-    return any([await cover.insured_amount_wei(execution) for cover in await find_covers(payer)])
-
-
-async def plan_insurance(plan: ClosePlan, payer: Payer, includes: Includes, closes: Includes) -> None:
+async def plan_insurance(plan: ClosePlan, scope: Scope) -> None:
     """Add the steps that close offers, settle the payer's insurance and withdraw its due. Raises ChainError.
 
-    An offer is a service of its own, so it stays unless `closes` accepts its workflow.
+    An offer is a service of its own, so it stays unless its workflow is one of those to close.
     """
-    chain = payer.chain
-
-    async def is_included(workflow_id: WorkflowId) -> bool:
-        version = await chain.workflow(workflow_id)
-        return version is not None and includes((version.creator, version.definition.name))
-
+    payer, chain = scope.payer, scope.payer.chain
     for cover in await find_covers(payer):
-        offers = await _choose_offers(plan, payer, cover, closes)
+        offers = await _choose_offers(plan, scope, cover)
         first_step = len(plan.steps)
-        await _plan_settlements(plan, payer, cover, list(offers), is_included)
+        await _plan_settlements(plan, scope, cover, list(offers))
         wei = await cover.withdrawable_wei(payer.address)
         wei += sum([(await cover.read_offer(number)).free_wei for number in offers])
         if wei or len(plan.steps) > first_step:
@@ -61,16 +38,16 @@ async def plan_insurance(plan: ClosePlan, payer: Payer, includes: Includes, clos
             )
 
 
-async def _choose_offers(plan: ClosePlan, payer: Payer, cover: EvmCover, closes: Includes) -> dict[int, str]:
+async def _choose_offers(plan: ClosePlan, scope: Scope, cover: EvmCover) -> dict[int, str]:
     """Return the description of each offer to close, by number, and report the payer's other offers as kept."""
-    chosen = {}
+    payer, chosen = scope.payer, {}
     for offer in await cover.list_offers():
         if offer.underwriter != payer.address:
             continue
         version = await payer.chain.workflow(offer.workflow_id)
         name = f"0x{offer.workflow_id.hex()}" if version is None else quoted(version.definition.name)
         label = f"the insurance offer {offer.number} for {name}"
-        if version is not None and closes((version.creator, version.definition.name)):
+        if version is not None and scope.closes((version.creator, version.definition.name)):
             chosen[offer.number] = label
         elif offer.free_wei:
             reason = "It is for another workflow. To close all your offers, run `hourglass cover withdraw`."
@@ -78,21 +55,17 @@ async def _choose_offers(plan: ClosePlan, payer: Payer, cover: EvmCover, closes:
     return chosen
 
 
-async def _plan_settlements(
-    plan: ClosePlan,
-    payer: Payer,
-    cover: EvmCover,
-    offers: Sequence[int],
-    is_included: Callable[[WorkflowId], Awaitable[bool]],
-) -> None:
-    chain = payer.chain
+async def _plan_settlements(plan: ClosePlan, scope: Scope, cover: EvmCover, offers: Sequence[int]) -> None:
+    payer, chain = scope.payer, scope.payer.chain
     now = (await chain.head()).timestamp
     for event in await search_events(cover, "Covered"):
         execution, is_underwriter = event["executionId"], event["offerId"] in offers
         if not is_underwriter and event["buyer"] != payer.address:
             continue
         wei, view = await cover.insured_amount_wei(execution), await chain.execution(execution)
-        if not wei or view is None or not await is_included(view.workflow_id):
+        if not wei or view is None or (version := await chain.workflow(view.workflow_id)) is None:
+            continue
+        if not scope.includes((version.creator, version.definition.name)):
             continue
         what = f"the insurance of execution 0x{execution.hex()}"
         if view.status is ExecutionStatus.RUNNING and view.deadline is not None and now <= view.deadline:

@@ -7,7 +7,7 @@ from hourglass.chain.events.execution_events import find_block_at_time
 from hourglass.common.terminal_text import sanitize_for_terminal
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.operations.cancelling import find_running
-from hourglass.operations.closing.insurance import find_buyer_accounts
+from hourglass.operations.insurance.executions import find_buyer_accounts
 from hourglass.operations.pay.credit import AnyVault, find_vaults
 from hourglass.operations.pay.locks import Lock, find_locks
 from hourglass.operations.payer import Payer

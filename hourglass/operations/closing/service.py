@@ -116,7 +116,7 @@ class _Run:
         payer, plan, consumers = self.payer, ClosePlan(self.returned), Consumers(scope)
         with payer.progress.step("Finding the money"):
             # Insurance comes first, because cancelling an overdue execution would forfeit its payout.
-            await plan_insurance(plan, payer, scope.includes, scope.closes)
+            await plan_insurance(plan, scope)
             await FeePlanner(plan, scope).add_steps()
             await plan_gas(plan, payer, consumers)
             for other in payer.network.chains:

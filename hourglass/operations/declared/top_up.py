@@ -20,7 +20,8 @@ from hourglass.operations.feeds.site import DeploymentSite
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.settings import load_project
 from hourglass.operations.releases.building import load_workflows
-from hourglass.operations.schedules.account import open_schedule_account
+from hourglass.operations.schedules.account import require_schedules
+from hourglass.operations.schedules.owned import list_schedules
 from hourglass.operations.schedules.sponsoring import is_meant_for_sponsorship
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.authoring.workflow import Workflow
@@ -178,9 +179,8 @@ async def _find_gas_deposit(site: DeploymentSite, workflows: Sequence[str]) -> P
 
 async def _list_schedules(payer: Payer, names: Sequence[str]) -> list[ScheduleOverview]:
     """Return the payer's active schedules of these workflows."""
-    schedules = (await open_schedule_account(payer)).schedules
     return [
         each
-        for each in (*await schedules.list_timed_overviews(), *await schedules.list_event_overviews())
+        for each in await list_schedules(await require_schedules(payer.chain, payer.network.chain))
         if each.is_active and each.owner == each.creator == payer.address and each.workflow in names
     ]

@@ -12,6 +12,7 @@ from hourglass.chain.port import ExecutionView
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.insurance.contract import (
+    FIRST_VERSION,
     EvmCover,
     build_account_call,
     started_execution_id,
@@ -36,7 +37,7 @@ async def start_insured_execution(
     account = await cover.buyer_account_address(payer.address)
     vault = await FeeVault.find(chain)
     if vault is not None:
-        payment = await plan_start_payment(chain, vault, workflow, account, payload, max_fee)
+        payment = await plan_start_payment(vault, workflow, account, payload, max_fee)
         fee_wei = await pay_for_start(payer.sender, vault, payment, payer.progress.fee, account)
     await _authorize_insurance_account(payer, workflow.creator, account)
     call = cover.build_start_call(offer, amount_wei, payload, fee_wei)
@@ -123,3 +124,18 @@ async def find_covers(payer: Payer) -> list[EvmCover]:
     with suppress(ConfigError):
         covers.append(await EvmCover.find(payer.chain))
     return covers
+
+
+async def find_buyer_accounts(payer: Payer) -> list[Address]:
+    """Return the contracts that have started the payer's insured executions. Raises ChainError."""
+    accounts = [
+        await cover.buyer_account_address(payer.address)
+        for cover in await find_covers(payer)
+        if cover.contract is not FIRST_VERSION.contract
+    ]
+    return [account for account in accounts if await payer.chain.has_code(account)]
+
+
+async def is_insured(payer: Payer, execution: ExecutionId) -> bool:
+    """Return True if an execution has insurance that is not settled. Raises ChainError."""
+    return any([await cover.insured_amount_wei(execution) for cover in await find_covers(payer)])

@@ -15,7 +15,7 @@ from hourglass.errors import ChainError, ConfigError
 from hourglass.extensions.fees.earlier.vault import EarlierVault
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules
 from hourglass.operations.payer import Payer
-from hourglass.operations.schedules.owned import find_owned_accounts
+from hourglass.operations.schedules.owned import find_owned_accounts, list_schedules
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
@@ -68,9 +68,7 @@ async def find_balance_in_use(payer: Payer) -> AtCostVault | None:
     vault = await AtCostVault.current(payer.chain)
     if vault is None or not await vault.credit(None, payer.address):
         return None
-    if (schedules := await open_schedules(payer.chain, payer.network.chain)) is None:
-        return None
-    overviews = *await schedules.list_timed_overviews(), *await schedules.list_event_overviews()
+    overviews = await list_schedules(await open_schedules(payer.chain, payer.network.chain))
     return vault if any(each.is_active and each.owner == payer.address for each in overviews) else None
 
 

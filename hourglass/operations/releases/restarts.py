@@ -130,7 +130,7 @@ class Restarter:
             initiator = execution.initiator if plan.schedule is None else plan.schedule.address
             payload = execution.payload if plan.schedule is None else plan.schedule.schedule.payload
             start = latest, initiator, payload, self.max_fee
-            price = (await plan_start_payment(chain, vault, *start)).price
+            price = (await plan_start_payment(vault, *start)).price
         if plan.schedule is not None:
             call = EvmSchedules.build_owner_call(plan.schedule.address, "startNow")
             await chain.estimate_gas(call, self.payer.address)

@@ -10,7 +10,7 @@ from hourglass.operations.payer import Payer
 from hourglass.operations.releases.handover import StreamMover
 from hourglass.operations.schedules.account import ScheduleAccount, open_schedule_account
 from hourglass.operations.schedules.creating import can_start, list_own_schedules
-from hourglass.operations.schedules.owned import is_closed
+from hourglass.operations.schedules.owned import is_closed, list_schedules
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.schedules.occurrences import next_occurrence_after
@@ -61,10 +61,10 @@ async def check_schedules(
 
 
 async def _has_closed_schedule(account: ScheduleAccount, name: str) -> bool:
-    schedules, identity = account.schedules, (account.address, account.address, name)
+    identity = account.address, account.address, name
     return any(
         (each.owner, each.creator, each.workflow) == identity and is_closed(each.limits)
-        for each in (*await schedules.list_timed_overviews(), *await schedules.list_event_overviews())
+        for each in await list_schedules(account.schedules)
     )
 
 

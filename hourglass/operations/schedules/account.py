@@ -16,6 +16,7 @@ from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.operations.cancelling import cancel_if_running, find_running
 from hourglass.operations.pay.credit import collect_schedule_refund, find_reachable_vaults, read_credits
 from hourglass.operations.payer import Payer
+from hourglass.operations.schedules.owned import list_schedules
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, ExecutionId
 
@@ -47,8 +48,7 @@ async def find_abandoned(schedules: EvmSchedules, owner: Address) -> list[Schedu
     chain, found = schedules.chain, list[ScheduleOverview]()
     for address in (await find_earlier_deployments(chain, "Schedules", str(chain.state_machine))).values():
         if address != schedules.address:
-            earlier = EvmSchedules(chain, address)
-            found += (*await earlier.list_timed_overviews(), *await earlier.list_event_overviews())
+            found += await list_schedules(EvmSchedules(chain, address))
     return [overview for overview in found if overview.owner == owner and overview.balance_wei]
 
 

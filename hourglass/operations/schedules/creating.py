@@ -49,7 +49,7 @@ from hourglass.operations.schedules.funding import (
     find_token_shortfall,
 )
 from hourglass.operations.schedules.history import read_schedule_history
-from hourglass.operations.schedules.owned import has_ended, is_closed
+from hourglass.operations.schedules.owned import has_ended, is_closed, list_schedules
 from hourglass.operations.schedules.renewals import cover_scheduled_streams, require_renewals
 from hourglass.operations.schedules.sponsoring import (
     NO_DAILY_LIMIT,
@@ -532,7 +532,7 @@ def _require_allowed(new: Sequence[_PlannedSchedule]) -> None:
 
 async def list_own_schedules(account: ScheduleAccount, creator: Address) -> list[ScheduleOverview]:
     """Return the account's schedules of a creator's workflows, except closed ones. Raises ChainError."""
-    chain, schedules = account.chain, account.schedules
+    chain = account.chain
     with suppress(TimeoutError):
         # Wait for pending transactions: an interrupted command may have left one in the mempool.
         async with asyncio.timeout(account.network.chain.transaction_patience_s):
@@ -540,7 +540,7 @@ async def list_own_schedules(account: ScheduleAccount, creator: Address) -> list
                 await asyncio.sleep(POLL_S)
     return [
         each
-        for each in (*await schedules.list_timed_overviews(), *await schedules.list_event_overviews())
+        for each in await list_schedules(account.schedules)
         if (each.owner, each.creator) == (account.address, creator) and not is_closed(each.limits)
     ]
 

@@ -1,5 +1,6 @@
 """Finds an owner's schedules and renewal accounts, including those of replaced factories."""
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from hourglass.chain.client import EvmChain
@@ -67,8 +68,7 @@ async def find_owned_accounts(chain: EvmChain, config: ChainConfig, owner: Addre
         factories.append(Address.parse(config.schedules))
     accounts: list[OwnedAccount] = []
     for factory in dict.fromkeys(factories):
-        schedules = EvmSchedules(chain, factory)
-        overviews = (*await schedules.list_timed_overviews(), *await schedules.list_event_overviews())
+        overviews = await list_schedules(EvmSchedules(chain, factory))
         accounts += [OwnedAccount.of_schedule(overview) for overview in overviews if overview.owner == owner]
         if config.deliveries is not None:
             accounts += await _find_renewal_accounts(chain, Address.parse(config.deliveries), factory, owner)
@@ -86,3 +86,10 @@ async def _find_renewal_accounts(
             if await chain.has_code(address):
                 accounts.append(OwnedAccount(address, not (await read_limits(chain, address)).runs))
     return accounts
+
+
+async def list_schedules(schedules: EvmSchedules | None) -> Sequence[ScheduleOverview]:
+    """Return all schedules, also those without funds. Raises ChainError."""
+    if schedules is None:
+        return ()
+    return *await schedules.list_timed_overviews(), *await schedules.list_event_overviews()

@@ -16,8 +16,7 @@ from hourglass.errors import BusError, ConfigError, HourglassError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
-from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules
-from hourglass.extensions.schedules.contracts.port import ScheduleOverview
+from hourglass.extensions.schedules.contracts.client import open_schedules
 from hourglass.extensions.schedules.contracts.renewals import open_renewals
 from hourglass.extensions.services.facts import DeclaredService, OperatorPresence, ServiceFacts
 from hourglass.extensions.services.health import ServiceHealth
@@ -38,6 +37,7 @@ from hourglass.operations.releases.readiness import (
     read_agent_notes,
     read_quorums,
 )
+from hourglass.operations.schedules.owned import list_schedules
 from hourglass.project.contract_addresses import read_addresses
 from hourglass.records.progress import Progress, parse_progress
 from hourglass.settings.usage_errors import unknown_name_error
@@ -168,13 +168,6 @@ async def open_service_reader(chain: EvmChain, network: NetworkConfig) -> AsyncI
             read_presence=partial(_read_presence, chain, network),
         )
         yield ServiceReader(sources)
-
-
-async def list_schedules(schedules: EvmSchedules | None) -> Sequence[ScheduleOverview]:
-    """Return all schedules, also those without funds. Raises ChainError."""
-    if schedules is None:
-        return ()
-    return *await schedules.list_timed_overviews(), *await schedules.list_event_overviews()
 
 
 async def _read_progress(urls: Sequence[str], executions: Sequence[ExecutionId]) -> list[Progress]:
