@@ -110,24 +110,25 @@ async def register(
         await admit(payer, definition, policy_timeout_s)
         latest = await _replaceable_version(payer, definition, drop_release)
     with payer.progress.step(f"Registering {definition.name}"):
-        if latest is not None and not again and is_already_registered(latest, definition, trigger_sources):
-            gas_used = await sync_hash_only_phases(sender, latest.workflow_id, definition)
-            if gas_used is not None:
-                destinations = [other.chain_id for other in payer.network.chains]
-                if search_destinations:
-                    destinations += await find_unlisted_destinations(payer, latest.workflow_id)
-                gas_used += await set_consumers(sender, deliveries, latest.workflow_id, definition)
-                gas_used += await set_remote_consumers(
-                    sender, reports, latest.workflow_id, definition, destinations
-                )
-                gas_used += await sponsor_deliveries(payer, definition)
-                return _build_registration(latest, False, gas_used)
-        value_wei, fee = await _prepare_fee(payer, max_fee)
-        registered = await register_next(sender, definition, trigger_sources, value_wei)
-        consumer_gas = await set_consumers(sender, deliveries, registered.event.workflow_id, definition)
-        consumer_gas += await set_remote_consumers(sender, reports, registered.event.workflow_id, definition)
-        consumer_gas += await sponsor_deliveries(payer, definition)
-    return _build_registration(registered.event, True, registered.gas_used + consumer_gas, fee)
+        version: RegisteredWorkflow | WorkflowRegistered
+        if (
+            latest is not None
+            and not again
+            and is_already_registered(latest, definition, trigger_sources)
+            and (gas_used := await sync_hash_only_phases(sender, latest.workflow_id, definition)) is not None
+        ):
+            version, is_new, fee = latest, False, ""
+            destinations = [other.chain_id for other in payer.network.chains]
+            if search_destinations:
+                destinations += await find_unlisted_destinations(payer, latest.workflow_id)
+        else:
+            value_wei, fee = await _prepare_fee(payer, max_fee)
+            registered = await register_next(sender, definition, trigger_sources, value_wei)
+            version, is_new, gas_used, destinations = registered.event, True, registered.gas_used, []
+        gas_used += await set_consumers(sender, deliveries, version.workflow_id, definition)
+        gas_used += await set_remote_consumers(sender, reports, version.workflow_id, definition, destinations)
+        gas_used += await sponsor_deliveries(payer, definition)
+    return Registration(version.workflow_id, version.version, version.definition_hash, is_new, gas_used, fee)
 
 
 async def _check_tables(payer: Payer, definition: WorkflowDefinition) -> None:
@@ -185,11 +186,3 @@ def is_already_registered(
     """Return True if the workflow's latest version already has the same definition, release and trigger sources."""
     has_same_hash = latest.definition_hash == definition_hash(definition)
     return has_same_hash and set(latest.authorized_triggers) == set(sources)
-
-
-def _build_registration(
-    workflow: RegisteredWorkflow | WorkflowRegistered, is_new: bool, gas_used: int, fee: str = ""
-) -> Registration:
-    return Registration(
-        workflow.workflow_id, workflow.version, workflow.definition_hash, is_new, gas_used, fee
-    )

@@ -442,9 +442,8 @@ async def _read_renewals_without_key(context: AccountContext, workflow: str | No
         )
     if workflow is not None:
         definition = (await require_latest_workflow(chain, creator, workflow)).definition
-        if gap := await explain_missing_cover(
-            NetworkReader(network, chain, context.progress), creator, definition
-        ):
+        reader = NetworkReader(network, chain, context.progress)
+        if gap := await explain_missing_cover(reader, creator, definition):
             print_note(f"! {gap}")
     return account
 

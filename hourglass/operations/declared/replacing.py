@@ -208,9 +208,9 @@ class ReplacementPlanner:
             # The hold also lets a later run find the successor, so a paused schedule gets one too.
             if not is_held(old.overview.limits) and not is_for_safe():
                 text = f"Put the schedule {address} of {old.overview.workflow} on hold until its successor exists."
-                plan.holds[successor.key] = Step(
-                    self._chain_id, text, partial(put_on_hold, self.account, address)
-                )
+                # The gas price keeps the schedule from starting anything, without losing its events.
+                hold = partial(_set_gas_price, self.account, address, HELD_GAS_PRICE_WEI)
+                plan.holds[successor.key] = Step(self._chain_id, text, hold)
 
     def _find_inheritance(self, rule: Rule) -> Inheritance | None:
         changes = self.changes
@@ -393,11 +393,6 @@ def _describe_kept(old: OldSchedule) -> str:
         "schedule, it can make one event or occurrence act twice. The chain does not show whether it was made by "
         f"hand. {remedy}"
     )
-
-
-async def put_on_hold(account: ScheduleAccount, schedule: Address) -> None:
-    """Keep a schedule from starting anything, without losing its events. Raises ChainError."""
-    await _set_gas_price(account, schedule, HELD_GAS_PRICE_WEI)
 
 
 async def end_hold(account: ScheduleAccount, schedule: Address, chosen: SpendingLimits | None) -> None:

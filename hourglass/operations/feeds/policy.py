@@ -24,8 +24,8 @@ from hourglass.settings.usage_errors import invalid_config_error, unknown_name_e
 from hourglass.workflow.definition import RegisteredWorkflow, TriggerMode
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, OperatorSetId, PhaseIndex
 from hourglass.workflow.release import release_of
+from hourglass.workflow.streams.feed_updates import FULL_BPS
 
-FULL_STAKE_BPS = 10_000
 MAX_SEARCHED_VERSIONS = 256
 
 
@@ -121,7 +121,7 @@ def choose_rules(terms: PolicyTerms, first: RegisteredWorkflow) -> PolicyRules:
 
 def check_rules(rules: PolicyRules, first: RegisteredWorkflow) -> None:
     """Raise ConfigError if the constructor would revert. The CREATE2 factory would hide its reason."""
-    if not 1 <= rules.min_threshold <= FULL_STAKE_BPS:
+    if not 1 <= rules.min_threshold <= FULL_BPS:
         raise invalid_config_error(
             f"The policy's threshold would be {rules.min_threshold / 100:g} %: it and every phase need a threshold of "
             "0.01% to 100%."

@@ -9,6 +9,7 @@ from collections import defaultdict
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field, replace
+from functools import partial
 from itertools import pairwise
 from typing import Any
 
@@ -204,7 +205,7 @@ class Simulation:
         async with AsyncExitStack() as stack:
             simulation = cls(safe, stack)
             stack.callback(simulated_chains.reset, simulated_chains.set(simulation.chains))
-            stack.callback(connection_wrapper.reset, connection_wrapper.set(simulation._wrap))
+            stack.callback(connection_wrapper.reset, connection_wrapper.set(partial(_Connection, simulation)))
             try:
                 yield simulation
             finally:
@@ -218,9 +219,6 @@ class Simulation:
     def close(self) -> None:
         """Reject further calls, which a task that is still running might add after the batch was verified."""
         self._is_open = False
-
-    def _wrap(self, config: ConnectionConfig, real: RpcConnection) -> RpcConnection:
-        return _Connection(self, config, real)
 
     async def add(self, connection: "_Connection", chain_id: int, call: SafeCall) -> str:
         """Add a call to a chain's batch. Raises RpcRefusedError if it reverts, ConfigError or ChainError."""
