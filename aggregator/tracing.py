@@ -17,6 +17,7 @@ from messages.types import (
     Proposal,
     Refusal,
     SeriesProposal,
+    ShortProposal,
     TickCertificate,
 )
 
@@ -27,7 +28,7 @@ Without a limit, repeated messages from operators could make a trace too large f
 """
 
 T = TypeVar("T")
-Published = PhaseRequest | Proposal | SeriesProposal | TickCertificate
+Published = PhaseRequest | Proposal | ShortProposal | SeriesProposal | TickCertificate
 
 
 @dataclass(slots=True)

@@ -251,6 +251,12 @@ class Reason(Enum):
         "The proposer omitted observations, or proposed too early.",
         "Nothing to do: the next round begins soon. If this is frequent, notify the AVS.",
     )
+    FULL_PROPOSAL_NEEDED = (
+        "full_proposal_needed", Fault.NOBODY,
+        "The operator requests the signed observations behind a short proposal.",
+        "It has no observation of its own for the tick, or a different one, as just after a restart.",
+        "Nothing to do: the aggregator sends the full proposal.",
+    )
     DUPLICATE_OBSERVATION = (
         "duplicate_observation", Fault.AGGREGATOR,
         "The proposal counts one operator's observation twice.",
@@ -1751,7 +1757,13 @@ class Reason(Enum):
 
 
 UNINFORMATIVE_REASONS = frozenset(
-    {Reason.STILL_WORKING, Reason.TICK_MISSED, Reason.PHASE_NOT_OPEN, Reason.DEADLINE_PASSED}
+    {
+        Reason.STILL_WORKING,
+        Reason.FULL_PROPOSAL_NEEDED,
+        Reason.TICK_MISSED,
+        Reason.PHASE_NOT_OPEN,
+        Reason.DEADLINE_PASSED,
+    }
 )
 """Reasons that only say that an operator is retrying or too late. They do not explain an earlier failure."""
 NODE_BLOCKING_REASONS = frozenset(

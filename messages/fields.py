@@ -342,6 +342,7 @@ PHASE_CERTIFICATES = optional_codec(
     )
 )
 TRIGGER_DATA = optional_codec(bounded_bytes(MAX_TRIGGER_DATA_BYTES))
+OPERATOR_BITMAP = bounded_bytes(MAX_OPERATORS // 8)
 CERTIFIED_TICK = record_codec(
     lambda tick, round, value, signers, signature: CertifiedTick(
         Tick(tick), Round(round), value, signers, signature
@@ -350,6 +351,6 @@ CERTIFIED_TICK = record_codec(
     tick=integer_codec(MAX_STREAM_TICKS),
     round=UINT32_FIELD,
     value=bounded_bytes(MAX_SIGNED_TICK_BYTES),
-    signers=bounded_bytes(MAX_OPERATORS // 8),
+    signers=OPERATOR_BITMAP,
     signature=bounded_bytes(MAX_OPERATORS * ECDSA_SIGNATURE_BYTES),
 )

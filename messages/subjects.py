@@ -5,6 +5,7 @@ phase.<set>.<execution>.<phase>                  PhaseRequest    ┐ stream PHAS
 phase.<set>.<report>.0                           ReportRequest   │
 task.<set>.<hash>                                PhaseRequest    │
 propose.<set>.<execution>.<phase>                Proposal        │
+propose.<set>.<execution>.<phase>                ShortProposal   │
 tick.<set>.<execution>.<phase>                   TickCertificate │
 series.<set>.<execution>.<phase>                 SeriesProposal  ┘
 observe.<set>.<execution>.<phase>.<operator>     Observation     ┐
@@ -37,6 +38,7 @@ from messages.types import (
     Refusal,
     ReportRequest,
     SeriesProposal,
+    ShortProposal,
     TickCertificate,
 )
 from messages.wire import MAX_MESSAGE_BYTES, Message
@@ -45,6 +47,7 @@ VERB_OF = {
     PhaseRequest: "phase",
     ReportRequest: "phase",
     Proposal: "propose",
+    ShortProposal: "propose",
     TickCertificate: "tick",
     SeriesProposal: "series",
     Observation: "observe",

@@ -1,11 +1,12 @@
-"""The messages between aggregators and agents: four request types, a tick certificate and three response types."""
+"""The messages between aggregators and agents: five request types, a tick certificate and three response types."""
 
 from dataclasses import dataclass, field
 
+from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.digests import SignedObservation, proposal_digest, series_proposal_digest
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.slots import ObservationSlot, Slot
-from hourglass.certificate.ticks import CertifiedTick
+from hourglass.certificate.ticks import CertifiedTick, decode_bitmap, encode_bitmap
 from hourglass.workflow.identifiers import (
     Address,
     ChainId,
@@ -20,6 +21,10 @@ from hourglass.workflow.identifiers import (
 
 SET_KEY_REVISION = 1
 """The revision of the protocol from which agents verify observations that are signed with an operator set's key."""
+SHORT_PROPOSAL_REVISION = 2
+"""The revision of the protocol from which agents read a `ShortProposal`."""
+REVISION = SHORT_PROPOSAL_REVISION
+"""The revision of the protocol that this release implements."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,6 +108,41 @@ class Proposal:
 
 
 @dataclass(frozen=True, slots=True)
+class ShortProposal:
+    """A tick's proposal of equal observations, without the operators' signatures. An agent signs the result only if it
+    made the same observation.
+    """
+
+    slot: Slot
+    operator_set: OperatorSetId
+    inputs_hash: InputsHash
+    observers: bytes
+    """A bitmap of the operators that made the observation, like the signers of a certified tick."""
+    value: bytes
+    """The observation."""
+    aggregator: Address
+    signature: bytes
+    """The aggregator's signature over the digest of the full proposal, whose observations are sorted by operator."""
+
+    @classmethod
+    def of(cls, proposal: Proposal, table: AnyTable) -> "ShortProposal":
+        """Shorten a proposal whose observations are equal, and sorted by operator."""
+        observers = {each.operator for each in proposal.observations}
+        indices = [index for index, member in enumerate(table.operators) if member.address in observers]
+        context = proposal.slot, proposal.operator_set, proposal.inputs_hash
+        bitmap, value = encode_bitmap(indices, len(table.operators)), proposal.observations[0].value
+        return cls(*context, bitmap, value, proposal.aggregator, proposal.signature)
+
+    def expand(self, table: AnyTable) -> Proposal:
+        """Return the full proposal with unsigned observations. It has none if the bitmap does not fit the table."""
+        indices = decode_bitmap(self.observers, len(table.operators)) or ()
+        observers = sorted(table.operators[index].address for index in indices)
+        observations = tuple(SignedObservation(operator, self.value, b"") for operator in observers)
+        context = self.slot, self.operator_set, self.inputs_hash
+        return Proposal(*context, observations, self.aggregator, self.signature)
+
+
+@dataclass(frozen=True, slots=True)
 class TickCertificate:
     """Announces that a tick of a CONTINUOUS phase reached quorum. Agents store the announcement, and then refuse any
     series that omits the tick.
@@ -159,7 +199,8 @@ class Observation:
     """An unsigned explanation of the invalid keys or failing calls that the operator left out of a tick."""
     revision: int | None = field(default=None, compare=False)
     """The revision of the protocol that the agent implements, which is unsigned. From revision 1, an agent verifies
-    observations that are signed with an operator set's key. Agents up to release 0.6.0 omit the field.
+    observations that are signed with an operator set's key. From revision 2, it reads short proposals. Agents up to
+    release 0.6.0 omit the field.
     """
 
     @property

@@ -29,6 +29,8 @@ from messages.fields import (
     MAX_OPERATORS,
     MSGPACK_UINT,
     OBSERVATION_SLOT,
+    OBSERVED,
+    OPERATOR_BITMAP,
     OPERATOR_SET,
     PAYLOAD,
     PHASE_CERTIFICATES,
@@ -54,6 +56,7 @@ from messages.types import (
     Refusal,
     ReportRequest,
     SeriesProposal,
+    ShortProposal,
     TickCertificate,
 )
 
@@ -77,6 +80,7 @@ Message = (
     PhaseRequest
     | ReportRequest
     | Proposal
+    | ShortProposal
     | TickCertificate
     | SeriesProposal
     | Observation
@@ -126,6 +130,18 @@ MESSAGE_CODECS: Mapping[str, tuple[type[Any], Mapping[str, FieldCodec]]] = {
             "aggregator": ADDRESS,
             "signature": ECDSA_SIGNATURE,
             "certified": PHASE_CERTIFICATES,
+        },
+    ),
+    "short_proposal": (
+        ShortProposal,
+        {
+            "slot": SLOT,
+            "operator_set": OPERATOR_SET,
+            "inputs_hash": WORD,
+            "observers": OPERATOR_BITMAP,
+            "value": OBSERVED,
+            "aggregator": ADDRESS,
+            "signature": ECDSA_SIGNATURE,
         },
     ),
     "tick_certificate": (

@@ -2,8 +2,9 @@
 
 Agents do not trust aggregators. A request is accepted only if it matches the chain state that the agent read through
 its own RPC endpoint. A proposal is accepted only if it comes from the round's leader and contains observations signed
-by a stake quorum of operators. A Byzantine aggregator can therefore delay a result, but cannot forge one. Protection
-against equivocation (double-signing) is a separate layer: see `agent.signer.signer`.
+by a stake quorum of operators, or repeats the agent's own (`short_proposals.py`). A Byzantine aggregator can therefore
+delay a result, but cannot forge one. Protection against equivocation (double-signing) is a separate layer: see
+`agent.signer.signer`.
 
 A failed rule returns a `Rejection` instead of raising an exception, because rejecting messages is part of normal
 operation.
@@ -61,11 +62,12 @@ from messages.types import (
     Refusal,
     ReportRequest,
     SeriesProposal,
+    ShortProposal,
     TickCertificate,
     proposal_signing_digest,
 )
 
-AggregatorMessage = PhaseRequest | Proposal | TickCertificate | SeriesProposal
+AggregatorMessage = PhaseRequest | Proposal | ShortProposal | TickCertificate | SeriesProposal
 
 MAX_DETAIL_LENGTH = 256
 """Maximum length of a refusal's detail text, in characters."""
@@ -407,6 +409,18 @@ def check_report(request: ReportRequest, snapshot: ReportSnapshot, identity: Ide
 
 def check_proposal(proposal: Proposal, snapshot: ChainSnapshot, identity: Identity) -> Rejection | None:
     """Apply all rules that a proposal must pass before its observations are reduced."""
+    return (
+        check_proposal_context(proposal, snapshot, identity)
+        or _check_observation_sizes(proposal, snapshot.observation_limit)
+        or _check_observations(proposal, snapshot.table)
+        or check_observation_quorum(proposal, snapshot)
+    )
+
+
+def check_proposal_context(
+    proposal: Proposal, snapshot: ChainSnapshot, identity: Identity
+) -> Rejection | None:
+    """Check that the slot accepts a proposal now, and that its proposer signed this one."""
     view, slot = snapshot.view, proposal.slot
     return (
         check_phase(proposal, view)
@@ -421,9 +435,6 @@ def check_proposal(proposal: Proposal, snapshot: ChainSnapshot, identity: Identi
         or check_tick(slot.tick, snapshot)
         or check_round(slot, snapshot)
         or check_proposer(proposal, view)
-        or _check_observation_sizes(proposal, snapshot.observation_limit)
-        or _check_observations(proposal, snapshot.table)
-        or _check_observation_quorum(proposal, snapshot)
     )
 
 
@@ -520,7 +531,8 @@ def observation_slot_of(slot: Slot) -> ObservationSlot:
     )
 
 
-def _check_observation_quorum(proposal: Proposal, snapshot: ChainSnapshot) -> Rejection | None:
+def check_observation_quorum(proposal: Proposal, snapshot: ChainSnapshot) -> Rejection | None:
+    """Check that the operators that the proposal names reach the phase's threshold."""
     table = snapshot.table
     observed = table.weight_of(observation.operator for observation in proposal.observations)
     return reject_unless(

@@ -21,6 +21,7 @@ from messages.types import (
     Refusal,
     ReportRequest,
     SeriesProposal,
+    ShortProposal,
     TickCertificate,
 )
 from messages.wire import Message
@@ -161,6 +162,7 @@ KINDS: Mapping[type[Message], str] = {
     PhaseRequest: "request",
     ReportRequest: "report",
     Proposal: "proposal",
+    ShortProposal: "proposal",
     TickCertificate: "tick",
     SeriesProposal: "series",
     Observation: "observation",

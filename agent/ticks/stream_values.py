@@ -57,6 +57,11 @@ class StreamCount:
             self._settled_tick = oldest = min(self._recent)
             self._settled_count = max(self._settled_count + 1, self._recent.pop(oldest))
 
+    def signed_before(self, tick: Tick) -> int | None:
+        """Return the count in the latest recent certificate whose tick is lower than this one, if there is one."""
+        earlier = [each for each in self._recent if each < tick]
+        return self._recent[max(earlier)] if earlier else None
+
     def before(self, tick: Tick) -> int:
         """Return the number of values whose tick is lower than this one."""
         if tick <= self._settled_tick:

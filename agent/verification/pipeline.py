@@ -34,6 +34,7 @@ from agent.rules.series_checks import (
     check_series_proposal,
     check_tick_certificate,
 )
+from agent.rules.short_proposals import check_short_proposal
 from agent.rules.signing_times import (
     check_inputs_time,
     earliest_inputs_time,
@@ -71,6 +72,7 @@ from messages.types import (
     Proposal,
     ReportRequest,
     SeriesProposal,
+    ShortProposal,
     TickCertificate,
 )
 
@@ -278,6 +280,8 @@ def _check_rules(
             return check_request(message, snapshot, identity) or check_inputs_time(message, snapshot)
         case Proposal():
             return check_proposal(message, snapshot, identity)
+        case ShortProposal():
+            return check_short_proposal(message, snapshot, identity)
         case SeriesProposal():
             return check_series_proposal(message, snapshot, identity)
         case TickCertificate():
@@ -330,7 +334,7 @@ def _issue_signing_permit(
     """
     view, plan, tick = snapshot.view, PLANS[snapshot.view.phase_type], message.slot.tick
     match message:
-        case Proposal():
+        case Proposal() | ShortProposal():
             reduced = _unsigned_result(message.slot, snapshot, not plan.ticks)
             return SigningPermit(snapshot, signing, reduced, _reduced_phase=snapshot.phase)
         case SeriesProposal():

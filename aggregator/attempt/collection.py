@@ -72,11 +72,13 @@ class ResponseCollector(SlotResponses):
         `series` is the completed series of ticks to propose. It is given only when the slot represents a whole series.
         """
         self.timers.wake_at = float("inf")
+        # Even after the decision, because a late signature still shows that its operator takes part.
+        effects = self._proposer.follow_with_full() if self.is_full_proposal_needed else ()
         if self.decision is not None:
             if self.lacks_values and self.timers.should_request(now):
                 return (PublishRequest(self.terms.build_request(self.slot, self.decision.signers)),)
-            return ()
-        effects = self._certifier.certify(self, now, clock)
+            return effects
+        effects += self._certifier.certify(self, now, clock)
         if self.timers.should_request(now):
             effects += self._request_responses(now)
         return effects if self.is_recall else effects + self._proposer.propose(self, now, clock, series)
@@ -96,10 +98,8 @@ class ResponseCollector(SlotResponses):
             outdated = self.blocking_agents
             effects += tuple(RecordProblem(operator, Reason.PEER_OUTDATED, "") for operator in outdated)
             effects += (PublishRequest(self.terms.build_request(self.slot, wanted, outdated)),)
-        if self._proposer.proposal is not None:
-            # Resend our proposal: agents also accept earlier rounds, and the current leader may be down.
-            effects += (PublishRequest(self._proposer.proposal),)
-        return effects
+        # Resend our proposal: agents also accept earlier rounds, and the current leader may be down.
+        return effects + self._proposer.resend(now)
 
     def publish_stream_value(self, decision: Decision, now: float) -> Effects:
         """Return the effect that publishes a stream's decided tick. A keyed tick waits until its values are known."""

@@ -22,6 +22,7 @@ from messages.types import (
     Proposal,
     Refusal,
     SeriesProposal,
+    ShortProposal,
     TickCertificate,
 )
 
@@ -176,7 +177,7 @@ Event = (
 class PublishRequest:
     """Publish a message to the operator set over the bus."""
 
-    message: PhaseRequest | Proposal | SeriesProposal | TickCertificate
+    message: PhaseRequest | Proposal | ShortProposal | SeriesProposal | TickCertificate
 
 
 @dataclass(frozen=True, slots=True)

@@ -33,3 +33,5 @@ class StreamPresence:
 
     observers: Presence
     signers: Presence
+    needing_full: set[Address] = field(default_factory=set)
+    """The operators whose latest observations came from agents that cannot read a short proposal."""

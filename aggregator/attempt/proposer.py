@@ -7,6 +7,7 @@ from aggregator.attempt.events import Effects, ProposedSeries, PublishRequest, S
 from aggregator.attempt.pacing import GracePeriod
 from aggregator.attempt.responses import AgreementMode, SlotResponses
 from aggregator.attempt.rounds import LeaderRounds
+from aggregator.attempt.short_form import find_common_observations
 from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.tree_recovery import TreeRecovery
 from hourglass.certificate.digests import SignedObservation
@@ -18,7 +19,7 @@ from hourglass.workflow.execution.aggregator_order import ROUND_LOOK_AHEAD
 from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND
 from hourglass.workflow.identifiers import Address, Round, StakeWeight
 from hourglass.workflow.streams.phase_tolerance import key_tolerance_of
-from messages.types import Proposal, SeriesProposal
+from messages.types import Proposal, SeriesProposal, ShortProposal
 
 USED_ROUND_STAKE_DIVISOR = 3
 """Divisor of the total stake that decides when a round counts as having had a proposal.
@@ -31,7 +32,15 @@ sign without a proposal.
 class Proposer:
     """This aggregator's proposals for one slot. `recovery` is given if the slot is a tick of a keyed stream."""
 
-    __slots__ = ("_examined", "_leader_rounds", "_may_wait_for_keys", "_proposed_at", "_recovery", "proposal")
+    __slots__ = (
+        "_examined",
+        "_leader_rounds",
+        "_may_wait_for_keys",
+        "_proposed_at",
+        "_recovery",
+        "_short_until",
+        "proposal",
+    )
 
     def __init__(self, terms: AttemptContext, slot: ObservationSlot, recovery: TreeRecovery | None) -> None:
         self.proposal: Proposal | SeriesProposal | None = None
@@ -41,6 +50,8 @@ class Proposer:
         )
         self._proposed_at: float | None = None
         """The event loop time of this node's latest proposal for a tick."""
+        self._short_until: float | None = None
+        """The time until which this node sends its proposals in the short form, or None if it sends the full form."""
         self._recovery = recovery
         self._may_wait_for_keys = recovery is not None
         """True in a tick of a keyed stream, until its wait for the keys' quorums has ended or proved unnecessary."""
@@ -51,6 +62,20 @@ class Proposer:
         """Record this node's newly signed proposal and return the effect that publishes it."""
         if self.proposal is None or proposal.slot.round > self.proposal.slot.round:
             self.proposal = proposal
+        return self._publish(proposal, self._proposed_at or 0.0)
+
+    def resend(self, now: float) -> Effects:
+        """Return the effect that publishes this node's latest proposal again, if it has one."""
+        return () if self.proposal is None else self._publish(self.proposal, now)
+
+    def follow_with_full(self) -> Effects:
+        """Stop using the short form. If it has been sent, return the effect that publishes the full one, once."""
+        was_short, self._short_until = self._short_until is not None, None
+        return (PublishRequest(self.proposal),) if was_short and self.proposal is not None else ()
+
+    def _publish(self, proposal: Proposal | SeriesProposal, at: float) -> Effects:
+        if isinstance(proposal, Proposal) and self._short_until is not None and at < self._short_until:
+            return (PublishRequest(ShortProposal.of(proposal, self._leader_rounds.terms.table)),)
         return (PublishRequest(proposal),)
 
     def propose(
@@ -90,6 +115,7 @@ class Proposer:
             return ()
         if series is not None:
             return (SignSeries(responses.slot.in_round(round), series.ticks, series.certified),)
+        is_first = self._proposed_at is None
         if responses.slot.tick:
             self._proposed_at = now
         previous_proposal = self.proposal
@@ -100,7 +126,14 @@ class Proposer:
         ):
             # Reuse the earlier observations: operators that signed that value will not sign another for this tick.
             return (SignProposal(responses.slot.in_round(round), previous_proposal.observations),)
-        return (SignProposal(responses.slot.in_round(round), responses.chosen_observations),)
+        common = () if self._leader_rounds.is_tick_backup else find_common_observations(responses)
+        if not common:
+            self._short_until = None
+        elif is_first:
+            self._short_until = (
+                now + responses.pace.solicit_s
+            )  # Later retries are full, in case a request was lost.
+        return (SignProposal(responses.slot.in_round(round), common or responses.chosen_observations),)
 
     def _should_fail_over_early(self, responses: SlotResponses, current: Round) -> bool:
         """Return True if round 1 should begin before round 0 has timed out.

@@ -34,7 +34,7 @@ from hourglass.workflow.identifiers import (
 )
 from hourglass.workflow.streams.observation_limits import observation_limit
 from hourglass.workflow.streams.series import TickSchedule, tick_schedule_of
-from messages.types import SET_KEY_REVISION, Attestation, Observation, Refusal
+from messages.types import SET_KEY_REVISION, SHORT_PROPOSAL_REVISION, Attestation, Observation, Refusal
 
 MAX_ACCUSATIONS = 4
 """Maximum number of double-signing checks per operator and slot.
@@ -86,6 +86,8 @@ class SlotResponses:
     """
     candidates: dict[Digest, Candidate] = field(default_factory=dict)
     """The slot and the result behind each digest in the tally."""
+    is_full_proposal_needed: bool = False
+    """True once an operator has requested the full proposal, or has observed with an agent that reads no other."""
     _with_set_key: set[Address] = field(default_factory=set)
     """The operators whose observations are signed with their keys for the operator set."""
     _outdated: set[Address] = field(default_factory=set)
@@ -135,9 +137,18 @@ class SlotResponses:
             self._with_set_key.add(operator)
         elif (message.revision or 0) < SET_KEY_REVISION:
             self._outdated.add(operator)
+        self._record_revision(operator, message.revision or 0)
         self.observations[operator], self._chosen = observation, None
         self.rejections.pop(operator, None)
         return ()
+
+    def _record_revision(self, operator: Address, revision: int) -> None:
+        needing_full = set() if self.presence is None else self.presence.needing_full
+        if revision < SHORT_PROPOSAL_REVISION:
+            self.is_full_proposal_needed = True
+            needing_full.add(operator)
+        else:
+            needing_full.discard(operator)
 
     def add_attestation(self, message: Attestation, now: float, clock: float) -> Effects:
         """Validate an operator's attestation, add it to the tally, and check it for equivocation."""
@@ -276,6 +287,9 @@ class SlotResponses:
             reason = Reason.NOT_A_MEMBER
         # A newer agent may send a reason code that this release does not know.
         refusal_reason = reason_by_code(message.reason_code) or Reason.UNKNOWN_MESSAGE
+        if reason is None and refusal_reason is Reason.FULL_PROPOSAL_NEEDED:
+            self.is_full_proposal_needed = True
+            return ()  # The operator is about to sign, so the certificate should still wait for it.
         if self.terms.is_speculative and refusal_reason in CANNOT_SPECULATE_REASONS:
             refusal_reason = Reason.NOT_AHEAD
         previous_reason = self.rejections.get(message.operator)

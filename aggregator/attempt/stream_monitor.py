@@ -39,7 +39,13 @@ GRACE_S = 10
 """Seconds for which a value, key or operator may be overdue. A stream with a longer interval gets one interval."""
 FORGET_KEY_S = 3_600
 """Seconds after which a key that operators no longer report counts as retired."""
-VAGUE_REASONS = (Reason.NO_ANSWER, Reason.LATE, Reason.STILL_WORKING, Reason.TICK_MISSED)
+VAGUE_REASONS = (
+    Reason.NO_ANSWER,
+    Reason.LATE,
+    Reason.STILL_WORKING,
+    Reason.TICK_MISSED,
+    Reason.FULL_PROPOSAL_NEEDED,
+)
 """Reasons that do not replace a recent, more specific reason."""
 JOINING_REASONS = (*VAGUE_REASONS, Reason.UNKNOWN_EXECUTION, Reason.ENDPOINT_LAGS, Reason.TICK_NOT_DUE)
 """Reasons that a healthy operator gives before its endpoint shows the attempt as confirmed."""

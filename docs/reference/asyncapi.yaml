@@ -43,6 +43,8 @@ channels:
     messages:
       proposal:
         $ref: '#/components/messages/proposal'
+      short_proposal:
+        $ref: '#/components/messages/short_proposal'
     parameters:
       set:
         $ref: '#/components/parameters/set'
@@ -141,6 +143,7 @@ operations:
       $ref: '#/channels/propose'
     messages:
     - $ref: '#/channels/propose/messages/proposal'
+    - $ref: '#/channels/propose/messages/short_proposal'
   tick:
     action: receive
     channel:
@@ -406,6 +409,67 @@ components:
                 - $ref: '#/components/schemas/phase_certificates'
                 description: The unmined certificates that will start this phase. The field is present only if the
                   phase runs speculatively.
+    short_proposal:
+      name: short_proposal
+      title: ShortProposal
+      summary: A tick's proposal of equal observations, without the operators' signatures. An agent signs the result
+        only if it made the same observation.
+      headers:
+        type: object
+        properties:
+          traceparent:
+            type: string
+            description: The sender's W3C Trace Context within the execution's trace. Optional and unverified.
+      payload:
+        type: object
+        required:
+        - v
+        - t
+        - b
+        properties:
+          v:
+            const: 1
+            description: The protocol version.
+          t:
+            const: short_proposal
+            description: The message type.
+          b:
+            type: object
+            required:
+            - slot
+            - operator_set
+            - inputs_hash
+            - observers
+            - value
+            - aggregator
+            - signature
+            properties:
+              slot:
+                allOf:
+                - $ref: '#/components/schemas/slot'
+              operator_set:
+                allOf:
+                - $ref: '#/components/schemas/operator_set'
+              inputs_hash:
+                allOf:
+                - $ref: '#/components/schemas/word'
+              observers:
+                allOf:
+                - $ref: '#/components/schemas/operator_bitmap'
+                description: A bitmap of the operators that made the observation, like the signers of a certified
+                  tick.
+              value:
+                allOf:
+                - $ref: '#/components/schemas/observed'
+                description: The observation.
+              aggregator:
+                allOf:
+                - $ref: '#/components/schemas/address'
+              signature:
+                allOf:
+                - $ref: '#/components/schemas/ecdsa_signature'
+                description: The aggregator's signature over the digest of the full proposal, whose observations
+                  are sorted by operator.
     tick_certificate:
       name: tick_certificate
       title: TickCertificate
@@ -569,8 +633,8 @@ components:
                 - $ref: '#/components/schemas/uint32_field'
                 - type: 'null'
                 description: The revision of the protocol that the agent implements, which is unsigned. From revision
-                  1, an agent verifies observations that are signed with an operator set's key. Agents up to release
-                  0.6.0 omit the field.
+                  1, an agent verifies observations that are signed with an operator set's key. From revision 2,
+                  it reads short proposals. Agents up to release 0.6.0 omit the field.
     attestation:
       name: attestation
       title: Attestation
@@ -924,6 +988,11 @@ components:
         minLength: 0
         maxLength: 4096
       - type: 'null'
+    operator_bitmap:
+      type: string
+      format: binary
+      minLength: 0
+      maxLength: 128
     certified_tick:
       type: array
       items:
@@ -943,10 +1012,7 @@ components:
           maxLength: 2605
       - title: signers
         allOf:
-        - type: string
-          format: binary
-          minLength: 0
-          maxLength: 128
+        - $ref: '#/components/schemas/operator_bitmap'
       - title: signature
         allOf:
         - type: string

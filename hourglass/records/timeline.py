@@ -40,6 +40,7 @@ from messages.types import (
     Proposal,
     Refusal,
     SeriesProposal,
+    ShortProposal,
     TickCertificate,
 )
 from messages.wire import Message
@@ -235,6 +236,9 @@ def message_to_entry(message: Message, at: float, names: Mapping[str, str]) -> T
         case Proposal():
             sender, kind, timing = message.aggregator, "Proposed", timing or format_round(message.slot.round)
             detail = f"of {len(message.observations)} observations"
+        case ShortProposal():
+            sender, kind, timing = message.aggregator, "Proposed", format_round(message.slot.round)
+            detail = f"of {int.from_bytes(message.observers).bit_count()} observations"
         case SeriesProposal():
             sender, kind, timing = message.aggregator, "Proposed", timing or format_round(message.slot.round)
             detail = f"a series of {message.ticks} ticks"

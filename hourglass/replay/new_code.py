@@ -25,7 +25,7 @@ from hourglass.workflow.handler.chain_reads import ChainReadError
 from hourglass.workflow.identifiers import Attempt, PhaseIndex, Tick
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.streams.series import decode_certified_value
-from messages.types import Proposal
+from messages.types import Proposal, ShortProposal
 
 MAX_CHARACTERS = 120
 """Maximum number of characters of a result that are displayed."""
@@ -80,7 +80,7 @@ async def _rerun_ticks(attempt: RecordedAttempt, workflow: Workflow, tools: Repl
     # A stream has thousands of ticks: searching all messages for each would take quadratic time.
     proposals: dict[Tick, list[RecordedMessage]] = defaultdict(list)
     for recorded_message in attempt.messages:
-        if isinstance(recorded_message.message, Proposal):
+        if isinstance(recorded_message.message, Proposal | ShortProposal):
             proposals[recorded_message.message.slot.tick].append(recorded_message)
     # Keep the first message, because times are measured from it.
     first = attempt.messages[:1]

@@ -23,6 +23,7 @@ from agent.verification.pipeline import ExecutionOrigin, Message
 from hourglass.bls.curve import Backend
 from hourglass.bls.signatures import COEFFICIENT_BYTES
 from hourglass.certificate.certification import Entropy
+from hourglass.certificate.digests import SignedObservation
 from hourglass.certificate.ecdsa import recover_signer
 from hourglass.certificate.slots import ObservationSlot, Slot
 from hourglass.certificate.stake_tally import quorum_reached
@@ -50,12 +51,13 @@ from messages.types import (
     PhaseRequest,
     Proposal,
     SeriesProposal,
+    ShortProposal,
     proposal_signing_digest,
 )
 
 SECOND_MS = 1_000
 ANY_BLOCK = BlockNumber(0)
-DutyRequest = PhaseRequest | Proposal | SeriesProposal
+DutyRequest = PhaseRequest | Proposal | ShortProposal | SeriesProposal
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,7 +89,7 @@ async def recompute_result(
     other: bytes | None = None
     for recorded_message in attempt.messages:
         message = recorded_message.message
-        if not isinstance(message, Proposal | SeriesProposal) or message.slot != slot:
+        if not isinstance(message, Proposal | ShortProposal | SeriesProposal) or message.slot != slot:
             continue
         known_s = (recorded_message.at_ms - attempt.messages[0].at_ms) / SECOND_MS
         try:
@@ -129,10 +131,13 @@ def was_proposed(slot: Slot, attempt: RecordedAttempt) -> bool:
     leader.
     """
     until = alarm_plan_of(attempt.terms.phase) is not None
+    in_slot = (recorded.message for recorded in attempt.messages if recorded.message.slot == slot)
     return any(
         recover_signer(proposal_signing_digest(message, until=until), message.signature) == message.aggregator
-        for message in (recorded.message for recorded in attempt.messages)
-        if isinstance(message, Proposal | SeriesProposal) and message.slot == slot
+        for message in (
+            each.expand(attempt.terms.table) if isinstance(each, ShortProposal) else each for each in in_slot
+        )
+        if isinstance(message, Proposal | SeriesProposal)
     )
 
 
@@ -142,7 +147,8 @@ async def _run_duty(
     terms = attempt.terms
     slot = message.slot.observation_slot
     # In a phase with a tolerance, only an operator with an observation reduces a proposal.
-    observers = [each.operator for each in message.observations] if isinstance(message, Proposal) else []
+    full = message.expand(terms.table) if isinstance(message, ShortProposal) else message
+    observers = [each.operator for each in full.observations] if isinstance(full, Proposal) else []
     members = attempt.terms.table.members
     operator = next((each for each in observers if each in members), terms.table.operators[0].address)
     identity = Identity(operator, slot.chain_id, slot.state_machine)
@@ -151,6 +157,8 @@ async def _run_duty(
     if isinstance(message, PhaseRequest):
         evidence = replace(evidence, payload=await resolve_hashed_payload(message.payload, tools.past_chain))
     io = ReplayIO(identity, evidence, attempt.ended_at or terms.started.deadline, tools)
+    if isinstance(message, ShortProposal):
+        io.short = message
     await Duty(identity, io, slot).handle(message)
     if io.result is None:
         raise AssertionError("the replayed duty ended without a result or a refusal")
@@ -179,10 +187,18 @@ class ReplayIO:
     tools: ReplayTools
     result: bytes | None = None
     """The result that the duty reduced, or for which it requested a signature."""
+    short: ShortProposal | None = None
+    """The replayed proposal, if it is short. Its certificate shows that a quorum made the proposed observation."""
 
     async def read_signed_history(self, slot: ObservationSlot) -> SigningHistory:
-        """Report that nothing was signed before, because a replay has no journal."""
-        return SigningHistory(None, ())
+        """Report that nothing was signed before, except the observation of a short proposal."""
+        if (short := self.short) is None:
+            return SigningHistory(None, ())
+        own = SignedObservation(self.me.operator, short.value, b"")
+        return SigningHistory(Observation(slot, short.operator_set, short.inputs_hash, own), ())
+
+    def certified_count_before(self, slot: ObservationSlot) -> None:
+        """Return None, because a replay handles each tick alone."""
 
     @property
     def signing(self) -> Self:
@@ -242,6 +258,8 @@ class ReplayIO:
 
     async def reduce(self, proposal: Proposal, evidence: ChainSnapshot) -> bytes:
         """Run the reducer on the proposal's observations. Raises `HandlerError`."""
+        if self.short is not None:
+            proposal = self.short.expand(evidence.table)  # New code's reducer may depend on who observed.
         self.result = await self.tools.handlers.reduce(proposal, evidence)
         return self.result
 

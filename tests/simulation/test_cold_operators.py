@@ -54,7 +54,7 @@ async def test_why_and_the_cold_agent_name_the_outdated_agent_that_prevents_a_qu
         return keys if next(numbers) else replace(keys, identity=account)
 
     monkeypatch.setattr("hourglass.testing.network.operator_keys", first_has_account_key)
-    monkeypatch.setattr("agent.node_io.SET_KEY_REVISION", None)
+    monkeypatch.setattr("agent.node_io.REVISION", None)
     async with memory_network(AGREEING, weights=(2, 1)) as network:
         stage = Stage(network)
         await stage.until_up()

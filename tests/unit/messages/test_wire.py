@@ -45,6 +45,7 @@ from messages.types import (
     Refusal,
     ReportRequest,
     SeriesProposal,
+    ShortProposal,
     TickCertificate,
 )
 from messages.wire import (
@@ -128,6 +129,16 @@ messages: st.SearchStrategy[Message] = st.one_of(
         addresses,
         st.binary(min_size=65, max_size=65),
     ),
+    st.builds(
+        ShortProposal,
+        slots,
+        operator_sets,
+        inputs,
+        small,
+        small,
+        addresses,
+        st.binary(min_size=65, max_size=65),
+    ),
     st.builds(TickCertificate, observation_slots, operator_sets, inputs, certified_ticks),
     st.builds(
         SeriesProposal,
@@ -161,6 +172,7 @@ SAMPLES: dict[str, Message] = {
     ),
     "report_request": report_samples.request(),
     "proposal": samples.proposal(samples.AGGREGATORS[0], {0: 7, 1: 8}),
+    "short_proposal": ShortProposal.of(samples.proposal(samples.AGGREGATORS[0], {0: 7, 1: 7}), samples.TABLE),
     "tick_certificate": samples.tick_certificate(3, 7),
     "series_proposal": samples.series_proposal(
         samples.AGGREGATORS[0], [samples.certified_tick(1, 7), samples.certified_tick(3, 8)], 3

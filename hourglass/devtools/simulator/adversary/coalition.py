@@ -57,6 +57,7 @@ from messages.types import (
     PhaseRequest,
     Proposal,
     SeriesProposal,
+    ShortProposal,
     TickCertificate,
     proposal_signing_digest,
 )
@@ -154,11 +155,21 @@ class Coalition:
                 )
                 changed = replace(self._rebuild_certificates(message, mutated), observations=observations)
                 return self._re_sign_proposal(changed, mutated)
+            case ShortProposal() if (table := self.find_attempt_table(message.slot)) is not None:
+                full = self._re_sign_proposal(message.expand(table), mutated)
+                return replace(message, aggregator=full.aggregator, signature=full.signature)
             case SeriesProposal():
                 ticks = tuple(self._rebuild_tick(message, tick) for tick in message.certified)
                 return self._re_sign_proposal(replace(message, certified=ticks), mutated)
             case _:
                 return message
+
+    def find_attempt_table(self, slot: ObservationSlot | Slot) -> AnyTable | None:
+        """Return the operator table of the phase's latest attempt, or None if the chain has no such attempt."""
+        state = self.ledger.latest_block.state
+        execution = state.executions.get(slot.execution_id)
+        started = None if execution is None else execution.phase(slot.phase_index).started
+        return None if started is None else state.table(started.operator_set, started.reference_timestamp)
 
     def _sign(self, operator: Address, claim: Claim) -> bytes | None:
         keys = self.operators.get(operator)
@@ -191,7 +202,9 @@ class Coalition:
         digest = observation_digest(slot, operator_set, message.inputs_hash, signed.value)
         return signed if key is None else replace(signed, signature=key.sign(digest))
 
-    def _re_sign_proposal(self, proposal: Proposal | SeriesProposal, mutated: frozenset[str]) -> Message:
+    def _re_sign_proposal(
+        self, proposal: Proposal | SeriesProposal, mutated: frozenset[str]
+    ) -> Proposal | SeriesProposal:
         if self.aggregator is None:
             return proposal
         sender = proposal.aggregator if "aggregator" in mutated else self.aggregator.address

@@ -13,22 +13,26 @@ from typing import NamedTuple
 from hourglass.certificate.digests import SignedObservation
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.certificate.stake_tally import quorum_reached
+from hourglass.certificate.ticks import encode_bitmap
 from hourglass.devtools.simulator.adversary.actions import falsify_action
 from hourglass.devtools.simulator.adversary.coalition import Coalition, Outgoing, encode_outgoing
 from hourglass.devtools.simulator.adversary.keyed import falsify_keyed_observation
+from hourglass.devtools.simulator.oracle.values import stream_value_count
 from hourglass.testing.fakes.bus import MemoryHub
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.execution.aggregator_order import round_leader
 from hourglass.workflow.identifiers import WORD_BYTES, Address, ExecutionId, Round, Tick
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.streams.series import TickValue, decode_continuous_metadata, sends_calls
+from hourglass.workflow.streams.unanimity import with_count
 from messages.subjects import PHASES, RESPONSES
-from messages.types import Attestation, Observation, Proposal
+from messages.types import Attestation, Observation, Proposal, ShortProposal
 from messages.wire import decode
 
 KEEP_STRATEGY_PROBABILITY = 0.6
 """The probability that a tick has the previous tick's strategy. Some attacks work only if they are sustained."""
 MUTATE_PROBABILITY = 0.2
+SHORT_PROBABILITY = 0.3
 EXTREME_WORDS = (bytes(WORD_BYTES), b"\x7f" * WORD_BYTES, b"\x80" * WORD_BYTES)
 
 
@@ -122,10 +126,7 @@ class TickAdversary:
             self._call_later(observed, delay, lambda: self._propose(observed, aggregator.address))
 
     def _propose(self, prompt: Observation, aggregator: Address) -> None:
-        """Propose a random quorum of observations to random agents, in a round that the aggregator leads."""
-        observations = self._choose_quorum(prompt)
-        if observations is None:
-            return
+        """Propose a random quorum of observations, or claim one, to random agents in one of the aggregator's rounds."""
         slot, listed = prompt.slot, self.coalition.ledger.latest_block.state.aggregators
         first, second = (
             round
@@ -133,27 +134,46 @@ class TickAdversary:
             if round_leader(listed, slot.execution_id, slot.phase_index, round, slot.tick) == aggregator
         )
         round = self.random.choice((first, first, first, second))
-        proposal = Proposal(
-            slot.in_round(round), prompt.operator_set, prompt.inputs_hash, observations, aggregator, b""
-        )
+        context = slot.in_round(round), prompt.operator_set, prompt.inputs_hash
+        proposal: Proposal | ShortProposal
+        if self.random.random() < SHORT_PROBABILITY and (claim := self._claim_unanimity(prompt)) is not None:
+            proposal = ShortProposal(*context, *claim, aggregator, b"")
+        elif (observations := self._choose_quorum(prompt)) is not None:
+            proposal = Proposal(*context, observations, aggregator, b"")
+        else:
+            return
         outgoing = encode_outgoing(self.coalition.re_sign_message(proposal))
         if self.random.random() < MUTATE_PROBABILITY:
             outgoing, _ = self.coalition.mutate_message(*outgoing[0])
         reach = self._strategy(slot).reach
         for _, data in outgoing:
             self._excluded[data] = frozenset(agent for agent in self.agents if self.random.random() >= reach)
-        self.trace(f"PROPOSE tick {slot.tick}, round {round}")
+        self.trace(f"PROPOSE tick {slot.tick}, round {round}, {type(proposal).__name__}")
         self._publish(PHASES.name, outgoing)
+
+    def _claim_unanimity(self, prompt: Observation) -> tuple[bytes, bytes] | None:
+        """Return a bitmap of all operators, and an observation that is true for one, false, miscounted or stale.
+
+        Every honest observation prompts a claim of its own, which splits the operators if they differ.
+        """
+        slot, coalition, true = prompt.slot, self.coalition, prompt.observation.value
+        phase, table = self._find_phase(prompt), coalition.find_attempt_table(slot)
+        if phase is None or table is None:
+            return None
+        count = (
+            max(0, stream_value_count(true) + self.random.choice((-2, -1, 1, 2))) if phase.is_stream else 0
+        )
+        stale = coalition.observations[slot.at_tick(Tick(slot.tick - 1))].get(prompt.operator, prompt)
+        false = self._falsify(prompt, prompt.operator)
+        values = true, false.observation.value, with_count(phase, true, count), stale.observation.value
+        size = len(table.operators)
+        return encode_bitmap(range(size), size), self.random.choice(values)
 
     def _choose_quorum(self, prompt: Observation) -> tuple[SignedObservation, ...] | None:
         """Choose the coalition's observations and enough honest ones for a quorum. Return None if there are too few."""
         slot, coalition = prompt.slot, self.coalition
-        state, phase = coalition.ledger.latest_block.state, self._find_phase(prompt)
-        if phase is None:
-            return None
-        started = state.executions[slot.execution_id].phase(slot.phase_index).started
-        table = None if started is None else state.table(started.operator_set, started.reference_timestamp)
-        if table is None:
+        phase, table = self._find_phase(prompt), coalition.find_attempt_table(slot)
+        if phase is None or table is None:
             return None
         seen: Mapping[Address, Observation] = coalition.observations[slot]
         honest = [operator for operator in seen if operator not in coalition.operators]

@@ -32,6 +32,7 @@ from hourglass.devtools.simulator.oracle.values import (
     is_keyed,
     is_watch,
     stop_tick,
+    stream_value_count,
     tick_header,
     tick_interval_s,
 )
@@ -402,7 +403,8 @@ class Oracle:
             == (signed.operator_set, signed.inputs_hash)
         ]
         pinned = signed.operator_set, signed.reference_timestamp
-        if not self._is_quorum(state, pinned, (observation.operator for observation in observed), phase):
+        has_quorum = self._is_quorum(state, pinned, (observation.operator for observation in observed), phase)
+        if not has_quorum and not _follows_short_proposal(signed, observed, state, phase):
             return "no quorum has observed"
         if is_keyed(phase):
             if signed.result[HEADER_BYTES:-32] != state.workflows[execution.workflow_id].definition_hash:
@@ -431,6 +433,9 @@ class Oracle:
             return "a CONTINUOUS phase can't be signed speculatively"
         slot, ticks = signed.slot, _tick_timetable(state, signed.slot)
         assert ticks is not None
+        is_counted = phase.is_stream and slot.tick
+        if is_counted and isinstance(signed, Attestation) and not self._has_honest_count(signed):
+            return "its count follows neither from honest observations nor from an earlier tick"
         if 0 < slot.tick <= ticks.total and is_watch(phase):
             observed = self._observations[slot.observation_slot] if isinstance(slot, Slot) else ()
             return self.actions.check_tick(signed, state, ticks.timestamp(slot.tick), observed)
@@ -458,6 +463,19 @@ class Oracle:
             ):
                 return f"no quorum has signed its tick {tick}"
         return None
+
+    def _has_honest_count(self, signed: Attestation) -> bool:
+        """Return True if a stream's value counts one more than honest operators observed, or signed for a tick."""
+        slot, count = signed.slot.observation_slot, stream_value_count(signed.result)
+        observed = [
+            min(stream_value_count(each.observation.value) + 1, slot.tick)
+            for each in self._observations[slot]
+        ]
+        earlier = (
+            each for tick in range(1, slot.tick) for each in self._attestations[slot.at_tick(Tick(tick))]
+        )
+        is_in_range = bool(observed) and min(observed) <= count <= max(observed)
+        return is_in_range or any(stream_value_count(each.result) + 1 == count for each in earlier)
 
     def _check_alarm_result(
         self,
@@ -601,6 +619,17 @@ def _check_tolerance(
     if any(abs(number - value) <= (allowed_distance(phase, value) or 0) for value in own):
         return None
     return f"{number} is outside the tolerance of its own observations {own}"
+
+
+def _follows_short_proposal(
+    signed: Attestation, observed: Iterable[Observation], state: ContractState, phase: PhaseDefinition
+) -> bool:
+    """Return True if the operator signed its own observation of a tick, in a round of the tick's leader."""
+    if not signed.slot.tick or is_keyed(phase) or signed.slot.round % len(state.aggregators):
+        return False
+    start = HEADER_BYTES if phase.is_stream else 0
+    own = (each.observation.value[start:] for each in observed if each.operator == signed.operator)
+    return signed.result[start:] in own
 
 
 def _is_speculative(signed: Signed) -> bool:
