@@ -27,8 +27,7 @@ from agent.duty import Duty
 from agent.journal.freshness import READ_EVERY_POLLS, check_journal_freshness, run_heartbeat
 from agent.message_lanes import Ticket, current_ticket
 from agent.node_io import Connections, NodeIO
-from agent.releases.port import Releases
-from agent.releases.rows import ReleaseRow, release_rows
+from agent.releases.port import ReleaseRow, Releases, release_rows
 from agent.reports import ReportSigner
 from agent.rules.checks import AggregatorMessage, Identity
 from agent.rules.expired_requests import is_expired

@@ -14,7 +14,7 @@ from prometheus_client.metrics_core import Metric as Family
 
 from aggregator.config import AggregatorConfig
 from aggregator.console.delivery_notes import DeliveryNote
-from aggregator.console.extension_points import ConsolePage, ConsoleSection
+from aggregator.console.node_data import ConsolePage, ConsoleSection
 from aggregator.event_dispatcher import EventSubscriber
 from aggregator.leader_rotation import LeaderRotation
 from aggregator.responses import ResponseHandler

@@ -12,14 +12,13 @@ from typing import Self
 
 from agent.egress.cache import ResponseCache
 from agent.egress.config import EgressConfig
-from agent.egress.mock_hosts import MockHostSender
 from agent.egress.placement import insert_secrets
 from agent.egress.requests import Request, Response, canonical_name, parse_request
 from agent.egress.responses import prepare_response, without_quotes
 from agent.egress.retries import is_retryable, retry_delay_s
 from agent.egress.secret_history import SecretHistory
 from agent.egress.secrets import BoundSecret, OnNewValue, bind_secrets, refresh_secrets
-from agent.egress.sender import NetworkSender, Sender
+from agent.egress.sender import MockHostSender, NetworkSender, Sender
 from hourglass.errors import RefusedError
 from hourglass.reasons import Reason
 from hourglass.runtime.address_guard import AddressGuard, Resolve

@@ -14,7 +14,7 @@ from agent.rules.checks import Rejection, ReportSnapshot
 from hourglass.certificate.report_expiry import signable_reports
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.encoding.decoding import format_contract_error
-from hourglass.chain.executions.report_finality import is_completed_by_block, last_final_block
+from hourglass.chain.executions.results import is_completed_by_block, last_final_block
 from hourglass.chain.executions.retries import find_retried, objection_to_retry, read_consumed
 from hourglass.chain.port import Chain, PhaseView
 from hourglass.common.keccak import keccak

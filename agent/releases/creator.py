@@ -17,13 +17,12 @@ from agent.reading.other_endpoints import other_chain
 from agent.releases import policy
 from agent.releases.acceptance import ACCEPTED_AUTOMATICALLY
 from agent.releases.config import CreatorConfig, ReleasesConfig
-from agent.releases.jobs import Sources
 from agent.releases.policy import Decision, Record
 from agent.releases.port import CreatorSummary, ReleaseReport
 from agent.releases.preparing import Preparer
 from agent.releases.runtime import ConfinedRuntime
 from agent.releases.serving import ReleaseCalls
-from agent.releases.state import CreatorState, Retries
+from agent.releases.state import CreatorState, Retries, Sources
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.releases import MAX_ANNOUNCEMENTS
 from hourglass.common.timestamps import format_timestamp

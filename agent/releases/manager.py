@@ -15,8 +15,8 @@ from agent.releases.acceptance import Listing
 from agent.releases.config import CreatorConfig, ReleasesConfig
 from agent.releases.creator import CreatorReleases
 from agent.releases.folder import locked_directory
-from agent.releases.jobs import Sources
 from agent.releases.port import CreatorSummary, ReleaseId, ReleaseReport, Releases
+from agent.releases.state import Sources
 from agent.sandbox.confinement import protected_paths, require_not_exposed, runtime_paths
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.port import Chain

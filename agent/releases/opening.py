@@ -43,9 +43,9 @@ async def follow_releases(
         yield Releases()
         return
     # Only an agent that follows releases needs the installer and its libraries.
-    from agent.releases.jobs import Sources
     from agent.releases.manager import ReleaseManager
     from agent.releases.runtime import ConfinedRuntimes
+    from agent.releases.state import Sources
 
     if waiver is not None:
         log.warning("this local agent has no sandbox, and runs its user's own releases unconfined")

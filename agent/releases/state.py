@@ -1,30 +1,31 @@
 """The state of one creator's releases, which the creator's loops and calls share."""
 
 import asyncio
-from collections.abc import AsyncIterator, Collection, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
 
 import structlog
 
+from agent.performers.python import PythonPerformer
 from agent.reading.other_chains import OtherChains
 from agent.releases import policy
 from agent.releases.acceptance import Acceptance
 from agent.releases.config import CreatorConfig, ReleasesConfig
 from agent.releases.folder import CreatorFolder
 from agent.releases.installer import Installer
-from agent.releases.jobs import Job, Sources
 from agent.releases.policy import Decision, Record
 from agent.releases.port import ReleaseReport
 from agent.releases.runtime import ConfinedRuntime
-from hourglass.chain.contracts.releases import Announcement
+from hourglass.chain.client import EvmChain
+from hourglass.chain.config import AgentChainConfig
+from hourglass.chain.contracts.releases import Announcement, Announcements
 from hourglass.chain.port import ChainState
 from hourglass.chain.reading.history_probes import keeps_state, pinned_read_age_s
 from hourglass.errors import HourglassError
 from hourglass.reasons import Reason
-from hourglass.secrets.host_paths import hide_paths
 from hourglass.secrets.known import KnownSecrets
-from hourglass.secrets.redaction import ConfinedText, redact, redact_for_publication
+from hourglass.secrets.redaction import ConfinedText, hide_paths, redact, redact_for_publication
 from hourglass.workflow.identifiers import Address
 from messages.releases import ReleaseState, ReleaseStatus
 
@@ -35,6 +36,61 @@ PROBE_RETRY_S = 30.0
 
 Need = tuple[int, int]
 """A chain ID, and the number of source blocks by which a read lies behind the head."""
+
+
+@dataclass(frozen=True, slots=True)
+class Sources:
+    """The connections that all creators use."""
+
+    announcements: Announcements
+    head_time: Callable[[], Awaitable[int]]
+    """Returns the head block's timestamp. Raises ChainError."""
+    runtime: Callable[[CreatorConfig], ConfinedRuntime]
+    chain: EvmChain | None = None
+    """The agent's chain client. Each creator gets a copy that sends its requests through the creator's host."""
+    other_chains: tuple[AgentChainConfig, ...] = ()
+    confirmations: int = 0
+    """The source chain's confirmations, for which deterministic handlers wait."""
+
+    @property
+    def chain_ids(self) -> set[int]:
+        """The chains that releases can read."""
+        source = () if self.chain is None else (self.chain.chain_id,)
+        return {*source, *(other.chain_id for other in self.other_chains)}
+
+
+@dataclass(slots=True, eq=False)
+class Job:
+    """The task that prepares one release and then owns its process."""
+
+    digest: bytes
+    runs_code: bool
+    """True if the job runs the release's code. False if the job only downloads the release for the operator's review.
+    """
+    started_at: float
+    task: asyncio.Task[None] = field(init=False)
+    is_background: bool = True
+    """True while the job does not count towards `max_processes`."""
+    is_outdated: bool = False
+    """True if the settings have changed since the process started. The process finishes its calls and gets no new ones.
+    """
+    may_use_mirrors: bool = False
+    """True during a download that can fall back to the release's mirrors."""
+    code: PythonPerformer | None = None
+    settled: asyncio.Event = field(default_factory=asyncio.Event)
+    """Set when the code has loaded or the job has ended."""
+    calls: int = 0
+    last_call: float | None = None
+
+    @property
+    def is_active(self) -> bool:
+        """True unless the job is ending."""
+        return not (self.is_outdated or self.task.done() or self.task.cancelling())
+
+    def stop(self) -> None:
+        """Cancel the job and stop its process. Repeated calls do nothing, so the cleanup is not interrupted."""
+        if not self.task.cancelling():
+            self.task.cancel()
 
 
 class Retries:

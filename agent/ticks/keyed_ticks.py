@@ -16,8 +16,7 @@ from hourglass.common.bounded_cache import BoundedCache
 from hourglass.common.logger import LogRateLimiter
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
-from hourglass.secrets.host_paths import hide_paths
-from hourglass.secrets.redaction import redact_for_publication
+from hourglass.secrets.redaction import hide_paths, redact_for_publication
 from hourglass.workflow.identifiers import Tick
 from hourglass.workflow.reducers.basic import Weighed
 from hourglass.workflow.streams.keyed.observations import decode_vector

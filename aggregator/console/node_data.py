@@ -1,11 +1,14 @@
-"""The console's read-only access to the node and to cached chain data.
+"""The console's read-only access to the node and to cached chain data, and the pages that extensions build on it.
 
 Chain reads have a short timeout. A page omits data that arrives late, and shows it on the next load.
 """
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any, Protocol
+
+from aiohttp import web
 
 from aggregator.approvals import Approvals
 from aggregator.change_signal import ChangeSignal
@@ -119,3 +122,32 @@ class ConsoleData:
     async def block_timestamps(self, blocks: Iterable[BlockNumber]) -> Mapping[BlockNumber, ChainTime]:
         """Return the block timestamps that are cached or can be read within the timeout."""
         return await self.source.times.look_up(blocks, READ_TIMEOUT_S)
+
+
+@dataclass(frozen=True, slots=True)
+class ConsolePage:
+    """A page that an extension adds to the console."""
+
+    path: str
+    """An aiohttp route pattern below `/console/`."""
+    section: str
+    """Identifies the navigation link that is highlighted on this page."""
+    template: Path
+    """A Jinja template, which can extend `base.html`."""
+    load: Callable[[ConsoleData, web.Request], Awaitable[Mapping[str, object] | None]]
+    """Returns the template's values, or None for a 404 response."""
+    link_title: str | None = None
+    """The text of the page's link in the navigation bar, or None for no link."""
+    not_found: Path | None = None
+    """The template of the 404 response."""
+
+
+@dataclass(frozen=True, slots=True)
+class ConsoleSection:
+    """A section that an extension adds to the top of the console's first page."""
+
+    title: str
+    template: Path
+    """A Jinja template, which receives the loaded value as `section`."""
+    load: Callable[[ConsoleData, str], Awaitable[object | None]]
+    """Returns the section's data for a search query, or None to omit the section. Other page views wait meanwhile."""

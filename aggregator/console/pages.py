@@ -13,17 +13,17 @@ from aggregator.attempt.session import PhaseSession
 from aggregator.console.attempt_view import attempt_view
 from aggregator.console.delivery_notes import DeliveryNote, phases_with_deliveries, with_deliveries
 from aggregator.console.execution_list import Search, search_executions
-from aggregator.console.execution_state import execution_display_state, release_label
 from aggregator.console.execution_view import (
+    execution_display_state,
     execution_page,
     execution_time_span,
     phase_states,
+    release_label,
     task_page,
     task_state,
 )
-from aggregator.console.extension_points import ConsolePage, ConsoleSection
 from aggregator.console.formats import DisplayState, Icon, OperatorNames
-from aggregator.console.node_data import ConsoleData
+from aggregator.console.node_data import ConsoleData, ConsolePage, ConsoleSection
 from aggregator.console.operator_list import summarize_operators
 from aggregator.console.rendering import load_template, precompile_templates, render_chunks, render_page
 from aggregator.console.results_over_time import MAX_EXECUTIONS, phase_outcomes, results_over_time

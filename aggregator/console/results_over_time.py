@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from aggregator.console.delivery_notes import DeliveryNote, with_deliveries, worst_delivery
-from aggregator.console.execution_state import decode_alarm, decode_phase_result
+from aggregator.console.execution_view import decode_alarm, decode_phase_result
 from aggregator.console.formats import PHASES, DisplayState
 from aggregator.console.overview import Events
 from hourglass.records.names import NO_NAMES, Names

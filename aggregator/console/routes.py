@@ -25,9 +25,8 @@ from aiohttp import web
 from aggregator.change_signal import ChangeSignal
 from aggregator.config import ConsoleConfig
 from aggregator.console.access import HEADERS, SESSION_S, AccessDecision, ConsoleAccess
-from aggregator.console.extension_points import ConsolePage, ConsoleSection
 from aggregator.console.formats import OperatorNames
-from aggregator.console.node_data import ConsoleData
+from aggregator.console.node_data import ConsoleData, ConsolePage, ConsoleSection
 from aggregator.console.static_files import assets
 from hourglass.monitoring.status_server import RequestHandler, reject_dns_rebinding
 from hourglass.workflow.identifiers import ExecutionId, WorkflowId

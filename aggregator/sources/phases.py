@@ -17,7 +17,7 @@ from hourglass.certificate.digests import inputs_hash
 from hourglass.certificate.slots import ObservationSlot, phase_slot
 from hourglass.chain.block_time import MAX_REWIND_SPAN
 from hourglass.chain.events.past_events import BackfillBatch
-from hourglass.chain.executions.phase_inputs import dependency_results, read_open_attempt
+from hourglass.chain.executions.results import dependency_results, read_open_attempt
 from hourglass.chain.port import Block, Chain
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import BusError, ChainError, DecodeError

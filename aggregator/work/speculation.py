@@ -27,7 +27,7 @@ from aggregator.sources.phases import PhaseSource
 from hourglass.certificate.digests import inputs_hash
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.chain.calls import Call, Receipt, SubmitPhaseResult
-from hourglass.chain.executions.phase_inputs import read_open_attempt
+from hourglass.chain.executions.results import read_open_attempt
 from hourglass.chain.port import PhaseView
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason

@@ -1,19 +1,22 @@
 """Sends the transactions that one account may send, and hands the others to their senders."""
 
 import glob
+from collections.abc import Sequence
 from dataclasses import dataclass, field
+from itertools import takewhile
 from pathlib import Path
 from typing import Any
 
 from hourglass.avs.deployment import AvsDeployment, AvsSite
 from hourglass.avs.file_writing import write_record
 from hourglass.avs.planning.changes import Change
-from hourglass.avs.planning.next_calls import Turn, next_turn
 from hourglass.avs.record import record_path
 from hourglass.avs.steps import Plan, make_plan
+from hourglass.avs.steps.ownership import proposers
 from hourglass.chain.calls import SigningAccount
 from hourglass.chain.contracts.call_descriptions import describe_call
 from hourglass.chain.contracts.safe import SafeCall
+from hourglass.chain.contracts.timelock import Timelock
 from hourglass.chain.transactions.nonces import NonceTracker
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import SpendingLimits
@@ -25,6 +28,34 @@ from hourglass.operations.safe.simulation import Batch, is_safe, verify_calls
 from hourglass.reasons import Reason
 from hourglass.settings.usage_errors import invalid_config_error, unusable_key_error
 from hourglass.workflow.identifiers import Address
+
+
+@dataclass(frozen=True, slots=True)
+class Turn:
+    """Transactions that one account can send now, in order."""
+
+    sender: Address | None
+    """The account, or None if anyone may send them."""
+    transactions: tuple[Change, ...]
+    ready_at: int = 0
+    """The time until which the timelock holds the operation. If it is set, there is nothing to send."""
+
+
+async def next_turn(site: AvsSite, changes: Sequence[Change]) -> Turn:
+    """Return the next transactions for a chain that has changes. Raises ChainError."""
+    sender = changes[0].sender
+    same_sender = tuple(takewhile(lambda change: change.sender == sender, changes))
+    if sender != site.timelock:
+        return Turn(sender, same_sender)
+    timelock, (owner, *_) = await Timelock.find(site.chain, site.timelock), await proposers(site)
+    assert timelock is not None, "deployments precede the timelock's calls"
+    due = await timelock.next_calls([change.call for change in same_sender])
+    transactions = tuple(
+        Change(site.chain_id, f"{verb} the timelock operation 0x{due.operation.id.hex()}", call, owner)
+        for verb, call in (("schedule", due.schedule), ("execute", due.execute))
+        if call is not None
+    )
+    return Turn(owner, transactions, 0 if transactions else due.operation.ready_at)
 
 
 @dataclass(slots=True)

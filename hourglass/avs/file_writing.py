@@ -1,22 +1,26 @@
-"""Writes the deployment record, and the other files of an AVS."""
+"""Derives an AVS's deployment record and network file from its deployment, and writes the AVS's files."""
 
 from pathlib import Path
 from typing import Any
 
 import yaml
 
-from hourglass.avs.config import Contracts
+from hourglass.avs.config import AvsChain, Contracts
 from hourglass.avs.deployment import AvsDeployment, AvsSite
 from hourglass.avs.history import REORG_MARGIN_BLOCKS
 from hourglass.avs.planning.discovery import list_modules
 from hourglass.avs.record import ChainRecord, Record
 from hourglass.avs.steps.ownership import proposers
 from hourglass.bus.server_files import write_atomically
+from hourglass.chain.config import ConnectionConfig, EigenLayerConfig, TransactionsConfig
 from hourglass.settings.usage_errors import invalid_config_error
 
 RECORD_HEADER = (
     "# Written by `hourglass avs apply`. Keep this file in version control, next to the AVS file.\n"
 )
+
+
+SOURCE_ROLES = {"state_machine", "deliveries", "schedules", "reports", "releases", "guard"}
 
 
 async def write_record(path: Path, deployment: AvsDeployment) -> None:
@@ -60,3 +64,42 @@ def write_text(path: Path, text: str, is_secret: bool = False) -> None:
         write_atomically(path, text, secret=is_secret)
     except OSError as error:
         raise invalid_config_error(f"{path} cannot be written: {error.strerror}.") from error
+
+
+def network_settings(deployment: AvsDeployment, before: dict[str, Any]) -> dict[str, Any]:
+    """Return the settings `before`, updated with the deployment's endpoints and addresses."""
+    config, source = deployment.config, deployment.source
+    chain = before.get("chain", {}) | _connection(source.config)
+    chain |= source.contracts.model_dump(include=SOURCE_ROLES, exclude_none=True)
+    if config.operator_sets:
+        chain["eigenlayer"] = chain.get("eigenlayer", {}) | _core_access(deployment)
+    earlier = {entry.get("chain_id"): entry for entry in before.get("chains", ())}
+    chains = [
+        earlier.get(site.chain_id, {})
+        | _connection(site.config)
+        | site.contracts.model_dump(include={"deliveries", "guard"})
+        for site in deployment.destinations
+    ]
+    settings = before | {"chain": chain, "chains": chains}
+    if judge := source.contracts.judge:
+        settings["judge"] = judge
+    if urls := config.aggregator_urls.values():
+        settings["aggregators"] = list(dict.fromkeys([*(before.get("aggregators") or ()), *urls]))
+    if config.bus:
+        bus = settings["bus"] = {"url": config.bus.url} | (before.get("bus") or {})
+        # The bus's certificate authority may come into being after the first run.
+        if (authority := config.bus.authority_file) and bus["url"] == config.bus.url:
+            bus["tls"] = {"ca_file": str(authority.absolute())} | (bus.get("tls") or {})
+    return settings
+
+
+def _connection(chain: AvsChain) -> dict[str, Any]:
+    shared = ConnectionConfig.model_fields.keys() | TransactionsConfig.model_fields.keys()
+    return chain.model_dump(include=shared, exclude_defaults=True, mode="json")
+
+
+def _core_access(deployment: AvsDeployment) -> dict[str, Any]:
+    stake = deployment.stake
+    endpoints = {} if stake is deployment.source else _connection(stake.config)
+    found = endpoints | stake.config.eigenlayer_addresses.model_dump()
+    return {name: value for name, value in found.items() if name in EigenLayerConfig.model_fields}

@@ -16,6 +16,7 @@ from hourglass.bls.curve import (
     G2_IDENTITY,
     G1Point,
     G2Point,
+    run_self_test,
 )
 from hourglass.bls.mcl_library import (
     FP_BYTES,
@@ -29,7 +30,6 @@ from hourglass.bls.mcl_library import (
     normalize_g2,
     set_scalar,
 )
-from hourglass.bls.self_test import run_self_test
 
 G1_STRUCT = 3 * FP_BYTES
 G2_STRUCT = 6 * FP_BYTES

@@ -3,7 +3,15 @@
 from collections.abc import Iterator, Sequence
 from typing import TypeVar
 
-from hourglass.bls.curve import COORDINATE_BYTES, FIELD_MODULUS, G1_IDENTITY, G2_IDENTITY, G1Point, G2Point
+from hourglass.bls.curve import (
+    COORDINATE_BYTES,
+    FIELD_MODULUS,
+    G1_IDENTITY,
+    G2_IDENTITY,
+    G1Point,
+    G2Point,
+    run_self_test,
+)
 from hourglass.bls.mcl_wasm_library import WasmLibrary
 from hourglass.bls.mcl_wasm_operations import (
     FP_BYTES,
@@ -13,7 +21,6 @@ from hourglass.bls.mcl_wasm_operations import (
     MAX_OPERANDS,
     SCALAR_BYTES,
 )
-from hourglass.bls.self_test import run_self_test
 from hourglass.common.mcl_wasm_package import find_module
 
 MONTGOMERY_FACTOR = 2**256 % FIELD_MODULUS

@@ -6,8 +6,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
 
-from hourglass.avs.config import FeesConfig
-from hourglass.avs.default_fees import DEFAULT_FEES
+from hourglass.avs.config import DEFAULT_FEES, FeesConfig
 from hourglass.avs.deployment import MACHINE
 from hourglass.avs.direct.mailbox import MAILBOX, TaskTerms
 from hourglass.avs.networks import EigenLayerAddresses

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from support.guides.avs_launch import EARLIER_FEES, changes, start_launch
 
-from hourglass.avs.default_fees import DEFAULT_FEES
+from hourglass.avs.config import DEFAULT_FEES
 from hourglass.avs.deployment import MACHINE
 
 pytestmark = [pytest.mark.processes, pytest.mark.timeout(300)]

@@ -11,8 +11,7 @@ import yaml
 from earlier_templates import write_guarded_upkeep_project
 from support.guides.pages import uncomment_funding
 
-from hourglass.avs.config import FeesConfig
-from hourglass.avs.default_fees import DEFAULT_FEES
+from hourglass.avs.config import DEFAULT_FEES, FeesConfig
 from hourglass.chain.quorum_limits import DEFAULT_TABLE_AGE_S
 from hourglass.cli.avs.init import TEMPLATE as AVS_FILE
 from hourglass.operations.feeds.bounds import BoundOptions

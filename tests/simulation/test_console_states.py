@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from aggregator.approvals import Approvals
-from aggregator.console.execution_state import release_label
+from aggregator.console.execution_view import release_label
 from aggregator.console.formats import OperatorNames
 from aggregator.console.node_data import ConsoleData
 from aggregator.console.pages import Pages

@@ -7,9 +7,8 @@ from pathlib import Path
 from aiohttp import web
 
 from aggregator.console.delivery_notes import DeliveryNote, with_deliveries
-from aggregator.console.extension_points import ConsolePage
 from aggregator.console.formats import EXECUTIONS, DisplayState
-from aggregator.console.node_data import ConsoleData
+from aggregator.console.node_data import ConsoleData, ConsolePage
 from aggregator.extensions.schedules.jobs.starts import ScheduleSnapshot, StartWork
 from hourglass.common.keccak import keccak
 from hourglass.extensions.schedules.contracts.event_names import describe_trigger

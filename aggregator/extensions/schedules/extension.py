@@ -5,7 +5,7 @@ from typing import Any
 
 from prometheus_client.metrics_core import Metric as Family
 
-from aggregator.console.extension_points import ConsolePage
+from aggregator.console.node_data import ConsolePage
 from aggregator.extension import Extension, Job, NodeCore
 from aggregator.extensions.schedules.console_pages import SchedulePages
 from aggregator.extensions.schedules.jobs.payments import PaymentWork

@@ -3,8 +3,7 @@
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from aggregator.console.extension_points import ConsoleSection
-from aggregator.console.node_data import ConsoleData
+from aggregator.console.node_data import ConsoleData, ConsoleSection
 from aggregator.extension import Extension, NodeCore
 from aggregator.extensions.services.console_listing import ServiceKey, list_services
 from aggregator.extensions.services.console_sources import OpenSources, Reading, ServiceReadings

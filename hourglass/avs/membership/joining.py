@@ -12,7 +12,6 @@ from typing import Any
 
 from hourglass.avs.config import CORE_NAMES, OperatorSetConfig
 from hourglass.avs.deployment import KEYS, MANAGER, PERMISSIONS
-from hourglass.avs.membership.allocations import Allocation, read_allocations
 from hourglass.avs.membership.invitation import Invitation
 from hourglass.avs.networks import BUILT_IN, STAKE_CHAIN_OF
 from hourglass.avs.slashing.offences import describe_liability
@@ -39,6 +38,43 @@ CONTRACTS = {
 }
 """The ABIs of the contracts that an operator calls, by their fields in `EigenLayerAddresses`."""
 METADATA_TOPIC = keccak(b"OperatorMetadataURIUpdated(address,string)")
+
+
+@dataclass(frozen=True, slots=True)
+class Allocation:
+    """An allocation of one strategy. The amounts are EigenLayer's magnitudes."""
+
+    current: int
+    target: int
+    """The magnitude once a pending change has taken effect."""
+    effect_block: int
+    maximum: int
+    """The magnitude that stands for all of the operator's stake in the strategy."""
+
+    @property
+    def is_pending(self) -> bool:
+        """True while a change waits for its delay. EigenLayer accepts no other change until then."""
+        return self.target != self.current
+
+    def format(self, magnitude: int) -> str:
+        """Return a magnitude as a percentage of the operator's stake."""
+        return f"{magnitude / max(self.maximum, 1):.2%}"
+
+
+async def read_allocations(
+    chain: EvmChain, manager: Address, operator: Address, key: OperatorSetId
+) -> dict[Address, Allocation]:
+    """Return the allocations of the set's strategies, and of those that the set has dropped. Raises ChainError."""
+    abi, allocations = load_contract(MANAGER), {}
+    (listed,) = await chain.view(abi, manager, "getStrategiesInOperatorSet", key)
+    (allocated,) = await chain.view(abi, manager, "getAllocatedStrategies", operator, key)
+    for strategy in dict.fromkeys((*listed, *allocated)):
+        ((current, pending, effect_block),) = await chain.view(
+            abi, manager, "getAllocation", operator, key, strategy
+        )
+        (maximum,) = await chain.view(abi, manager, "getMaxMagnitude", operator, strategy)
+        allocations[strategy] = Allocation(current, current + pending, effect_block, maximum)
+    return allocations
 
 
 @dataclass(frozen=True, slots=True)

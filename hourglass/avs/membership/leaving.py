@@ -8,8 +8,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from hourglass.avs.deployment import MANAGER, PERMISSIONS
-from hourglass.avs.membership.allocations import Allocation, read_allocations
-from hourglass.avs.membership.joining import OperatorCall, Wait
+from hourglass.avs.membership.joining import Allocation, OperatorCall, Wait, read_allocations
 from hourglass.avs.membership.open_attempts import OpenAttempt, find_open_attempts
 from hourglass.chain.block_time import measure_block_time_s
 from hourglass.chain.calls import CallContract

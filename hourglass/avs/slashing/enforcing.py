@@ -1,4 +1,4 @@
-"""Accuses the signers of a false value, and vetoes and executes slashes."""
+"""Sends the transactions of slashing: accusations, vetoes, executions, and a judge's evidence and commitments."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -7,7 +7,9 @@ from typing import Self
 from hourglass.avs.slashing.signed_values import SignedValue
 from hourglass.avs.slashing.slashed_set import SlashedSet, no_terms_error, slash_state
 from hourglass.avs.slashing.slasher import Slash, Terms
-from hourglass.chain.calls import CallContract
+from hourglass.certificate.evidence import Equivocation
+from hourglass.chain.calls import CallContract, Receipt
+from hourglass.chain.contracts.equivocation_judge import Judge
 from hourglass.chain.contracts.slashing import Stage
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import RefusedError, RevertedError
@@ -15,6 +17,7 @@ from hourglass.operations.payer import Payer
 from hourglass.operations.progress import AskConsent
 from hourglass.operations.safe_mode import is_for_safe
 from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
 
 
@@ -124,3 +127,45 @@ async def execute_due_slashes(payer: Payer, slashed: SlashedSet) -> list[Rejecti
         if payout.is_due:
             await send(payout.call, f"Releasing the stake of slash {payout.number}")
     return rejections
+
+
+async def submit_evidence(payer: Payer, judge: Address, evidence: Equivocation) -> Receipt | None:
+    """Submit verified evidence, so that the judge proposes a slash. Return None if the offence was judged before.
+
+    Raises HourglassError if the judge cannot take the evidence, or if a request fails.
+    """
+    contract = Judge(payer.chain, judge)
+    if evidence.second_round is not None:
+        await require_cross_round_support(contract)
+    if await contract.has_judged(evidence):
+        return None
+    call = contract.build_judge_call(evidence)
+    await contract.check_key_owner(evidence)
+    return await payer.send(call, "Submitting the evidence")
+
+
+async def commit_operator(payer: Payer, judge: Address, operator: Address, confirm: AskConsent) -> int | None:
+    """Opt an operator in to slashing for conflicts across rounds, and return the time of its commitment.
+
+    Raises ConfigError unless the payer is the operator and the judge supports it. Raises ChainError.
+    """
+    if payer.address != operator:
+        raise invalid_config_error(
+            f"The account is {payer.address}, but the agent's operator is {operator}: give its key with --key."
+        )
+    contract = Judge(payer.chain, judge)
+    await require_cross_round_support(contract)
+    if (committed_at := await contract.committed_at(operator)) is not None:
+        return committed_at
+    confirm(f"Do all agents of {operator} run with `committed_to_judge`? The commitment cannot be undone.")
+    await payer.send(contract.build_commit_call(), "Committing")
+    return await contract.committed_at(operator)
+
+
+async def require_cross_round_support(contract: Judge) -> None:
+    """Raise ConfigError if the judge cannot judge conflicts across rounds."""
+    if not await contract.supports_cross_round_evidence():
+        raise invalid_config_error(
+            f"The judge at {contract.address} is from an earlier release and does not support cross-round evidence: "
+            "ask the AVS to deploy a new EquivocationJudge."
+        )

@@ -2,8 +2,7 @@
 
 from collections.abc import AsyncIterator
 
-from hourglass.avs.config import FeesConfig
-from hourglass.avs.default_fees import DEFAULT_FEES
+from hourglass.avs.config import DEFAULT_FEES, FeesConfig
 from hourglass.avs.deployment import AvsDeployment, AvsSite
 from hourglass.avs.planning.changes import Change, Findings, Note, Target
 from hourglass.avs.planning.discovery import current_vault_address

@@ -4,9 +4,8 @@ import asyncio
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from hourglass.chain.endpoints.advice import archive_advice
 from hourglass.chain.endpoints.provider_errors import OUT_OF_GAS, RESPONSE_TOO_LONG, is_missing_block_error
-from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError, isolated
+from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError, archive_advice, isolated
 from hourglass.chain.loop_time import loop_time
 from hourglass.errors import ChainError
 from hourglass.reasons import RETRYABLE_RPC_REASONS, Reason

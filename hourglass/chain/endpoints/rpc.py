@@ -1,8 +1,9 @@
-"""The interface of JSON-RPC endpoints, and the exceptions for JSON-RPC errors and rate limits."""
+"""The interface of JSON-RPC endpoints, the exceptions for JSON-RPC errors and rate limits, and their remedies."""
 
 import time
-from collections.abc import Iterable, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
 from email.utils import parsedate_to_datetime
 from typing import Any, Protocol, runtime_checkable
 
@@ -17,6 +18,9 @@ from hourglass.chain.endpoints.provider_errors import (
 from hourglass.chain.endpoints.urls import mask_url, redact_secrets
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
+
+Advise = Callable[[Reason], str]
+"""A function that returns the remedy for a reason code on a specific chain."""
 
 
 class RpcConnection(Protocol):
@@ -126,3 +130,41 @@ def _parse_revert_data(data: object) -> bytes:
     """Parse revert data. Returns empty bytes if it is not hexadecimal, because some endpoints put error text there."""
     found = REVERT_DATA.fullmatch(data) if isinstance(data, str) else None
     return b"" if found is None or len(found[1]) % 2 else bytes.fromhex(found[1])
+
+
+def archive_advice(reason: Reason) -> str:
+    """Return the remedy for an error of the endpoints in `chain.eigenlayer`."""
+    if reason is Reason.RATE_LIMITED:
+        return (
+            "Raise the rate limit with the provider of `chain.eigenlayer.rpc_url`, or use another provider."
+        )
+    return reason.advice.replace("`chain.rpc_url`", "`chain.eigenlayer.rpc_url`")
+
+
+@contextmanager
+def with_error_advice(advise: Advise) -> Iterator[None]:
+    """Replace the default remedy, which refers to the source chain, of any ChainError raised inside the block."""
+    try:
+        yield
+    except ChainError as error:
+        if error.advice == error.reason.advice:
+            error.advice = advise(error.reason)
+        raise
+
+
+@dataclass(frozen=True, slots=True)
+class ErrorAdviceRpc:
+    """Wraps an RPC connection so that its errors carry the remedies returned by `advise`."""
+
+    rpc: RpcConnection
+    advise: Advise
+
+    @property
+    def url(self) -> str:
+        """The wrapped endpoint's URL."""
+        return self.rpc.url
+
+    async def request(self, method: str, *parameters: Any) -> Any:
+        """Send a JSON-RPC request and return its result. Raises the same errors as `RpcConnection.request`."""
+        with with_error_advice(self.advise):
+            return await self.rpc.request(method, *parameters)

@@ -1,15 +1,17 @@
-"""Reads a phase's result, and checks it against the hash that the contract holds."""
+"""Reads a phase's attempt, inputs and result from contract state, and checks the result's hash and finality."""
 
 from dataclasses import replace
+from functools import partial
 
-from hourglass.chain.endpoints.block_ranges import read_in_ranges
+from hourglass.chain.endpoints.block_ranges import read_in_ranges, search_in_ranges
 from hourglass.chain.port import Chain, ChainLog, ExecutionView, PhaseView
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.workflow.execution.events import PhaseCompleted
+from hourglass.workflow.definition import UNTIL_FINALIZED, WorkflowDefinition
+from hourglass.workflow.execution.events import PhaseCompleted, PhaseStarted
 from hourglass.workflow.execution.state import OPEN, ExecutionStatus, PhaseStatus
-from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
+from hourglass.workflow.identifiers import BlockNumber, ExecutionId, PhaseIndex
 from hourglass.workflow.starting_event import LOGGED_TOPIC_COUNT, PHASE_COMPLETED_TOPIC, origin_topics
 
 
@@ -78,3 +80,93 @@ async def add_origin_topics(chain: Chain, log: ChainLog) -> ChainLog:
         log,
         topics=log.topics + origin_topics(workflow.creator, definition.name, definition.phases[index].name),
     )
+
+
+async def last_final_block(chain: Chain, confirmations: int, head: BlockNumber) -> BlockNumber:
+    """Return the highest block with the confirmations that a consumer requires, or a negative number if there is none.
+
+    Raises:
+        ChainError: If the `finalized` block is needed and cannot be read.
+    """
+    return (
+        await chain.finalized_block_number()
+        if confirmations == UNTIL_FINALIZED
+        else BlockNumber(head - confirmations)
+    )
+
+
+async def is_completed_by_block(
+    chain: Chain,
+    execution_id: ExecutionId,
+    phase_index: PhaseIndex,
+    view: PhaseView,
+    result: bytes,
+    last: BlockNumber,
+) -> bool:
+    """Return True if the phase completed with `result` in block `last` or earlier. Raises ChainError.
+
+    The check reads the `PhaseCompleted` event instead of the contract's state. A rollup's finalized block is thousands
+    of blocks old, and most endpoints keep the state of only 128 blocks.
+    """
+    ranges = search_in_ranges(
+        partial(chain.execution_events, execution_id),
+        view.started_block,
+        last,
+        # `started_block` is 0 for phases that started under an older contract version.
+        newest_first=not view.started_block,
+    )
+    async for _, events in ranges:
+        for logged in events:
+            if isinstance(logged.event, PhaseCompleted) and logged.event.phase_index == phase_index:
+                return logged.event.result == result
+    return False
+
+
+def read_open_attempt(execution_id: ExecutionId, index: PhaseIndex, view: PhaseView) -> PhaseStarted | None:
+    """Reconstruct the `PhaseStarted` event of the current attempt. Returns None if the attempt is not open."""
+    if view.execution_status is not ExecutionStatus.RUNNING or view.status not in OPEN:
+        return None
+    return PhaseStarted(
+        execution_id,
+        index,
+        view.attempt,
+        view.operator_set,
+        view.reference_timestamp,
+        view.deadline,
+        view.inputs_hash,
+        waiting=view.status is PhaseStatus.CONDITIONAL_WAITING,
+    )
+
+
+async def dependency_results(
+    chain: Chain, execution: ExecutionView, definition: WorkflowDefinition, index: PhaseIndex
+) -> tuple[tuple[PhaseIndex, bytes | None], ...]:
+    """Return the results of the phase's dependencies, in the form of `Execution.results`. Raises ChainError."""
+    return tuple(
+        [
+            (dependency, await _read_phase_result(chain, execution.execution_id, definition, dependency))
+            for dependency in definition.phases[index].dependencies
+        ]
+    )
+
+
+async def _read_phase_result(
+    chain: Chain, execution_id: ExecutionId, definition: WorkflowDefinition, index: PhaseIndex
+) -> bytes | None:
+    """Return the result of the phase or of its fallback phase, or None if there is no result."""
+    while True:
+        view = await chain.phase(execution_id, index)
+        if view is None:
+            raise ChainError(Reason.UNKNOWN_EXECUTION, "The endpoint no longer has this execution.")
+        fallback = definition.phases[index].fallback
+        has_failed = view.status in (PhaseStatus.TIMED_OUT, PhaseStatus.FAILED)
+        if not has_failed or fallback is None:
+            break
+        index = fallback
+    if view.status is not PhaseStatus.COMPLETED:
+        return None
+    found = await read_phase_result(chain, execution_id, index, view)
+    if found is None:
+        detail = f"The endpoint does not have the event with the result of phase {index}."
+        raise ChainError(Reason.ENDPOINT_REFUSED, detail)
+    return found

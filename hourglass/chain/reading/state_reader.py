@@ -12,8 +12,7 @@ from hourglass.chain.encoding import decoding
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.shared_reads import CoalescedReads
 from hourglass.chain.port import ExecutionView, PhaseView
-from hourglass.chain.reading.simulated_block import simulate_block
-from hourglass.chain.reading.view_calls import UNNAMED_ERROR, ContractCalls, parse_hex_bytes
+from hourglass.chain.reading.view_calls import UNNAMED_ERROR, ContractCalls, parse_hex_bytes, simulate_block
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
@@ -200,7 +199,7 @@ class StateReader:
         verifier.
         """
         from hourglass.chain.tables.core_chain import default_table_reader, is_eigenlayer_verifier
-        from hourglass.chain.tables.ecdsa import has_ecdsa_table
+        from hourglass.chain.tables.verifier import has_ecdsa_table
 
         (verifier,), (ecdsa_verifier,) = await asyncio.gather(
             self.calls.read("verifier"), self.calls.read("ecdsaVerifier")
@@ -222,10 +221,9 @@ class StateReader:
     async def _read_table_from_verifier(
         self, verifier: Address, is_ecdsa: bool, table_id: TableId
     ) -> "AnyTable":
-        from hourglass.chain.tables.bn254 import read_table
         from hourglass.chain.tables.copies import TableCopies
-        from hourglass.chain.tables.ecdsa import read_ecdsa_table
         from hourglass.chain.tables.roots import root_is_disabled
+        from hourglass.chain.tables.verifier import read_ecdsa_table, read_table
 
         call_verifier = partial(self.calls.call, verifier)
         if is_ecdsa:

@@ -1,6 +1,6 @@
 """Makes read-only contract calls, and converts RPC responses and errors to this package's types."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
@@ -36,6 +36,9 @@ UNNAMED_ERROR = "unknown"
 GAS_PROBE = op("mstore", 0, op("gas")) + op("return", 0, 32)
 """Creation code that returns the gas with which it starts."""
 LOW_PROBE_GAS = GAS_CAP // 8
+
+
+METHOD_NOT_FOUND = -32601
 
 
 @dataclass
@@ -307,3 +310,25 @@ def parse_hex_bytes(text: str) -> bytes:
         # An empty string would otherwise pass for the response of an address without code.
         raise ValueError("the data does not start with 0x")
     return bytes.fromhex(text[2:])
+
+
+async def simulate_block(rpc: RpcConnection, calls: Sequence[Mapping[str, str]]) -> list[Any] | None:
+    """Return each call's outcome, or None if the endpoint cannot simulate the calls. Raises ChainError.
+
+    No single request works with all clients. Some Reth versions reject gas limits whose sum exceeds the block's, and
+    some Nethermind versions reject calls without a gas limit (Nethermind issues 8412 and 12692). A rejected request is
+    therefore retried with gas limits.
+    """
+    for limit in ({}, {"gas": hex(GAS_CAP)}):
+        block = {"calls": [{**call, **limit} for call in calls]}
+        try:
+            response = await rpc.request("eth_simulateV1", {"blockStateCalls": [block]}, "latest")
+        except RpcRefusedError as error:
+            if error.code == METHOD_NOT_FOUND:
+                break
+            continue
+        match response:
+            case [{"calls": [*outcomes]}] if len(outcomes) == len(calls):
+                return outcomes
+        break
+    return None

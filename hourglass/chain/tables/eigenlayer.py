@@ -27,8 +27,8 @@ from hourglass.certificate.operator_table import Operator, OperatorTable
 from hourglass.chain.config import EigenLayerConfig
 from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.endpoints.shared_reads import gather_or_cancel
-from hourglass.chain.tables.bn254 import CallVerifier, Verifier, check_table
 from hourglass.chain.tables.copies import LoadCopy, TableCopies, decode_copy
+from hourglass.chain.tables.verifier import CallVerifier, Verifier, check_table
 from hourglass.errors import ChainError, ConfigError, PointError, RevertedError
 from hourglass.reasons import RETRYABLE_RPC_REASONS, Reason
 from hourglass.workflow.identifiers import (

@@ -9,7 +9,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.calldata import call_target, call_value_wei, encode_calldata
 from hourglass.chain.encoding.decoding import DECODING_ERRORS, format_contract_error
 from hourglass.chain.gas_limits import ran_out_of_gas
-from hourglass.chain.reading.simulated_block import simulate_block
+from hourglass.chain.reading.view_calls import simulate_block
 from hourglass.chain.reverts.contract_errors import reason_for_contract_error
 from hourglass.chain.reverts.other_errors import with_notice
 from hourglass.errors import RevertedError

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 from dataclasses import replace
 
 from hourglass.avs.deployment import MANAGER, AvsDeployment
-from hourglass.avs.network_file import network_settings
+from hourglass.avs.file_writing import network_settings
 from hourglass.avs.planning.preflight import check_applicable
 from hourglass.avs.steps import make_plan
 from hourglass.chain.client import EvmChain

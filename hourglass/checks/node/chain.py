@@ -1,37 +1,44 @@
-"""Checks each chain's RPC endpoints, contracts and feeds, and a destination's operator table and aggregator account."""
+"""Checks each chain's RPC endpoints, contracts and feeds, and a destination's operator table and aggregator account.
+
+It also checks the local clock. The protocol uses chain time, but TLS certificates and logs depend on the local clock.
+"""
 
 import asyncio
 import time
 from collections.abc import AsyncIterator, Sequence
-from contextlib import AsyncExitStack
-from dataclasses import replace
+from contextlib import AsyncExitStack, suppress
+from dataclasses import dataclass, replace
 
 from aggregator.config import AggregatorConfig
 from hourglass.avs.membership.endpoint_needs import EndpointNeeds
 from hourglass.avs.membership.roles import Role
+from hourglass.bus.node_health import inspect_server
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import (
     AgentChainConfig,
     ChainConfig,
     ConnectionConfig,
+    EndpointConfig,
     OtherChainConfig,
     WatchedChainConfig,
     destinations_of,
 )
+from hourglass.chain.encoding import decoding
+from hourglass.chain.endpoints.lag import check_lag
 from hourglass.chain.endpoints.lag_limit import LagLimit
-from hourglass.chain.endpoints.probe import ProbeResult, probe_endpoint
-from hourglass.chain.endpoints.urls import mask_url
+from hourglass.chain.endpoints.opening import open_endpoint
+from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
+from hourglass.chain.endpoints.urls import is_http, mask_url
 from hourglass.chain.port import Block
 from hourglass.chain.reading.history_probes import keeps_logs_since_deployment
 from hourglass.chain.tasks.mailbox import open_mailbox
 from hourglass.chain.transactions.account import open_account
 from hourglass.checks.contracts import find_consumers
 from hourglass.checks.node.account import cost_of_result, evaluate_balance
-from hourglass.checks.node.clock import read_bus_time
 from hourglass.checks.node.resources import NodeResources, ResourceUnavailableError
 from hourglass.checks.results import CheckResult, CheckStatus, fails, passes, stops, warns
 from hourglass.checks.verifier_tables import TrustedSet, check_trusted_set, read_feed_trust
-from hourglass.errors import ChainError, ConfigError, HourglassError
+from hourglass.errors import BusError, ChainError, ConfigError, HourglassError
 from hourglass.extensions.delivery.contracts.remote_deliveries import (
     EvmRemoteDeliveries,
     open_remote_deliveries,
@@ -40,6 +47,7 @@ from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.extensions.delivery.contracts.reports_port import receiver_limits
 from hourglass.reasons import RETRYABLE_RPC_REASONS, Reason
 from hourglass.workflow.identifiers import Address
+from messages.node_permissions import STREAM_NAMES
 
 SLOW_LATENCY_S = 1.0
 """The endpoint latency above which the check warns. An agent makes several RPC requests before each signature."""
@@ -47,6 +55,68 @@ NO_SUBSCRIPTION_ADVICE = (
     "The endpoint rejects eth_subscribe, so the node polls for new blocks. Use an endpoint that supports "
     "subscriptions."
 )
+
+
+LATENCY_SAMPLES = 3
+"""Number of latency samples. The fastest is used, so that local load is not mistaken for a slow endpoint."""
+
+
+MAX_CLOCK_SKEW_S = 15.0
+"""The maximum tolerated clock skew relative to the head block or the bus server."""
+MAX_HEAD_AGE_S = 120.0
+"""The head block age above which the check warns. Matches the threshold of the chain lag alert."""
+STALE_HEAD_ADVICE = "Compare the endpoint with another, and this machine's clock with NTP."
+
+
+@dataclass(frozen=True, slots=True)
+class ProbeResult:
+    """The result of probing an RPC endpoint."""
+
+    chain_id: int
+    head: Block
+    latency_s: float
+    """Seconds that the endpoint took to return its head block."""
+    announces: bool | None = None
+    """True if the endpoint accepts `newHeads` subscriptions. None for HTTP, which has no subscriptions."""
+    lag: ChainError | None = None
+    """The lag error if the endpoint's head block is too old, otherwise None."""
+
+
+async def probe_endpoint(
+    endpoint: EndpointConfig, timeout_s: float, max_lag: LagLimit, now: float
+) -> ProbeResult:
+    """Probe an endpoint and return its chain ID, head block, latency and lag.
+
+    Raises ChainError with reason CHAIN_UNREACHABLE or ENDPOINT_REFUSED, or the ConfigError of `open_endpoint`.
+    """
+    clock, url = asyncio.get_running_loop().time, endpoint.url
+    async with open_endpoint(endpoint, timeout_s) as rpc:
+        try:
+            chain_id = int(str(await rpc.request("eth_chainId")), 16)
+            times: list[float] = []
+            for _ in range(LATENCY_SAMPLES):
+                sent_at = clock()
+                found = await rpc.request("eth_getBlockByNumber", "latest", False)
+                times.append(clock() - sent_at)
+            announces = None if is_http(url) else await _supports_subscriptions(rpc)
+            head, lag = decoding.decode_block(found), None
+            try:
+                await check_lag(rpc, head, now, max_lag)
+            except ChainError as error:
+                lag = error
+            return ProbeResult(chain_id, head, min(times), announces, lag)
+        except RpcRefusedError as error:
+            raise ChainError(Reason.ENDPOINT_REFUSED, f"{mask_url(url)}: {error}") from error
+        except decoding.DECODING_ERRORS as error:
+            detail = f"{mask_url(url)} returned an invalid response: {type(error).__name__}."
+            raise ChainError(Reason.CHAIN_UNREACHABLE, detail) from error
+
+
+async def _supports_subscriptions(rpc: RpcConnection) -> bool:
+    try:
+        return isinstance(await rpc.request("eth_subscribe", "newHeads"), str)
+    except RpcRefusedError:
+        return False
 
 
 async def check_source_endpoints(resources: NodeResources) -> AsyncIterator[CheckResult]:
@@ -279,3 +349,38 @@ async def check_stream_feeds(resources: NodeResources) -> AsyncIterator[CheckRes
                     yield replace(await check_trusted_set(source_chain, trusted), about=about)
             except HourglassError as error:
                 yield CheckResult.from_error(error, CheckStatus.FAILS, about)
+
+
+async def check_clock(resources: NodeResources) -> AsyncIterator[CheckResult]:
+    """Compare the local clock with the head block's timestamp and with the bus server's clock."""
+    chain, now, server_at = resources.chain.get(), time.time(), await read_bus_time(resources)
+    head = await chain.head()
+    result = evaluate_clock(now, float(head.timestamp), server_at)
+    if result.verdict is CheckStatus.WARNS and result.reason is None:
+        with suppress(ChainError):
+            await chain.check_lag(head, now)
+            # A local chain mines on demand, so an old head block is normal.
+            result = passes("No newer block is due.")
+    yield result
+
+
+async def read_bus_time(resources: NodeResources) -> float | None:
+    """Return the bus server's Unix time, or None if the server is unreachable."""
+    with suppress(ResourceUnavailableError, BusError):
+        return (await inspect_server(resources.bus.get(), STREAM_NAMES)).clock
+    return None
+
+
+def evaluate_clock(now: float, block_at: float, server_at: float | None) -> CheckResult:
+    """Evaluate the local time against the head block's and the bus server's. All arguments are Unix times."""
+    if server_at is not None and abs(server_at - now) > MAX_CLOCK_SKEW_S:
+        direction = "behind" if server_at > now else "ahead of"
+        message = f"This clock is {abs(server_at - now):.0f} s {direction} the bus server's."
+        return warns(message, Reason.CLOCK_WRONG)
+    if block_at - now > MAX_CLOCK_SKEW_S:
+        message = f"This clock is {block_at - now:.0f} s behind the newest block."
+        return warns(message, Reason.CLOCK_WRONG)
+    if now - block_at > MAX_HEAD_AGE_S:
+        message = f"The newest block is {now - block_at:.0f} s old: the endpoint has stopped, or this clock is ahead."
+        return warns(message, advice=STALE_HEAD_ADVICE)
+    return passes(f"The newest block is {max(0.0, now - block_at):.0f} s old.")

@@ -10,6 +10,7 @@ from hourglass.checks.node.account import check_account_balance
 from hourglass.checks.node.bus import check_bus_certificate, check_bus_permissions, check_bus_server
 from hourglass.checks.node.chain import (
     check_aggregator_allowlisted,
+    check_clock,
     check_destination_chains,
     check_endpoint_limits,
     check_event_history,
@@ -17,7 +18,6 @@ from hourglass.checks.node.chain import (
     check_state_machine,
     check_stream_feeds,
 )
-from hourglass.checks.node.clock import check_clock
 from hourglass.checks.node.handlers import check_performer, check_sandbox, check_workflows
 from hourglass.checks.node.journal import check_journal
 from hourglass.checks.node.keys import (

@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from hourglass.avs.default_fees import DEFAULT_FEES, TESTNET_FEES
+from hourglass.avs.config import DEFAULT_FEES, TESTNET_FEES
 from hourglass.avs.networks import CHAIN_IDS
 from hourglass.cli.avs.files import DEFAULT_AVS_FILE, AvsFile
 from hourglass.cli.common.arguments import parse_address_argument

@@ -8,9 +8,8 @@ from pydantic import ValidationError
 
 from hourglass.avs.config import AvsConfig
 from hourglass.avs.deployment import AvsDeployment
-from hourglass.avs.file_writing import write_yaml
+from hourglass.avs.file_writing import network_settings, write_yaml
 from hourglass.avs.membership.invitation import InvitedBus, build_invitation
-from hourglass.avs.network_file import network_settings
 from hourglass.errors import ConfigError
 from hourglass.settings.loading import read_raw_settings
 from hourglass.settings.usage_errors import invalid_config_error

@@ -15,10 +15,9 @@ import yaml
 
 from agent.config import AgentConfig
 from hourglass.avs.config import OperatorSetConfig
-from hourglass.avs.file_writing import write_text
+from hourglass.avs.file_writing import SOURCE_ROLES, write_text
 from hourglass.avs.membership.invitation import Invitation
 from hourglass.avs.membership.roles import Role
-from hourglass.avs.network_file import SOURCE_ROLES
 from hourglass.avs.networks import BUILT_IN
 from hourglass.bus.node_keys import new_seed
 from hourglass.chain.calls import Account, SigningAccount

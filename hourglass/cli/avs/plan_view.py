@@ -5,11 +5,11 @@ from typing import Any
 
 import typer
 
+from hourglass.avs.applying import next_turn
 from hourglass.avs.deployment import AvsDeployment, AvsSite
 from hourglass.avs.planning.changes import Change
 from hourglass.avs.planning.costs import estimate_costs
 from hourglass.avs.planning.discovery import list_modules
-from hourglass.avs.planning.next_calls import next_turn
 from hourglass.avs.planning.permanent import list_permanent_choices
 from hourglass.avs.planning.preflight import check_applicable
 from hourglass.avs.steps import Plan, make_plan

@@ -12,8 +12,7 @@ from typing import Any
 
 import yaml
 
-from hourglass.avs.direct.anvil_accounts import reject_anvil_accounts
-from hourglass.avs.direct.contracts import REGISTRAR, deploy_core, deploy_registrar
+from hourglass.avs.direct.contracts import REGISTRAR, deploy_core, deploy_registrar, reject_anvil_accounts
 from hourglass.avs.direct.local_tables import (
     ECDSA_TABLE,
     TABLE,

@@ -23,8 +23,15 @@ from hourglass.operations.arguments import resolve_phase
 from hourglass.operations.progress import Progress
 from hourglass.operations.schedules.retrying import find_executions
 from hourglass.reasons import Fault, Reason
-from hourglass.records.departures import REPLACE_ADVICE, Departures, find_departures, missing_operators
-from hourglass.records.explanation import Explanation, explain_attempt, explain_execution
+from hourglass.records.explanation import (
+    REPLACE_ADVICE,
+    Departures,
+    Explanation,
+    explain_attempt,
+    explain_execution,
+    find_departures,
+    missing_operators,
+)
 from hourglass.records.node_logs import log_files
 from hourglass.records.verdict import Verdict
 from hourglass.records.verdict_text import VerdictText

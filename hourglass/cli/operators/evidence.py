@@ -10,8 +10,13 @@ from agent.config import AgentConfig
 from agent.signer.keys import operator_address
 from agent.signer.opening import open_signer
 from hourglass.avs.history import LogCache
-from hourglass.avs.slashing.enforcing import execute_due_slashes, veto_slashes
-from hourglass.avs.slashing.judging import commit_operator, require_cross_round_support, submit_evidence
+from hourglass.avs.slashing.enforcing import (
+    commit_operator,
+    execute_due_slashes,
+    require_cross_round_support,
+    submit_evidence,
+    veto_slashes,
+)
 from hourglass.avs.slashing.slashed_set import Payout, SlashedSet, SlashRecord
 from hourglass.bls.signatures import default_backend
 from hourglass.certificate.evidence import Equivocation, Statement, is_covered_by_commitment

@@ -17,8 +17,7 @@ from agent.reading.chain_reads import ChainReads
 from agent.reading.read_point import ReadBlock, ReadPoint
 from aggregator.extensions.fees.calls import PayOut
 from aggregator.extensions.fees.payout_rule import Verdict, judge_payout
-from hourglass.avs.config import FeesConfig
-from hourglass.avs.default_fees import DEFAULT_FEES
+from hourglass.avs.config import DEFAULT_FEES, FeesConfig
 from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.certificates import Certificate, certify
 from hourglass.certificate.digests import phase_message_hash

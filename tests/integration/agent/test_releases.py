@@ -41,12 +41,11 @@ from agent.reading.read_point import ReadBlock, ReadPoint
 from agent.releases import installer, policy, reporting
 from agent.releases.config import ReleasesConfig
 from agent.releases.folder import RESERVED_REJECTIONS, CreatorFolder
-from agent.releases.jobs import Sources
 from agent.releases.manager import ReleaseManager
 from agent.releases.policy import Decision
-from agent.releases.port import ReleaseId
-from agent.releases.rows import release_rows
+from agent.releases.port import ReleaseId, release_rows
 from agent.releases.runtime import ConfinedRuntime, ConfinedRuntimes
+from agent.releases.state import Sources
 from agent.rules.checks import Rejection
 from agent.sandbox import confinement
 from agent.sandbox.quota import Quota

@@ -18,7 +18,7 @@ from typer.testing import CliRunner
 from agent.config import AgentConfig
 from agent.signer.keys import open_keys
 from hourglass import Context, Workflow
-from hourglass.avs.default_fees import DEFAULT_FEES
+from hourglass.avs.config import DEFAULT_FEES
 from hourglass.avs.deployment import MANAGER, TABLE_REGISTRY
 from hourglass.bls.signatures import default_backend
 from hourglass.certificate import digests

@@ -12,7 +12,7 @@ from support.chain.real_safe import RealSafe
 from support.guides.avs_launch import EARLIER_FEES, Launch, changes, waits
 from support.guides.saved_launches import SavedLaunches
 
-from hourglass.avs.default_fees import DEFAULT_FEES
+from hourglass.avs.config import DEFAULT_FEES
 from hourglass.avs.deployment import MACHINE
 from hourglass.chain.contracts.builds import Build
 from hourglass.chain.encoding.codec import Contract

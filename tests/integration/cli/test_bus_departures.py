@@ -20,7 +20,7 @@ from hourglass.cli.executions.explaining import without_self_reference
 from hourglass.errors import ChainError, ConfigError
 from hourglass.localnet.anvil import Anvil
 from hourglass.reasons import Reason
-from hourglass.records.departures import REPLACE_ADVICE
+from hourglass.records.explanation import REPLACE_ADVICE
 from hourglass.records.sources import Sources
 from hourglass.records.verdict import Verdict, add_stream_health
 from hourglass.testing.chain_under_test import build_phase_definition

@@ -4,8 +4,7 @@ from pathlib import Path
 
 from support.chain.transactions import transact
 
-from hourglass.avs.config import FeesConfig
-from hourglass.avs.default_fees import DEFAULT_FEES
+from hourglass.avs.config import DEFAULT_FEES, FeesConfig
 from hourglass.chain.calls import CallContract, SigningAccount
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.builds import Build

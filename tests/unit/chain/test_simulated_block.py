@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from hourglass.chain.endpoints.rpc import RpcRefusedError
-from hourglass.chain.reading.simulated_block import METHOD_NOT_FOUND, simulate_block
+from hourglass.chain.reading.view_calls import METHOD_NOT_FOUND, simulate_block
 
 CALLS = [{"input": "0x01"}, {"input": "0x02"}]
 

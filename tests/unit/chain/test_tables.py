@@ -18,8 +18,8 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.shared_reads import gather_or_cancel
 from hourglass.chain.reading.state_reader import MAX_TABLES, StateReader
 from hourglass.chain.reading.view_calls import ContractCalls
-from hourglass.chain.tables.bn254 import read_table
 from hourglass.chain.tables.eigenlayer import CoreContracts, EigenLayerTables
+from hourglass.chain.tables.verifier import read_table
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated

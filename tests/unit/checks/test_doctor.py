@@ -23,7 +23,8 @@ from hourglass.certificate.operator_set_checks import OperatorSetState
 from hourglass.chain.calls import FeeQuote
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.port import Block
-from hourglass.checks.node import account, clock, operator_sets
+from hourglass.checks.node import account, operator_sets
+from hourglass.checks.node.chain import evaluate_clock
 from hourglass.checks.node.checks import CHECKS
 from hourglass.checks.node.journal import MEBIBYTE, check_disk_space, check_journal, evaluate_journal
 from hourglass.checks.node.keys import DAY_S, evaluate_expiry
@@ -142,7 +143,7 @@ async def test_a_token_that_would_keep_a_node_from_starting_is_told(tmp_path: Pa
 def test_a_clock_is_compared_with_the_chains_and_the_servers(
     block_s: float, server_s: float | None, verdict: CheckStatus, words: str
 ) -> None:
-    found = clock.evaluate_clock(NOW, NOW + block_s, None if server_s is None else NOW + server_s)
+    found = evaluate_clock(NOW, NOW + block_s, None if server_s is None else NOW + server_s)
     assert found.verdict is verdict
     assert words in found.seen
     assert bool(found.remedy) == (verdict is WARNS)

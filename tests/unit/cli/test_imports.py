@@ -30,7 +30,7 @@ LIBRARIES = frozenset(
 OF_ATTEMPTS = frozenset(
     {
         "hourglass.certificate.certification",
-        "hourglass.chain.tables.bn254",
+        "hourglass.chain.tables.verifier",
         "hourglass.workflow.conditions.trigger_conditions",
         "hourglass.records.timeline",
         "hourglass.workflow.authoring.workflow",

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from hourglass.avs.default_fees import DEFAULT_FEES
+from hourglass.avs.config import DEFAULT_FEES
 from hourglass.devtools.bench.monthly_gas import SCENARIOS
 from hourglass.operations.declared.split import Needs, split_funding
 from hourglass.operations.project.settings import load_project

@@ -6,8 +6,7 @@ from typing import Any
 import pytest
 
 from hourglass import Context, Workflow, found, price_above
-from hourglass.avs.config import FeesConfig
-from hourglass.avs.default_fees import DEFAULT_FEES
+from hourglass.avs.config import DEFAULT_FEES, FeesConfig
 from hourglass.chain.transactions.storage_costs import AMSTERDAM
 from hourglass.extensions.costs.executions import ASSUMED_TARIFF, MonthlyCosts, Tariff, estimate_month
 from hourglass.extensions.fees.earlier.measured_gas import SETTLEMENT

@@ -1,4 +1,4 @@
-"""Operator tables read from the chain, rebuilt locally, and accepted only if they match the verifier's root."""
+"""Operator tables read from a verifier, rebuilt locally, and accepted only if they match its root or total stake."""
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
@@ -7,12 +7,14 @@ from typing import Any
 from hourglass.bls.curve import G1Point, G2Point
 from hourglass.bls.signatures import default_backend
 from hourglass.certificate.certificates import is_same_key
+from hourglass.certificate.ecdsa_table import EcdsaOperator, EcdsaOperatorTable
 from hourglass.certificate.operator_table import Operator, OperatorTable
 from hourglass.chain.encoding.codec import Contract, load_contract
+from hourglass.chain.endpoints.shared_reads import gather_or_cancel
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, PointError
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import WORD_BYTES, OperatorSetId, ReferenceTimestamp
+from hourglass.workflow.identifiers import WORD_BYTES, Address, OperatorSetId, ReferenceTimestamp
 
 COEFFICIENT_BYTES = 16
 """Size in bytes of the random coefficients used to check all operators' keys at once. With 128 bits, a wrong key passes
@@ -21,6 +23,9 @@ with probability 2⁻¹²⁸.
 
 CallVerifier = Callable[[bytes], Awaitable[bytes]]
 """A function that calls the verifier with the given calldata and returns the return data."""
+
+
+HolderOf = Callable[[OperatorSetId, Address], Awaitable[Address]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,3 +103,47 @@ def _g1_and_g2_keys_match(table: OperatorTable) -> bool:
     g1 = table.backend.g1_linear_combination([g1 for g1, _ in keys], coefficients)
     g2 = table.backend.g2_linear_combination([g2 for _, g2 in keys], coefficients)
     return is_same_key(g1, g2, table.backend)
+
+
+async def has_ecdsa_table(
+    ask: CallVerifier, operator_set: OperatorSetId, timestamp: ReferenceTimestamp
+) -> bool:
+    """Return True if the ECDSA verifier has a table for the operator set at this timestamp. Raises ChainError."""
+    return bool(await _ecdsa_verifier(ask).read("isReferenceTimestampSet", operator_set, timestamp))
+
+
+async def read_ecdsa_table(
+    ask: CallVerifier, operator_set: OperatorSetId, timestamp: ReferenceTimestamp, holder_of: HolderOf | None
+) -> EcdsaOperatorTable:
+    """Read an ECDSA operator table. Such a table has no Merkle root, so it is checked against its total stake.
+
+    `holder_of` maps a key to its operator, for verifiers that store only keys, as EigenLayer's does. Raises ChainError
+    with reason TABLE_UNAVAILABLE or TABLE_MISMATCH.
+    """
+    verifier = _ecdsa_verifier(ask)
+    if holder_of is None:
+        rows = await verifier.read("getOperatorTable", operator_set, timestamp)
+    else:
+        infos = await verifier.read("getOperatorInfos", operator_set, timestamp)
+        holders = await gather_or_cancel(holder_of(operator_set, key) for key, _ in infos)
+        rows = [(holder, *info) for holder, info in zip(holders, infos, strict=True)]
+    totals = await verifier.read("getTotalStakeWeights", operator_set, timestamp)
+    staleness = await verifier.read("maxOperatorTableStaleness", operator_set)
+    separator = await verifier.read("domainSeparator")
+    if not rows:
+        raise ChainError(Reason.TABLE_UNAVAILABLE, f"{operator_set} has no table at {timestamp}.")
+    if len(separator) != WORD_BYTES:
+        raise ChainError(Reason.TABLE_MISMATCH, f"{operator_set}: the verifier has no domain separator.")
+    try:
+        operators = tuple(EcdsaOperator(operator, key, weights) for operator, key, weights in rows)
+        table = EcdsaOperatorTable(operator_set, timestamp, staleness, operators, separator)
+    except ValueError as error:
+        raise ChainError(Reason.TABLE_MISMATCH, f"{operator_set} at {timestamp}: {error}") from error
+    if table.total_weights != totals:
+        detail = f"{operator_set} at {timestamp}: the verifier holds another total stake, {totals}."
+        raise ChainError(Reason.TABLE_MISMATCH, detail)
+    return table
+
+
+def _ecdsa_verifier(ask: CallVerifier) -> Verifier:
+    return Verifier(ask, load_contract("EcdsaOperatorTable"), "The ECDSA verifier")
