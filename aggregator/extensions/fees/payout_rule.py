@@ -63,6 +63,16 @@ def judge_payout(
     return Verdict.PAY if is_bearable(cost, pool.aggregators + shared_wei + from_others) else Verdict.LOSS
 
 
+def is_worth_finishing(pool: Pool, cost_wei: int, shared_wei: int) -> bool:
+    """Return True if the remaining pages of a begun payout should be sent at this cost.
+
+    Earlier pages were reimbursed in full, so the last ones bear the whole loss that `judge_payout` accepted. That loss
+    is at most a third of what the operators and the AVS keep.
+    """
+    income_wei, kept_wei = pool.aggregators + shared_wei, pool.operators + pool.protocol
+    return is_bearable(cost_wei, income_wei) or cost_wei - income_wei <= kept_wei // LOSS_DIVISOR
+
+
 def is_bearable(cost_wei: int, income_wei: int) -> bool:
     """Return True if the aggregators' income from a payout covers enough of its cost."""
     return income_wei >= cost_wei - cost_wei // LOSS_DIVISOR

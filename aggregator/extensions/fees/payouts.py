@@ -13,7 +13,7 @@ from aggregator.extensions.fees.calls import CorrectAbsences, ForfeitShares, Pay
 from aggregator.extensions.fees.payout_rule import (
     USUAL_DIVISOR,
     Verdict,
-    is_bearable,
+    is_worth_finishing,
     judge_payout,
     usual_payout_gas,
 )
@@ -136,8 +136,7 @@ class PayoutWork(VaultWork[UnpaidPool]):
     ) -> bool:
         shared = await item.vault.pools.shared_earnings()
         if is_begun:
-            # The first page has moved the others' part of the gas to the aggregators.
-            return is_bearable(gas * price, pool.aggregators + shared)
+            return is_worth_finishing(pool, gas * price, shared)
         terms = item.vault.terms = await item.vault.reader.terms()
         verdict = judge_payout(
             pool,

@@ -7,7 +7,13 @@ from pathlib import Path
 import pytest
 
 from aggregator.extensions.fees.absences import Tally
-from aggregator.extensions.fees.payout_rule import Verdict, judge_payout
+from aggregator.extensions.fees.payout_rule import (
+    SHARED_BASE_GAS,
+    SHARED_OPERATOR_GAS,
+    Verdict,
+    is_worth_finishing,
+    judge_payout,
+)
 from aggregator.extensions.fees.record_store import FolderStore
 from aggregator.extensions.fees.records import GROWING, FeeRecords, PoolRecord, stream_id_of
 from aggregator.extensions.fees.stream_record import Proof, StreamRecord
@@ -222,6 +228,18 @@ def test_aggregators_lose_at_most_a_third_of_a_payouts_gas() -> None:
     assert judge_payout(renewals, 5, 376_000, 10, 0) is Verdict.LOSS
     assert judge_payout(renewals, 5, 376_000, 10, 0, shared_wei=10_000) is Verdict.PAY
     assert judge_payout(renewals, 5, 375_000, 10, 0, max_gas_price_wei=9) is Verdict.LOSS
+
+
+@pytest.mark.parametrize(("size", "page_gas"), [(100, (2_340_000, 1_540_000)), (192, (2_700_000,) * 3)])
+def test_a_payout_that_began_pays_its_last_page_unless_gas_has_spiked(
+    size: int, page_gas: tuple[int, ...]
+) -> None:
+    """The pool has only renewals, and is as small as an old pool may be. The gas is that after the Amsterdam fork."""
+    kept, shared = 2 * sum(page_gas), SHARED_BASE_GAS + SHARED_OPERATOR_GAS * size
+    assert judge_payout(Pool(kept, 0, 0, 0, 1), size, sum(page_gas), 1, 29 * DAY_S) is Verdict.PAY
+    before_last = Pool(kept - shared, shared - sum(page_gas[:-1]), 0, 0, 1)
+    assert is_worth_finishing(before_last, page_gas[-1], 0)
+    assert not is_worth_finishing(before_last, 2 * page_gas[-1], 0)
 
 
 # ── The file ──────────────────────────────────────────────────────────────────────────────────────────────
