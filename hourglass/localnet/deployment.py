@@ -284,7 +284,9 @@ async def republish_operator_table(
     script.call(TABLE, table, SETUP_GAS, "configureOperatorSet", operator_set_ref, max_staleness_s)
     for operator, row in weights.items():
         script.call(TABLE, table, SETUP_GAS, "setWeights", operator_set_ref, str(operator), list(row))
-    gas = SETUP_GAS + PUBLISH_GAS_PER_OPERATOR * len(weights)
+    client = EvmChain(chain.rpc, ChainId(chain.chain_id), ZERO_ADDRESS, load_contract(MACHINE))
+    (members,) = await client.view(load_contract(TABLE), table, "getOperators", operator_set_ref)
+    gas = SETUP_GAS + PUBLISH_GAS_PER_OPERATOR * len(members)
     script.call(TABLE, table, gas, "publishTable", operator_set_ref)
     await script.run()
 
