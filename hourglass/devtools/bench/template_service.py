@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 from agent.reading.chain_reads import ChainReads
 from agent.reading.read_point import ReadBlock, ReadPoint
 from aggregator.extensions.fees.calls import PayOut
-from aggregator.extensions.fees.payout_rule import Verdict, judge_payout
+from aggregator.extensions.fees.payout_rule import Verdict, is_worth_finishing, judge_payout
 from hourglass.avs.config import DEFAULT_FEES, FeesConfig
 from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.certificates import Certificate, certify
@@ -32,7 +32,7 @@ from hourglass.chain.contracts.create2 import deploy_if_missing
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees import gas_deposits
 from hourglass.chain.fees.at_cost import AtCostVault
-from hourglass.chain.fees.pools import Pools, PoolTable
+from hourglass.chain.fees.pools import PAGE_SIZE, Pools, PoolTable
 from hourglass.chain.port import PhaseView
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import SpendingLimits as SenderLimits
@@ -42,6 +42,7 @@ from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.forwarder import OVERHEAD_GAS
 from hourglass.extensions.delivery.contracts.port import DeliverResult, DeliveryArguments
 from hourglass.extensions.delivery.contracts.reimbursement import ReimbursedFeedUpdate
+from hourglass.extensions.delivery.contracts.stored_proofs import omit_stored_proofs
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits
 from hourglass.extensions.schedules.contracts.port import Occurrence, StartOccurrence
 from hourglass.localnet.anvil import Anvil
@@ -221,28 +222,35 @@ class TemplateService:
 
     async def pay_out(self) -> None:
         """Pay every pool that an aggregator would pay now."""
-        pools, now = Pools(self.vault), (await self.chain.head()).timestamp
         for table, members in self.tables.items():
-            pool = (await pools.earnings(table)).open
-            if not pool.total or now < max(pool.due_at, pool.held_until):
-                continue
-            call = PayOut.of(pools.build_payout_call(table, members))
-            try:
-                call = await call.simulated(self.chain, self.aggregators[0].address)
-            except RevertedError as error:
-                if error.error_name != "PoolTooSmall":
-                    raise
-                continue
-            shared_wei, _ = await self.vault.read("sharedFunds")
-            size, price_wei = len(members.operators), self.sent[Step.START][-1].price_wei
-            price_wei = min(price_wei, self.market.max_price_wei)
-            if judge_payout(pool, size, call.used_gas, price_wei, now, shared_wei=shared_wei) is Verdict.PAY:
+            while call := await self._prepare_page(table, members):
                 await self.send(Step.PAYOUT, call)
+
+    async def _prepare_page(self, table: PoolTable, members: OperatorTable) -> PayOut | None:
+        """Return the next page of the table's payout, if an aggregator would send it now."""
+        pools, now = Pools(self.vault), (await self.chain.head()).timestamp
+        earnings, size = await pools.earnings(table), len(members.operators)
+        pool, first = earnings.set_aside or earnings.open, earnings.next_operator
+        if not pool.total or now < max(pool.due_at, pool.held_until):
+            return None
+        call = PayOut.of(pools.build_payout_call(table, members, first))
+        try:
+            call = await call.simulated(self.chain, self.aggregators[0].address)
+        except RevertedError as error:
+            if error.error_name != "PoolTooSmall":
+                raise
+            return None
+        shared, gas = await pools.shared_earnings(), call.used_gas * max(size - first, PAGE_SIZE) // PAGE_SIZE
+        price = min(self.sent[Step.START][-1].price_wei, self.market.max_price_wei)
+        if first:
+            return call if is_worth_finishing(pool, gas * price, shared) else None
+        return call if judge_payout(pool, size, gas, price, now, shared_wei=shared) is Verdict.PAY else None
 
     async def unpaid_wei(self) -> int:
         """Return the earnings that no payout has paid."""
-        pools = [(await Pools(self.vault).earnings(table)).open.total for table in self.tables]
-        return sum(pools) + int(sum(await self.vault.read("sharedFunds")))
+        pools = [await Pools(self.vault).earnings(table) for table in self.tables]
+        begun = sum(each.set_aside.total - each.paid for each in pools if each.set_aside)
+        return sum(each.open.total for each in pools) + begun + int(sum(await self.vault.read("sharedFunds")))
 
 
 @dataclass(slots=True)
@@ -291,7 +299,8 @@ class Execution:
         """Send a tick to the stream's consumer through the gas deposit."""
         service, consumer = self.service, self.service.stream.consumer
         assert consumer is not None
-        arguments = service.registered.creator, consumer.account, proof.encode()
+        lean = await omit_stored_proofs(service.chain, consumer.account, proof.certificate)
+        arguments = service.registered.creator, consumer.account, replace(proof, certificate=lean).encode()
         call = gas_deposits.build_call(gas_deposits.GAS_DEPOSITS, "updateFeed", *arguments)
         min_gas = consumer.gas_limit + OVERHEAD_GAS if self.ticks.sends_calls else 0
         await service.send(step, ReimbursedFeedUpdate(call.to, call.data, min_gas=min_gas))

@@ -5,14 +5,18 @@ the contract's code instead, and count the errors that no result could avoid.
 """
 
 from collections.abc import AsyncIterator, Awaitable, Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import zip_longest
 
+from hourglass.certificate.certificates import Certificate
+from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.chain.calls import CallContract
 from hourglass.chain.encoding.catalogue import decode_bundled_error
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.gas_deposits import GasDeposits, build_call
 from hourglass.chain.port import ChainLog
+from hourglass.chain.transactions.measured_gas import non_signer_gas
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.consumer_errors import error_text
@@ -22,7 +26,8 @@ from hourglass.extensions.delivery.contracts.forwarder import (
     name_earlier_forwarder,
 )
 from hourglass.extensions.delivery.contracts.measured_gas import ACTION
-from hourglass.extensions.delivery.contracts.reimbursement import Offer, Reimbursements
+from hourglass.extensions.delivery.contracts.reimbursement import RAISE_MAX_GAS, Offer, Reimbursements
+from hourglass.extensions.delivery.contracts.stored_proofs import read_stored_non_signers
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.services.consumers import ConsumerReader
 from hourglass.extensions.services.facts import FeedFacts, Obstacle, Receiver, Retirement
@@ -56,7 +61,8 @@ EVENT_PAYLOAD = b"an event"
 
 def _refusal_of(offer: Offer, least_gas: int) -> str:
     if offer.is_covered and not offer.refusal and (gas := min(offer.max_gas, offer.max_call_gas)) < least_gas:
-        return f"An action needs about {least_gas:,} gas, but the deposit now pays an aggregator for at most {gas:,}."
+        text = f"An action needs about {least_gas:,} gas, but the deposit now pays an aggregator for at most {gas:,}."
+        return f"{text} {RAISE_MAX_GAS}" if offer.max_call_gas < least_gas else text
     return offer.refusal if offer.is_covered else ""
 
 
@@ -191,6 +197,16 @@ class ReceiverReader(ConsumerReader):
         # Anyone can relay an action inside a larger transaction.
         return min(max(receipt.gas_used, ACTION.gas), ACTION.gas + forwarder.gas_limit)
 
+    async def _first_absences_gas(self, receiver: Receiver) -> int:
+        """Return the gas for storing the operators that are absent from the latest tick, and new to the verifier."""
+        chain, count = self.window.chain, 0
+        # An ECDSA certificate has no non-signers.
+        with suppress(ValueError, RevertedError):
+            certificate = Certificate.decode(StreamProof.decode(self._idle_proof(receiver)).certificate)
+            stored = await read_stored_non_signers(chain, receiver.address, certificate)
+            count = len(certificate.non_signer_indices - stored)
+        return count and count * non_signer_gas(await chain.new_storage_slot_gas())
+
     async def _add_sending(self, receiver: Receiver) -> Receiver:
         """Add what the current aggregators would meet. Without a deposit, one of them may pay by agreement."""
         chain, creator = self.window.chain, self.latest.creator
@@ -200,8 +216,9 @@ class ReceiverReader(ConsumerReader):
         aggregators = await self.sources.chain.aggregators() or listed or (creator,)
         is_forwarder = sends_calls(self.latest.definition.phases[receiver.phase])
         # A rare need would show too late that the deposit cannot pay for an action.
-        least_gas = await self._expected_action_gas(receiver) if is_forwarder else 0
-        refusals = []
+        least_gas, refusals = 0, []
+        if is_forwarder:
+            least_gas = await self._expected_action_gas(receiver) + await self._first_absences_gas(receiver)
         for sender in aggregators:
             offer = await Reimbursements(chain, sender).offer(
                 creator, target, is_feed=receiver.feed is not None

@@ -30,6 +30,7 @@ from hourglass.operations.gas_deposits import (
     DEFAULT_FEED_INTERVAL_S,
     DEFAULT_GAS_PRICE_GWEI,
     DEFAULT_MAX_GAS,
+    EARLIER_MAX_GAS,
     add_aggregators,
     check_relayers,
     send_terms,
@@ -339,9 +340,8 @@ class _GasPlanner:
             GasTarget() if address is None else await self.deposits.target(self.site.target.address, address)
         )
         max_gas, interval_s = budget.max_gas or target.max_gas or DEFAULT_MAX_GAS, target.interval_s
-        if contract.call_gas and budget.max_gas is None:
-            # Absent operators alone can use up the default.
-            max_gas = max(max_gas, DEFAULT_MAX_GAS + contract.call_gas)
+        if budget.max_gas is None and (contract.call_gas or max_gas == EARLIER_MAX_GAS):
+            max_gas = max(max_gas, DEFAULT_MAX_GAS)
         if contract.is_feed and budget.interval_s is not None:
             interval_s = budget.interval_s
         elif contract.is_feed and not target.max_gas:
@@ -349,9 +349,10 @@ class _GasPlanner:
         if (max_gas, interval_s) != (target.max_gas, target.interval_s):
             text = f"Cover {contract.label}: up to {max_gas:,} gas each, at least {interval_s} s apart."
             send = partial(send_to_deposits, self.site.target, self.deposits.address, "setTarget")
-            self.plan.steps.append(
-                Step(self._chain_id, text, lambda: send(contract.address(), max_gas, interval_s))
-            )
+            step = Step(self._chain_id, text, lambda: send(contract.address(), max_gas, interval_s))
+            # An earlier default serves small operator sets, so raising it must not stop a script that publishes.
+            is_earlier = target.max_gas >= EARLIER_MAX_GAS + contract.call_gas and budget.max_gas is None
+            self.plan.steps.append(replace(step, is_optional=is_earlier and interval_s == target.interval_s))
         if 0 < (heartbeat_s := min(contract.heartbeats_s, default=0)) < interval_s:
             self.plan.notes.append(
                 f"! The gas deposit on chain {self._chain_id} pays for {contract.label} only every {interval_s} s, but "

@@ -18,8 +18,8 @@ from hourglass.workflow.schedules.terms import DAY_S
 from hourglass.workflow.streams.series import interval_of, sends_calls
 
 RELAYER_SHARES = 2
-FIRST_TIME_GAS = NON_SIGNER.gas_at_prices(AMSTERDAM) + 2 * AMSTERDAM.slot
-"""The storage, after the Amsterdam fork, for one absent operator and for a first action."""
+FIRST_ACTION_GAS, ABSENCE_GAS = 2 * AMSTERDAM.slot, NON_SIGNER.gas_at_prices(AMSTERDAM)
+"""The storage, after the Amsterdam fork, for a first action and for an operator's first absence under a table."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,10 +32,10 @@ class ActionCosts:
     busy_day_gas: int
 
     @classmethod
-    def of(cls, phase: PhaseDefinition, forwarder: Consumer) -> Self:
-        """Return the costs of one `watch`."""
+    def of(cls, phase: PhaseDefinition, forwarder: Consumer, absent: int = 1) -> Self:
+        """Return the costs of one `watch`, whose first action under a table lacks `absent` operators."""
         gas = ACTION.gas + min(forwarder.gas_limit, CONSUMER_GAS)
-        most_gas = max(gas, ACTION.gas + forwarder.gas_limit // 2) + FIRST_TIME_GAS
+        most_gas = max(gas, ACTION.gas + forwarder.gas_limit // 2) + FIRST_ACTION_GAS + absent * ABSENCE_GAS
         reserved_gas = most_gas * (100 + COST_MARGIN_PERCENT) // 100
         return cls(gas, reserved_gas, gas * max(1, DAY_S // max(BUSY_GAP_S, interval_of(phase))))
 
@@ -64,10 +64,12 @@ class ActionCosts:
         return RELAYER_SHARES * (self.busy_day_gas - self.gas) * price_wei + self.least_wei(price_wei)
 
 
-def find_action_costs(definitions: Iterable[WorkflowDefinition]) -> dict[int | None, ActionCosts]:
+def find_action_costs(
+    definitions: Iterable[WorkflowDefinition], absent: int = 1
+) -> dict[int | None, ActionCosts]:
     """Return the costs on each chain that has a forwarder. The source chain's key is None."""
     by_chain: dict[int | None, list[ActionCosts]] = {}
     for phase in (phase for each in definitions for phase in each.phases if sends_calls(phase)):
         for forwarder in filter(None, (phase.consumer, *phase.remote_consumers)):
-            by_chain.setdefault(forwarder.chain_id, []).append(ActionCosts.of(phase, forwarder))
+            by_chain.setdefault(forwarder.chain_id, []).append(ActionCosts.of(phase, forwarder, absent))
     return {chain_id: costs for chain_id, parts in by_chain.items() if (costs := ActionCosts.combine(parts))}

@@ -92,7 +92,11 @@ class Forecast:
 
 
 def forecast(
-    services: Sequence[Service], tariff: Tariff, base_fee_wei: int, tip_wei: int = LOWEST_REFUNDED_TIP_WEI
+    services: Sequence[Service],
+    tariff: Tariff,
+    base_fee_wei: int,
+    tip_wei: int = LOWEST_REFUNDED_TIP_WEI,
+    absent: int = 1,
 ) -> Forecast:
     """Forecast one or more services. `tariff` must have the terms of an `AtCostVault`."""
     loads = [Load.of(service, tariff) for service in services]
@@ -115,10 +119,10 @@ def forecast(
     feed_budget = max(
         update_gas * DAY_S // BUSY_GAP_S * dear.gas_price, max(heartbeats_gas, update_gas) * spike.gas_price
     )
-    forwarders = find_action_costs(service.definition for service in services)
+    forwarders = find_action_costs((service.definition for service in services), absent)
     gas_limit = round(feed_budget * ADVICE_MARGIN)
     if costs := forwarders.get(None):
-        # The amount for a spike already allows for an absent operator.
+        # The amount for a spike already allows for absent operators.
         busy_wei = round(costs.busy_day_wei(dear.gas_price) * ADVICE_MARGIN)
         gas_limit += max(busy_wei, costs.least_wei(spike.gas_price))
     # Nothing is spent before an idle day's first start, unless the day has several.

@@ -8,10 +8,11 @@ from hourglass.certificate.operator_set_checks import check_operator_sets
 from hourglass.chain.calls import Call, ExecuteWorkflow, FeeQuote, RegisterWorkflow, StoreHashesOnly
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.registration import NO_WORKFLOW
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.at_cost import AtCostVault, PayerAccount
 from hourglass.chain.fees.tokens import ETHER, Currency, balance_of, build_approval_calls, read_currency
 from hourglass.chain.fees.vault import FeeVault
-from hourglass.chain.tables.operator_sets import operator_set_state
+from hourglass.chain.tables.operator_sets import latest_table_info, operator_set_state
 from hourglass.chain.transactions.measured_gas import STORE_HASHES, execution_gas, submission_gas
 from hourglass.chain.transactions.simulation import simulate
 from hourglass.chain.transactions.storage_costs import StoragePrices, read_storage_prices_or_default
@@ -26,6 +27,7 @@ from hourglass.reasons import Reason
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address, OperatorSetId, WorkflowId
 from hourglass.workflow.review.definition_warnings import Finding, Severity
+from hourglass.workflow.streams.series import sends_calls
 
 GAS_RULE = "gas_cap"
 PAUSE_RULE = "EnforcedPause"
@@ -81,6 +83,7 @@ class RegistrationReview:
     """False if the network's schedules cannot spend that balance."""
     others_day_wei: int = 0
     """The amount that the creator's other workflows take from that balance in a day."""
+    assumed_absent: int = 1
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,9 +150,10 @@ class PlannedRegistration:
             gas_fees = await self.chain.fees()
             account = None if self.creator is None else await at_cost.account(self.creator)
         delivery_gas = DELIVER.gas_at_prices(prices)
-        return RegistrationReview(
+        review = RegistrationReview(
             tuple(findings), sets, tuple(gas), delivery_gas, costs, tariff, gas_fees, account
         )
+        return replace(review, assumed_absent=await count_assumed_absent(self.chain, self.definition))
 
     async def find_lasting_error(self, creator: Address) -> Finding | None:
         """Return why the registration would revert, or None. Raises ChainError.
@@ -189,6 +193,18 @@ async def operator_sets_of(chain: EvmChain, definition: WorkflowDefinition) -> t
         OperatorSetId(phase.options.avs or Address.parse(default_avs), phase.operator_set_id)
         for phase in definition.phases
     )
+
+
+async def count_assumed_absent(chain: EvmChain, definition: WorkflowDefinition) -> int:
+    """Return the absences that a `watch`'s funds should allow for: a tenth of its BLS operators, and at least one."""
+    contract, absent = load_contract("OperatorTable"), 1
+    for phase, operator_set in zip(definition.phases, await operator_sets_of(chain, definition), strict=True):
+        if sends_calls(phase):
+            verifier, timestamp, is_ecdsa = await latest_table_info(chain, operator_set)
+            if timestamp and not is_ecdsa:
+                (size,) = await chain.view(contract, verifier, "getOperatorCount", operator_set, timestamp)
+                absent = max(absent, size // 10)
+    return absent
 
 
 # ── Simulating registration and execution ─────────────────────────────────────────────────────────────

@@ -4,6 +4,7 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 from unittest.mock import AsyncMock, patch
 
 from earlier_templates import write_guarded_upkeep_project
@@ -13,6 +14,7 @@ from aggregator.extensions.delivery.jobs.stream_feeds import StreamFeedWork
 from aggregator.leader_rotation import LeaderRotation
 from aggregator.streams.latest import ProvenStreamValue
 from hourglass import Consumer, Workflow
+from hourglass.bls.signatures import SecretKey
 from hourglass.certificate.certification import decode_certificate
 from hourglass.chain.calls import Call, Receipt
 from hourglass.chain.fees.at_cost import AtCostVault
@@ -22,6 +24,8 @@ from hourglass.devtools.bench import template_service
 from hourglass.devtools.bench.monthly_gas import MILLION, SCENARIOS, open_auction
 from hourglass.devtools.bench.template_service import GWEI, Execution, GasMarket, Step, TemplateService
 from hourglass.extensions.delivery.contracts.reimbursement import Reimbursements
+from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.node_files import new_account
 from hourglass.localnet.project.schedules import fund_workflow
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.settings import load_project
@@ -77,6 +81,22 @@ async def open_funded(folder: Path, template: str, gwei: float = 0.5) -> AsyncIt
         async with template_service.open_template_service(folder, template, market) as service:
             await next_day(service)
             yield service
+
+
+@contextmanager
+def operator_set_of(size: int) -> Iterator[None]:
+    """Make the benchmark register this many operators with equal stakes."""
+
+    @asynccontextmanager
+    async def start() -> AsyncIterator[Anvil]:
+        async with Anvil.start() as anvil:
+            anvil.accounts = (*anvil.accounts, *(new_account() for _ in range(size)))
+            yield anvil
+
+    keys = tuple(SecretKey(7_000 + number) for number in range(size))
+    anvil = SimpleNamespace(start=start)
+    with patch.multiple(template_service, KEYS=keys, WEIGHTS=(10,) * size, Anvil=anvil):
+        yield
 
 
 async def now(service: TemplateService) -> int:

@@ -39,6 +39,7 @@ from hourglass.extensions.delivery.contracts.reports_port import (
     Reports,
     is_delivery_complete,
 )
+from hourglass.extensions.delivery.contracts.stored_proofs import omit_stored_proofs
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import UNTIL_FINALIZED, Consumer
 from hourglass.workflow.execution.events import LoggedEvent
@@ -124,6 +125,8 @@ class CrossChainDeliveries:
                 RefusalOutcome.HOPELESS, f"{error.reason.summary} {error.detail}", error.reason
             )
         certificate = signed.certificate.encode()
+        if self.reimbursements is not None:
+            certificate = await omit_stored_proofs(self.reimbursements.chain, self.address, certificate)
         direct = await self.remote.prepare_delivery(execution_id, signed.report, certificate, sender)
         if isinstance(direct, DeliveryRefusal) or self.reimbursements is None:
             return direct

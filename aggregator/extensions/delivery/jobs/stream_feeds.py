@@ -65,6 +65,7 @@ from hourglass.extensions.delivery.contracts.reimbursement import (
     UrgentFeedUpdate,
 )
 from hourglass.extensions.delivery.contracts.reports_port import LoggedRemoteConsumerSet
+from hourglass.extensions.delivery.contracts.stored_proofs import omit_stored_proofs
 from hourglass.extensions.delivery.contracts.stream_feed import (
     SINGLE,
     FeedPrices,
@@ -394,7 +395,8 @@ class StreamFeedWork(Work[TrackedFeed]):
         certificate_gas = value.certificate_gas
         limit = (update_gas_limit(feed.gas_limit) if value.sends_calls else feed.gas_limit) + certificate_gas
         wanted = limit if offer is None else offer.fitting_gas(limit)
-        proof = chosen_proof(value)
+        certificate = await omit_stored_proofs(self.chain, feed.account, value.proof.certificate)
+        proof = replace(chosen_proof(value), certificate=certificate)
         try:
             proof, gas = await fit_update(self.chain, self.sender, feed.account, proof, due, wanted)
         except RevertedError as error:

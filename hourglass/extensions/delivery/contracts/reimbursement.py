@@ -21,6 +21,7 @@ FORWARDING_PERCENT = 50
 """A further allowance, as a share of the call's gas. The contract reads every key of a keyed update, which takes half
 as much gas again in release 0.6.0's build.
 """
+RAISE_MAX_GAS = "The deposit's owner can raise its cap for one call with `hourglass gas cover --max-gas`."
 VALUE_GRACE_S = 30
 """`GasDeposits.VALUE_GRACE`: a paid value may be signed this many seconds before the deposit's interval ends."""
 
@@ -206,7 +207,8 @@ class Reimbursements:
         try:
             gas = await self.chain.estimate_gas(call, self.relayer)
         except RevertedError as error:
-            return f"The gas deposit rejects the call: {error.detail}"
+            remedy = f". {RAISE_MAX_GAS}" if "GasAboveCap" in error.detail else ""
+            return f"The gas deposit rejects the call: {error.detail}{remedy}"
         if gas > offer.max_gas:
             return (
                 f"The call needs {gas:,} gas, but the gas deposit covers only {offer.max_gas:,} more today."
