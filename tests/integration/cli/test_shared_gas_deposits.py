@@ -80,6 +80,27 @@ async def test_a_project_does_not_pay_again_after_the_remote_deliveries_are_repl
     assert (await author.gas(author.account.address, DESTINATION))[:2] == ("1 ETH", "0.1 ETH")
 
 
+async def test_publishing_raises_the_earlier_default_gas_cap_with_consent_and_keeps_a_chosen_one(
+    author: Author,
+) -> None:
+    chain = "--chain", str(DESTINATION)
+
+    async def cover() -> str:
+        return str((await author.user.run_json("gas", "show", *chain))["covers"][0])
+
+    declare_results(author, "first", "0.1 ether")
+    await author.publish()
+    assert "up to 15,000,000 gas" in await cover()
+    await author.user.run("gas", "cover", "deliveries", "--max-gas", "5000000", *chain)
+    await author.user.run_json(*author.write())
+    assert "up to 5,000,000 gas" in await cover()
+    await author.publish()
+    assert "up to 15,000,000 gas" in await cover()
+    await author.user.run("gas", "cover", "deliveries", "--max-gas", "6000000", *chain)
+    await author.publish()
+    assert "up to 6,000,000 gas" in await cover()
+
+
 async def test_only_a_new_project_pays_into_a_deposit_that_has_moved(author: Author) -> None:
     async def publish(*names: str) -> tuple[str, str]:
         for name in names:
