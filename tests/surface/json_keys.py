@@ -28,6 +28,7 @@ WRITERS = ("echo", "print", "write")
 PASS_THROUGH = ("dumps", "run", "list", "tuple", "sorted", "reversed", "next", "filter", "cast")
 MUTATORS = ("append", "extend", "insert", "update")
 DEVTOOLS = "hourglass.devtools"
+BENCH = f"{DEVTOOLS}.bench"
 Definition = ast.FunctionDef | ast.AsyncFunctionDef
 
 
@@ -217,6 +218,10 @@ class _Flow:
             if name in MUTATORS:
                 self._assign(call.func.value, passed)
         target = self._resolved(call.func)
+        if name == "_show" and self.names["__package__"] == BENCH:  # prints the benchmark that it names
+            measure = importlib.import_module(f"{BENCH}.{ast.literal_eval(call.args[3])}").measure
+            self.printed |= _nested("printed", self._enter(measure, [], {}))
+            return NO_KEYS
         if name == "dict" or is_typeddict(target):
             return passed | _union(_nested(key, keys) if key else keys for key, keys in named.items())
         if name == "asdict":

@@ -29,6 +29,7 @@ from hourglass.chain.encoding.calldata import encode_calldata
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.cli.common.signals import GC_THRESHOLDS
 from hourglass.devtools.bench.certify import OperatorSetFixture, generate_operators
+from hourglass.devtools.bench.figures import p99
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.execution.events import PhaseStarted
 from hourglass.workflow.identifiers import (
@@ -51,7 +52,6 @@ from messages.wire import decode, encode
 
 NOW, TIMEOUT_S = ChainTime(1_700_000_100), 600
 PAYLOAD = b"payload"
-PERCENTILES = 100
 
 
 @dataclass(slots=True)
@@ -90,16 +90,12 @@ async def measure(sizes: Sequence[int], runs: int) -> list[dict[str, Any]]:
             {
                 "operators": size,
                 "median (ms)": round(statistics.median(wall), 1),
-                "p99 (ms)": _p99(wall),
+                "p99 (ms)": round(p99(wall), 1),
                 "CPU, median (ms)": round(statistics.median(cpu), 1),
-                "CPU, p99 (ms)": _p99(cpu),
+                "CPU, p99 (ms)": round(p99(cpu), 1),
             }
         )
     return rows
-
-
-def _p99(values: Sequence[float]) -> float:
-    return round(statistics.quantiles(values, n=PERCENTILES, method="inclusive")[-1], 1)
 
 
 async def _time_one_phase(members: OperatorSetFixture) -> tuple[float, float]:

@@ -13,7 +13,7 @@ from typing import Annotated, Any
 import typer
 
 from hourglass.cli.common.duration_options import duration_option, parse_seconds
-from hourglass.cli.common.log_setup import set_up_lazy_logs
+from hourglass.cli.common.log_setup import set_up_logs
 from hourglass.cli.common.output import Format, Output, print_rows
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.signals import run_until_signal
@@ -23,6 +23,8 @@ from hourglass.workflow.streams.observation_limits import keys_that_fit
 app = typer.Typer()
 ACTION_COLUMNS = "gas per action", "gas with real nodes", "blocks from tick to effect"
 
+Operators = Annotated[int, typer.Option(min=1, max=5, help="Number of operators.")]
+SetSizes = Annotated[str, typer.Option(help="Comma-separated operator set sizes.")]
 Against = Annotated[
     Path | None,
     typer.Option(
@@ -33,20 +35,17 @@ Against = Annotated[
 
 @app.command()
 def certify(
-    operators: Annotated[str, typer.Option(help="Comma-separated operator set sizes.")] = "4,16,64,256,1024",
+    operators: SetSizes = "4,16,64,256,1024",
     output: Output = Format.table,
 ) -> None:
     """Compare optimistic aggregate verification of N signatures with verifying each signature individually."""
-    from hourglass.devtools.bench.certify import measure
-
-    with show_progress("Signing and certifying"):
-        rows = measure(_parse_int_list(operators))
-    print_rows(output, "Certify", rows)
+    sizes = _parse_int_list(operators, "--operators")
+    _show(output, "Certify", "Signing and certifying", "certify", sizes)
 
 
 @app.command()
 def peers(
-    operators: Annotated[str, typer.Option(help="Comma-separated operator set sizes.")] = "5,64,256",
+    operators: SetSizes = "5,64,256",
     runs: Annotated[int, typer.Option(min=1, help="Number of runs per method.")] = 5,
     output: Output = Format.table,
 ) -> None:
@@ -55,57 +54,44 @@ def peers(
     Both methods process the same attestations. The upstream aggregator makes two contract calls per attestation and
     verifies each signature individually.
     """
-    peers = _import_benchmark("peers")
-    _run_and_show(
-        output,
-        peers.COMPARED.format(runs=runs),
-        "Building certificates with both methods",
-        peers.measure(_parse_int_list(operators), runs),
-    )
+    sizes, title = _parse_int_list(operators, "--operators"), _import_benchmark("peers").COMPARED
+    _show(output, title.format(runs=runs), "Building certificates with both methods", "peers", sizes, runs)
 
 
 @app.command()
 def phase(
-    operators: Annotated[int, typer.Option(min=1, max=5, help="Number of operators.")] = 5,
+    operators: Operators = 5,
     runs: Annotated[int, typer.Option(min=1, help="Number of executions to measure.")] = 20,
     output: Output = Format.table,
 ) -> None:
     """Measure the latency of each step of a phase on a local network, from PhaseStarted to the mined result."""
-    from hourglass.devtools.bench.phase import measure
-
-    _run_and_show(output, "From PhaseStarted", "Running phases on a local network", measure(operators, runs))
+    _show(output, "From PhaseStarted", "Running phases on a local network", "phase", operators, runs)
 
 
 @app.command()
 def releases(
-    operators: Annotated[int, typer.Option(min=1, max=5, help="Number of operators.")] = 5,
+    operators: Operators = 5,
     count: Annotated[int, typer.Option(min=1, max=64, help="Number of releases to publish.")] = 20,
     output: Output = Format.table,
 ) -> None:
     """Measure the time from publishing a release to a ready quorum, and an agent's memory for idle releases."""
-    measure = _import_benchmark("releases").measure
-    _run_and_show(output, "Releases", "Publishing releases on a local network", measure(operators, count))
+    _show(output, "Releases", "Publishing releases on a local network", "releases", operators, count)
 
 
 @app.command()
 def answers(
-    operators: Annotated[str, typer.Option(help="Comma-separated operator set sizes.")] = "5,64,1024",
+    operators: SetSizes = "5,64,1024",
     runs: Annotated[int, typer.Option(min=1, help="Number of phases to measure per operator set size.")] = 20,
     output: Output = Format.table,
 ) -> None:
     """Measure an aggregator's latency from PhaseStarted to calldata when all operators respond immediately."""
-    measure = _import_benchmark("answers").measure
-    _run_and_show(
-        output,
-        "From PhaseStarted to calldata",
-        "Processing attestations",
-        measure(_parse_int_list(operators), runs),
-    )
+    sizes = _parse_int_list(operators, "--operators")
+    _show(output, "From PhaseStarted to calldata", "Processing attestations", "answers", sizes, runs)
 
 
 @app.command()
 def throughput(
-    operators: Annotated[int, typer.Option(min=1, max=5, help="Number of operators.")] = 5,
+    operators: Operators = 5,
     aggregators: Annotated[int, typer.Option(min=1, help="Number of aggregators.")] = 1,
     executions: Annotated[int, typer.Option(min=1, help="Number of executions per measurement round.")] = 150,
     at_once: Annotated[int, typer.Option(min=1, help="Number of concurrent executions.")] = 50,
@@ -118,13 +104,8 @@ def throughput(
     output: Output = Format.table,
 ) -> None:
     """Measure phases per second and CPU time per phase, using concurrent executions of three IMMEDIATE phases."""
-    measure = _import_benchmark("throughput").measure
-    _run_and_show(
-        output,
-        "Throughput",
-        "Running executions on a local network",
-        measure(operators, aggregators, executions, at_once, turns, against, stacks),
-    )
+    options = operators, aggregators, executions, at_once, turns, against, stacks
+    _show(output, "Throughput", "Running executions on a local network", "throughput", *options)
 
 
 @app.command()
@@ -135,11 +116,8 @@ def blocks(
     output: Output = Format.table,
 ) -> None:
     """Measure the blocks and gas that sequential phases take, with and without speculative execution."""
-    measure = _import_benchmark("blocks").measure
     title = f"{phases} IMMEDIATE phases in a row, a block every {block_time} s"
-    _run_and_show(
-        output, title, "Running phases on a chain with slow blocks", measure(block_time, phases, runs)
-    )
+    _show(output, title, "Running phases on a chain with slow blocks", "blocks", block_time, phases, runs)
 
 
 @app.command()
@@ -151,9 +129,8 @@ def delivery(
     output: Output = Format.table,
 ) -> None:
     """Measure the delay from a certified result to its delivery to a consumer contract, on a local network."""
-    measure = _import_benchmark("delivery").measure
     block_times = [int(parse_seconds(text, whole=True)) for text in blocks.split(",")]
-    _run_and_show(output, "Deliveries", "Delivering results on a local network", measure(block_times, runs))
+    _show(output, "Deliveries", "Delivering results on a local network", "delivery", block_times, runs)
 
 
 @app.command()
@@ -180,7 +157,7 @@ def stream(
             help="Comma-separated numbers of keys. Measures one keyed stream of each size, and nothing else."
         ),
     ] = None,
-    operators: Annotated[int, typer.Option(min=3, max=25, help="Number of operators.")] = 5,
+    operators: Annotated[int, typer.Option(min=2, max=25, help="Number of operators.")] = 5,
     readers: Annotated[
         int | None,
         typer.Option(
@@ -208,6 +185,26 @@ def stream(
             help="Measure monitors, which are streams that read the chain at this interval, and nothing else.",
         ),
     ] = None,
+    load: Annotated[
+        str | None,
+        typer.Option(
+            help="Comma-separated multiples of the nodes' capacity, such as 1,2,10. Measures one creator's streams at "
+            "each load, beside a second creator's keeper, and nothing else."
+        ),
+    ] = None,
+    capacity: Annotated[
+        int | None,
+        typer.Option(
+            min=1, help="With --load, the capacity in values a second. By default it is measured first."
+        ),
+    ] = None,
+    set_sizes: Annotated[
+        str | None,
+        typer.Option(
+            help="Comma-separated numbers of operators, such as 5,25,100. Measures the CPU time and bus traffic of "
+            "a tick on virtual time, and nothing else."
+        ),
+    ] = None,
     output: Output = Format.table,
 ) -> None:
     """Measure the latency and cost of streams that produce one value per second, on a local network.
@@ -218,53 +215,61 @@ def stream(
     """
     if readers is not None and keys is None:
         raise typer.BadParameter("Add --keys, such as --keys 1000.", param_hint="--readers")
-    if interval is not None:
-        counts = _parse_int_list(streams)
-        if keys is not None or network_delay is not None or not block_time or min(counts) < 1:
+    if capacity is not None and load is None:
+        raise typer.BadParameter("Add --load, such as --load 1,2,10.", param_hint="--capacity")
+    modes = {
+        "--interval": interval,
+        "--network-delay": network_delay,
+        "--keys": keys,
+        "--load": load,
+        "--set-sizes": set_sizes,
+    }
+    chosen = [option for option, value in modes.items() if value is not None]
+    if len(chosen) > 1:
+        raise typer.BadParameter(f"Expected only one of {' and '.join(chosen)}.", param_hint=chosen[0])
+    if not block_time and (interval is not None or load is not None):
+        raise typer.BadParameter("Expected a positive --block-time.", param_hint=chosen[0])
+    if not chosen and operators < 3:
+        raise typer.BadParameter("Expected at least 3, because one operator stops.", param_hint="--operators")
+    common = seconds, block_time, operators
+    local, virtual = "Streaming on a local network", "Streaming on virtual time"
+    if load is not None:
+        _show(output, "Overload", local, "overload", _parse_int_list(load, "--load"), capacity, *common)
+    elif set_sizes is not None:
+        sizes = _parse_int_list(set_sizes, "--set-sizes", 2)
+        _show(output, "One tick", virtual, "large_sets", sizes, seconds)
+    elif interval is not None:
+        _show(output, "Monitors", local, "monitors", _parse_int_list(streams, "--streams"), interval, *common)
+    elif network_delay is not None:
+        trips_ms = sorted(_parse_int_list(network_delay, "--network-delay", 0))
+        if len(trips_ms) > 2 or trips_ms[-1] > 2_000:
             raise typer.BadParameter(
-                "Expected positive --streams and --block-time, without --keys or --network-delay.",
-                param_hint="--interval",
-            )
-        monitors = _import_benchmark("monitors").measure(counts, interval, seconds, block_time, operators)
-        _run_and_show(output, "Monitors", "Monitoring on a local network", monitors)
-        return
-    if network_delay is not None:
-        trips_s = sorted(trip_ms / 1_000 for trip_ms in _parse_int_list(network_delay))
-        if keys is not None or len(trips_s) > 2 or not 0 <= trips_s[0] <= trips_s[-1] <= 2:
-            raise typer.BadParameter(
-                "Expected one or two round trips of up to 2000 ms, without --keys.",
-                param_hint="--network-delay",
+                "Expected one or two round trips of up to 2000 ms.", param_hint=chosen[0]
             )
         if 3 * absent >= operators:
             raise typer.BadParameter(
                 f"With {absent} of {operators} operators absent, there is no quorum.", param_hint="--absent"
             )
-        distant = _import_benchmark("stream_distance")
-        with show_progress("Streaming on virtual time"):
-            rows = distant.measure(distant.Distances((trips_s[0], trips_s[-1])), operators, absent, seconds)
-        print_rows(output, "Streams", rows)
-        return
-    bench = _import_benchmark("stream")
-    if keys is not None:
-        sizes, room = _parse_int_list(keys), keys_that_fit(operators, has_tolerance=True)
-        if not all(1 <= size <= room for size in sizes):
+        agents_s = trips_ms[0] / 1_000, trips_ms[-1] / 1_000
+        _show(output, "Streams", virtual, "stream_distance", agents_s, operators, absent, seconds)
+    elif keys is not None:
+        sizes, room = _parse_int_list(keys, "--keys"), keys_that_fit(operators, has_tolerance=True)
+        if max(sizes) > room:
             raise typer.BadParameter(
                 f"{operators} operators have room for 1 to {room} keys.", param_hint="--keys"
             )
-        keyed = (
-            bench.measure_keyed(sizes, seconds, block_time, operators)
-            if readers is None
-            else bench.measure_readers(readers, max(sizes), seconds, block_time, operators)
-        )
-        _run_and_show(output, "Streams", "Streaming on a local network", keyed)
-        return
-    rows = _run_benchmark(
-        "Streaming on a local network",
-        bench.measure(_parse_int_list(streams), seconds, block_time, operators),
-    )
-    with show_progress("Streaming on virtual time"):
-        rows += bench.memory_rows(ticks)
-    print_rows(output, "Streams", rows)
+        bench = _import_benchmark("stream")
+        if readers is None:
+            keyed = bench.measure_keyed(sizes, *common)
+        else:
+            keyed = bench.measure_readers(readers, max(sizes), *common)
+        print_rows(output, "Streams", _run_benchmark(local, keyed))
+    else:
+        bench = _import_benchmark("stream")
+        rows = _run_benchmark(local, bench.measure(_parse_int_list(streams, "--streams"), *common))
+        with show_progress(virtual):
+            rows += bench.memory_rows(ticks)
+        print_rows(output, "Streams", rows)
 
 
 @app.command()
@@ -276,11 +281,7 @@ def console(
     output: Output = Format.table,
 ) -> None:
     """Measure the web console's response times on an aggregator with a large execution history."""
-    from hourglass.devtools.bench.console import measure
-
-    _run_and_show(
-        output, f"Pages with {executions:,} executions", "Requesting pages", measure(executions, visits)
-    )
+    _show(output, f"Pages with {executions:,} executions", "Requesting pages", "console", executions, visits)
 
 
 @app.command()
@@ -303,11 +304,8 @@ def memory(
     Memory is sampled after 1,000 executions, at each further power of ten, and at the end. A node's figure counts its
     Python objects; the process figure also includes the interpreter, libraries and the in-memory chain.
     """
-    measure = _import_benchmark("memory").measure
-    steps = [count for power in range(3, 9) if (count := 10**power) < executions]
-    with show_progress("Simulating executions"):
-        rows = measure([*steps, executions], worked)
-    print_rows(output, "Memory", rows)
+    steps = _import_benchmark("figures").powers_of_ten_to(executions)
+    _show(output, "Memory", "Simulating executions", "memory", steps, worked)
 
 
 @app.command()
@@ -374,16 +372,13 @@ def gas(
 
 @app.command()
 def overhead(
-    operators: Annotated[int, typer.Option(min=1, max=5, help="Number of operators.")] = 5,
+    operators: Operators = 5,
     runs: Annotated[int, typer.Option(min=1, help="Number of executions to measure per network.")] = 100,
     output: Output = Format.table,
 ) -> None:
     """Measure the overhead of metrics and tracing by running the same phases with and without them."""
-    from hourglass.devtools.bench.overhead import measure
-
-    _run_and_show(
-        output, "Monitoring overhead", "Running phases alternately on two networks", measure(operators, runs)
-    )
+    label = "Running phases alternately on two networks"
+    _show(output, "Monitoring overhead", label, "overhead", operators, runs)
 
 
 @app.command()
@@ -398,8 +393,7 @@ def endpoints(
     output: Output = Format.table,
 ) -> None:
     """Compare an aggregator that polls for new blocks with an aggregator that subscribes over WebSocket."""
-    measure = _import_benchmark("endpoints").measure
-    _run_and_show(output, "New blocks", "Comparing polling with a subscription", measure(seconds, runs))
+    _show(output, "New blocks", "Comparing polling with a subscription", "endpoints", seconds, runs)
 
 
 @app.command()
@@ -419,15 +413,11 @@ def rpc(
 
     Production nodes run on virtual time. A local chain serves their contract calls; blocks are simulated.
     """
-    if monitors is not None:
-        counts = _parse_int_list(monitors)
-        if min(counts, default=0) < 1:
-            raise typer.BadParameter(f"Expected positive numbers, not {monitors!r}.", param_hint="--monitors")
-        measuring = _import_benchmark("monitor_requests").measure(counts, hours)
-        _run_and_show(output, "An aggregator's RPC requests", "Running monitors on virtual time", measuring)
-        return
-    bench = _import_benchmark("rpc")
-    _run_and_show(output, "RPC requests", "Running idle nodes on virtual time", bench.measure(hours))
+    if monitors is None:
+        _show(output, "RPC requests", "Running idle nodes on virtual time", "rpc", hours)
+    else:
+        counts, title = _parse_int_list(monitors, "--monitors"), "An aggregator's RPC requests"
+        _show(output, title, "Running monitors on virtual time", "monitor_requests", counts, hours)
 
 
 @app.command()
@@ -440,10 +430,8 @@ def start(
     Startup ends when the aggregator sends its first request for a new phase. Time is virtual: each RPC request takes 50
     ms.
     """
-    measure = _import_benchmark("start").measure
-    with show_progress("Starting an aggregator on a long chain"):
-        rows = measure(blocks)
-    print_rows(output, f"From start to the first phase, after {blocks:,} blocks", rows)
+    title = f"From start to the first phase, after {blocks:,} blocks"
+    _show(output, title, "Starting an aggregator on a long chain", "start", blocks)
 
 
 @app.command()
@@ -453,12 +441,7 @@ def commands(
     output: Output = Format.table,
 ) -> None:
     """Measure the CPU time of read-only CLI commands and of the nodes' start-up, against a local network."""
-    measure = _import_benchmark("commands").measure
-    _run_and_show(output, "Commands", "Running commands", measure(runs, against))
-
-
-def _import_benchmark(name: str) -> Any:
-    return import_module(f"hourglass.devtools.bench.{name}")
+    _show(output, "Commands", "Running commands", "commands", runs, against)
 
 
 @app.command()
@@ -468,25 +451,35 @@ def sandbox(
     output: Output = Format.table,
 ) -> None:
     """Compare the start time and the CPU time per call of confined and unconfined handler processes."""
-    measure = _import_benchmark("sandbox").measure
-    _run_and_show(output, f"Median of {runs} runs", "Calling handlers", measure(calls, runs))
+    _show(output, f"Median of {runs} runs", "Calling handlers", "sandbox", calls, runs)
 
 
-def _parse_int_list(text: str) -> list[int]:
-    return [int(number) for number in text.split(",")]
+def _parse_int_list(text: str, option: str, minimum: int = 1) -> list[int]:
+    numbers = text.split(",")
+    if not all(number.strip().isdecimal() and int(number) >= minimum for number in numbers):
+        expected = f"Expected comma-separated whole numbers of at least {minimum}, not {text!r}."
+        raise typer.BadParameter(expected, param_hint=option)
+    return [int(number) for number in numbers]
 
 
-def _run_and_show(
-    output: Format, title: str, progress_label: str, benchmark: Coroutine[Any, Any, list[dict[str, Any]]]
-) -> None:
-    print_rows(output, title, _run_benchmark(progress_label, benchmark))
+def _import_benchmark(name: str) -> Any:
+    return import_module(f"hourglass.devtools.bench.{name}")
+
+
+def _show(output: Format, title: str, progress_label: str, benchmark: str, *arguments: object) -> None:
+    """Print the rows of the benchmark's `measure`. On virtual time, it is synchronous and runs its own loop."""
+    set_up_logs(logging.ERROR)
+    with show_progress(progress_label):
+        result = _import_benchmark(benchmark).measure(*arguments)
+        rows = _run_benchmark(progress_label, result) if asyncio.iscoroutine(result) else result
+    print_rows(output, title, rows)
 
 
 def _run_benchmark(
     progress_label: str, benchmark: Coroutine[Any, Any, list[dict[str, Any]]]
 ) -> list[dict[str, Any]]:
     """Run a benchmark and return its rows. On a termination signal, shut down its networks before exiting."""
-    set_up_lazy_logs(logging.ERROR)  # Unconfigured, the logger would print debug lines among the results.
+    set_up_logs(logging.ERROR)  # Unconfigured, the logger would print debug lines among the results.
     rows: list[dict[str, Any]] = []
 
     async def work() -> None:

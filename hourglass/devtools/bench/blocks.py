@@ -46,16 +46,13 @@ async def measure(block_s: int, phases: int, runs: int) -> list[dict[str, Any]]:
             for name, samples in samples_by_workflow.items():
                 execution = await start_execution(payer, name, b"%d" % number)
                 samples.append(await _measure_blocks_and_gas(payer.chain, execution))
-    return [
-        {
-            "code reads": ROW_LABELS[name],
-            "blocks from the start to the last phase": round(
-                statistics.median(sample[0] for sample in samples[1:])
-            ),
-            "gas": round(statistics.median(sample[1] for sample in samples[1:])),
-        }
-        for name, samples in samples_by_workflow.items()
-    ]
+    rows = []
+    for name, samples in samples_by_workflow.items():
+        blocks, gas = (round(statistics.median(column)) for column in zip(*samples[1:], strict=True))
+        rows.append(
+            {"code reads": ROW_LABELS[name], "blocks from the start to the last phase": blocks, "gas": gas}
+        )
+    return rows
 
 
 def _workflow_source(name: str, phases: int) -> str:

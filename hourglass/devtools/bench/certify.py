@@ -175,31 +175,22 @@ def _time_individual_verification_ms(signed: SignedDigest, backend: Backend, sam
     return _min_cpu_time_ms(sample, check)
 
 
-@dataclass(frozen=True, slots=True)
-class _CorruptedSignatures:
-    digest: Digest
-    entries: tuple[Entry, ...]
-    bad: tuple[int, ...]
-
-
-def _corrupt_signatures(signed: SignedDigest, backend: Backend) -> _CorruptedSignatures:
-    bad = frozenset(secrets.SystemRandom().sample(sorted(signed.signatures), BAD_SIGNERS))
-    entries = []
-    for operator, data in signed.signatures.items():
-        point = G1Point.from_bytes(data)
-        spoiled = backend.g1_sum([point, G1_GENERATOR]) if operator in bad else point
-        entries.append((signed.table.operator(operator).pubkey_g2, spoiled))
-    expected = tuple(index for index, operator in enumerate(signed.signatures) if operator in bad)
-    return _CorruptedSignatures(signed.digest, tuple(entries), expected)
-
-
 def _time_invalid_signature_search_ms(members: OperatorSetFixture, backend: Backend) -> float:
-    def name_them(spoiled: _CorruptedSignatures) -> None:
-        if find_invalid(backend, spoiled.digest, spoiled.entries, secrets.token_bytes) != spoiled.bad:
+    def corrupt(signed: SignedDigest) -> tuple[Digest, list[Entry], tuple[int, ...]]:
+        bad = tuple(sorted(secrets.SystemRandom().sample(range(len(signed.signatures)), BAD_SIGNERS)))
+        entries = []
+        for index, (operator, data) in enumerate(signed.signatures.items()):
+            point = G1Point.from_bytes(data)
+            spoiled = backend.g1_sum([point, G1_GENERATOR]) if index in bad else point
+            entries.append((signed.table.operator(operator).pubkey_g2, spoiled))
+        return signed.digest, entries, bad
+
+    def search(case: tuple[Digest, list[Entry], tuple[int, ...]]) -> None:
+        digest, entries, bad = case
+        if find_invalid(backend, digest, entries, secrets.token_bytes) != bad:
             raise ValueError("find_invalid did not identify the corrupted signatures")
 
-    cases = [_corrupt_signatures(sign_all(members, backend), backend) for _ in range(REPETITIONS)]
-    return _min_cpu_time_ms(cases, name_them)
+    return _min_cpu_time_ms([corrupt(sign_all(members, backend)) for _ in range(REPETITIONS)], search)
 
 
 def _min_cpu_time_ms(cases: Sequence[Case], run: Callable[[Case], object]) -> float:

@@ -1,13 +1,13 @@
 """Measures the delay from the block that certifies a result to the block that delivers it, on a local network."""
 
 import asyncio
-import statistics
 from typing import Any
 
 from hourglass.chain.events.past_events import AllEvents
 from hourglass.chain.port import Block
 from hourglass.cli.common.arguments import require_latest_workflow
 from hourglass.cli.workflow.executing import start_execution
+from hourglass.devtools.bench.figures import spread
 from hourglass.devtools.bench.gas_meter import create_bare_consumer
 from hourglass.devtools.bench.network import start_bench_network
 from hourglass.devtools.bench.phase import WORKFLOW
@@ -74,15 +74,6 @@ async def _measure_delivery_delay(deliveries: EvmDeliveries, execution: Executio
 def _build_result_rows(block_s: int, delays: list[tuple[float, int]]) -> list[dict[str, Any]]:
     blocks = f"a block every {block_s} s" if block_s else "a block for each transaction"
     return [
-        {
-            "blocks": blocks,
-            "from certificate to effect": unit,
-            "min": round(min(found), 2),
-            "median": round(statistics.median(found), 2),
-            "max": round(max(found), 2),
-        }
-        for unit, found in (
-            ("seconds", [delay[0] for delay in delays]),
-            ("blocks", [delay[1] for delay in delays]),
-        )
+        {"blocks": blocks, "from certificate to effect": unit} | spread(values, 2)
+        for unit, values in zip(("seconds", "blocks"), zip(*delays, strict=True), strict=True)
     ]

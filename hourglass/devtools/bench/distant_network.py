@@ -8,17 +8,16 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
+from typing import Any
 
 from agent.signer.signer import OperatorKeys, Signer
 from aggregator import node as aggregator_node
 from aggregator.streams.latest import ProvenStreamValue, StreamKey, Streams
 from hourglass.chain.calls import Account, ExecuteWorkflow
 from hourglass.chain.tables.acceptance import TableCheck
-from hourglass.devtools.bench.long_chain import CountingChain, LongLedger
-from hourglass.devtools.bench.memory import machine_settings, set_up_ledger, start_agent
-from hourglass.errors import ChainError
+from hourglass.devtools.bench.long_chain import DistantChain, LongLedger
+from hourglass.devtools.bench.memory import machine_settings, set_up_ledger, start_agent, ticker_workflow
 from hourglass.localnet.node_files import new_account
-from hourglass.reasons import Reason
 from hourglass.testing.fakes.bus import Link, MemoryBus, MemoryHub
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.fakes.journal import MemoryJournal
@@ -27,13 +26,10 @@ from hourglass.testing.memory_settings import (
     memory_chain_settings,
 )
 from hourglass.workflow.authoring.workflow import Workflow
-from hourglass.workflow.handler.context import Context
 from hourglass.workflow.identifiers import ChainId
 
 BLOCK_S = 12
 WARM_UP_S = BLOCK_S + 7
-CACHED_METHODS = frozenset({"workflow", "operator_table"})
-"""The real chain client requests these only once."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,25 +57,6 @@ class DistantBus(MemoryBus):
         await asyncio.sleep(self.link.delay_s[0])
 
 
-@dataclass(slots=True)
-class DistantChain(CountingChain):
-    """One node's RPC endpoint, which can be down."""
-
-    epoch: float = 0.0
-    """The Unix time that corresponds to event loop time 0."""
-    is_down: bool = False
-
-    def clock(self) -> float:
-        """Return the current Unix time."""
-        return self.epoch + asyncio.get_running_loop().time()
-
-    async def _count_and_delay(self, method: str) -> None:
-        if method not in CACHED_METHODS:
-            await CountingChain._count_and_delay(self, method)
-            if self.is_down:
-                raise ChainError(Reason.CHAIN_UNREACHABLE)
-
-
 @dataclass(frozen=True, slots=True)
 class DistantNode:
     """A running agent or aggregator."""
@@ -104,6 +81,7 @@ class DistantNetwork:
     epoch: float
     table_checks: Mapping[ChainId, TableCheck]
     hub: MemoryHub = field(default_factory=MemoryHub)
+    keys: list[OperatorKeys] = field(default_factory=list)
     agents: list[DistantNode] = field(default_factory=list)
     agent_starters: list[Callable[[], None]] = field(default_factory=list)
     """For each operator, a function that starts its agent."""
@@ -170,45 +148,39 @@ class DistantNetwork:
         self.count = value.proof.signed.count
 
 
-def ticker_workflow(source_s: float) -> Workflow:
-    """Return a workflow with a stream whose handler takes this long."""
-    ticker = Workflow("bench-distance")
-
-    @ticker.continuous(operator_set=1, threshold="66.67%", timeout="7d", interval="1s", keep="latest")
-    async def price(ctx: Context) -> int:
-        await asyncio.sleep(source_s)
-        return 500_100
-
-    return ticker
-
-
-@asynccontextmanager
-async def run_distant_network(
+def build_distant_network(
     distances: Distances,
     operators: int,
     age_s: int = 0,
     served: Workflow | None = None,
     table_checks: Mapping[ChainId, TableCheck] | None = None,
     streams: int = 1,
-) -> AsyncIterator[DistantNetwork]:
-    """Start a network, and wait until its stream produces values. The stream's execution began `age_s` earlier."""
+) -> DistantNetwork:
+    """Return a network whose nodes are not started yet. The stream's execution began `age_s` earlier."""
     served = served or ticker_workflow(distances.source_s)
     admin, submitter = new_account(), new_account()
     ledger = LongLedger(machine_settings(admin), (submitter.address,), auto_mine=False)
-    workflow, keys = set_up_ledger(ledger, admin, served, operators)
+    workflow, keys = set_up_ledger(ledger, admin, served.compile(), operators)
     for number in range(streams):
         ledger.send(ExecuteWorkflow(workflow, bytes(number)), admin)
     if age_s:
         ledger.mine()
         ledger.skip_empty_blocks(age_s // BLOCK_S, BLOCK_S)
     epoch = ledger.head.timestamp - asyncio.get_running_loop().time()
-    network = DistantNetwork(ledger, distances, admin, submitter, epoch, table_checks or {})
-    network.start_aggregator()
+    network = DistantNetwork(ledger, distances, admin, submitter, epoch, table_checks or {}, keys=keys)
     nearest_s, farthest_s = distances.agents_s
     for number, own in enumerate(keys):
         round_trip_s = nearest_s + (farthest_s - nearest_s) * number / (operators - 1)
         network.agent_starters.append(partial(network.start_agent, own, served, round_trip_s))
-        network.agent_starters[-1]()
+    return network
+
+
+@asynccontextmanager
+async def run_distant_network(*args: Any, **options: Any) -> AsyncIterator[DistantNetwork]:
+    """Start the network that `build_distant_network` returns, and wait until its stream produces values."""
+    network = build_distant_network(*args, **options)
+    for start in (network.start_aggregator, *network.agent_starters):
+        start()
     mining = asyncio.create_task(network.mine())
     try:
         await asyncio.sleep(WARM_UP_S + 0.5)

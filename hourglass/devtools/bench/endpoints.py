@@ -5,17 +5,14 @@ background load affects them equally.
 """
 
 import asyncio
-import logging
 import random
 import statistics
-from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 from typing import Any
 
 from hourglass.bus.nats import NatsBus
 from hourglass.chain.loop_time import loop_time
-from hourglass.cli.common.log_setup import set_up_logs
 from hourglass.cli.workflow.executing import start_execution
 from hourglass.devtools.bench.endpoint_proxy import EndpointProxy, endpoint_proxy
 from hourglass.devtools.bench.network import set_endpoint, start_bench_network, wait_for_execution_end
@@ -76,10 +73,18 @@ class _RequestRecorder:
 
 async def measure(seconds: int, runs: int) -> list[dict[str, Any]]:
     """Return two table rows: the RPC requests of idle aggregators, and the delay from a block to a phase request."""
-    set_up_logs(logging.ERROR)
-    async with _start_network() as (network, payer, proxies):
-        delays = await _measure_delays(network, payer, runs)
-        requests = await _measure_idle_requests(network, proxies, seconds)
+    async with AsyncExitStack() as stack:
+        proxies: list[EndpointProxy] = []
+
+        async def add_proxies(network: LocalNetwork) -> None:
+            for node in network.aggregators:
+                proxy = await stack.enter_async_context(endpoint_proxy(network.anvil.rpc_url))
+                set_endpoint(network, node, proxy.websocket_url if proxies else proxy.url)
+                proxies.append(proxy)
+
+        async with start_bench_network({"slow": WORKFLOW}, 1, add_proxies, aggregators=2) as (network, payer):
+            delays = await _measure_delays(network, payer, runs)
+            requests = await _measure_idle_requests(network, proxies, seconds)
     delay_label = "from the block with PhaseStarted to the first request on the bus, median (ms)"
     return [
         _build_result_row(f"requests an hour, idle, with a block every {BLOCK_S} s", requests),
@@ -95,24 +100,6 @@ def _build_result_row(label: str, measured: tuple[float, float]) -> dict[str, An
         "subscribed": round(subscribed),
         "ratio": round(polling / subscribed, 1),
     }
-
-
-@asynccontextmanager
-async def _start_network() -> AsyncIterator[tuple[LocalNetwork, Payer, list[EndpointProxy]]]:
-    """Start a network with one operator and two aggregators. The first aggregator polls; the second subscribes."""
-    proxies: list[EndpointProxy] = []
-    async with AsyncExitStack() as stack:
-
-        async def part(network: LocalNetwork) -> None:
-            proxies.extend(
-                [await stack.enter_async_context(endpoint_proxy(network.anvil.rpc_url)) for _ in range(2)]
-            )
-            urls = (proxies[0].url, proxies[1].websocket_url)
-            for node, url in zip(network.aggregators, urls, strict=True):
-                set_endpoint(network, node, url)
-
-        async with start_bench_network({"slow": WORKFLOW}, 1, part, aggregators=2) as (network, payer):
-            yield network, payer, proxies
 
 
 async def _measure_idle_requests(

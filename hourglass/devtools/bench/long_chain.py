@@ -19,9 +19,11 @@ from hourglass.testing.fakes.chain.ledger import Ledger, MinedBlock
 from hourglass.testing.memory_settings import aggregator_settings, memory_chain_settings
 from hourglass.workflow.execution.events import LoggedEvent
 from hourglass.workflow.identifiers import WORD_BYTES, BlockNumber, ChainTime, ExecutionId, PhaseIndex
-from messages.subjects import PHASES
 from messages.types import PhaseRequest
-from messages.wire import Message, decode
+from messages.wire import decode
+
+CACHED_METHODS = frozenset({"workflow", "operator_table"})
+"""The real chain client requests these only once."""
 
 
 @dataclass(slots=True)
@@ -84,6 +86,25 @@ class CountingChain(MemoryChain):
         return tuple(event for block in self.ledger.stored_blocks(first, last) for event in block.events)
 
 
+@dataclass(slots=True)
+class DistantChain(CountingChain):
+    """One node's RPC endpoint, which can be down."""
+
+    epoch: float = 0.0
+    """The Unix time that corresponds to event loop time 0."""
+    is_down: bool = False
+
+    def clock(self) -> float:
+        """Return the current Unix time."""
+        return self.epoch + asyncio.get_running_loop().time()
+
+    async def _count_and_delay(self, method: str) -> None:
+        if method not in CACHED_METHODS:
+            await CountingChain._count_and_delay(self, method)
+            if self.is_down:
+                raise ChainError(Reason.CHAIN_UNREACHABLE)
+
+
 def _block_number(block: MinedBlock) -> int:
     return block.header.number
 
@@ -118,12 +139,9 @@ class RunningAggregator:
     async def wait_for_request(self, execution_id: ExecutionId, phase: PhaseIndex) -> None:
         """Wait until the aggregator has published a request for this phase."""
         while not any(
-            isinstance(message, PhaseRequest)
+            isinstance(message := decode(stored.data), PhaseRequest)
             and (message.slot.execution_id, message.slot.phase_index) == (execution_id, phase)
-            for message in self._published_messages()
+            for stream in self.hub.streams.values()
+            for stored in stream.messages
         ):
             await asyncio.sleep(0.05)
-
-    def _published_messages(self) -> Iterator[Message]:
-        stream = self.hub.streams.get(PHASES.name)
-        return (decode(stored.data) for stored in (() if stream is None else stream.messages))

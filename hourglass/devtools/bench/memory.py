@@ -26,6 +26,7 @@ from agent import node as agent_node
 from agent.handlers import Handlers
 from agent.journal.sqlite import Journal
 from agent.node_io import Connections
+from agent.sandbox.quota import MIB
 from agent.signer.signer import OperatorKeys, Signer
 from aggregator import node as aggregator_node
 from aggregator.extensions.registry import aggregator_extensions
@@ -35,7 +36,8 @@ from hourglass.chain.calls import Account, Call, ExecuteWorkflow, RegisterWorkfl
 from hourglass.cli.common.log_setup import set_up_logs
 from hourglass.cli.common.progress import update_progress
 from hourglass.devtools.bench.console import steps
-from hourglass.devtools.bench.long_chain import LongLedger
+from hourglass.devtools.bench.figures import memory_mib
+from hourglass.devtools.bench.long_chain import DistantChain, LongLedger
 from hourglass.devtools.simulator.cached_pairings import CachingBackend
 from hourglass.localnet.node_files import new_account, operator_keys
 from hourglass.testing.direct_performer import DirectPerformer
@@ -52,6 +54,7 @@ from hourglass.testing.memory_settings import (
 )
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.authoring.workflow import Workflow
+from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution.events import LoggedEvent, WorkflowCompleted
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.handler.context import Context
@@ -70,11 +73,8 @@ RETENTION_S = 60
 """How long the in-memory chain keeps an execution after its start, so that slow phases can still finish."""
 DRAIN_S = 120
 """Time to wait for all in-flight executions to end."""
-MIB = 2**20
 STREAM_BLOCK_S = 12
 OPERATOR_SET = OperatorSetId(Address(b"\xbb" * 20), 1)
-
-ticker = Workflow("bench-week")
 
 
 class AcceptAllBackend(CachingBackend):
@@ -156,18 +156,6 @@ class PruningLedger(LongLedger):
 
 
 @dataclass(slots=True)
-class ClockedChain(MemoryChain):
-    """An in-memory chain client whose wall clock keeps advancing between blocks."""
-
-    epoch: float = 0.0
-    """The Unix time that corresponds to event loop time 0."""
-
-    def clock(self) -> float:
-        """Return the current Unix time."""
-        return self.epoch + asyncio.get_running_loop().time()
-
-
-@dataclass(slots=True)
 class Nodes:
     """An aggregator and an agent, with the chain and the bus between them."""
 
@@ -237,7 +225,7 @@ class Nodes:
         modules = [vars(module) for module in tuple(sys.modules.values())]
         outside = {id(excluded) for excluded in (*shared, *modules)}
         held = {name: _reachable_bytes(task, outside) / MIB for name, task in self.tasks.items()}
-        return held | {"process": _resident_bytes() / MIB}
+        return held | {"process": memory_mib(os.getpid())}
 
 
 EXCLUDED_TYPES = type, ModuleType, asyncio.AbstractEventLoop, LongLedger, MinedBlock, ContractState, MemoryHub
@@ -256,11 +244,6 @@ def _reachable_bytes(root: object, outside: set[int]) -> int:
             total += sys.getsizeof(current)
             pending += gc.get_referents(current)
     return total
-
-
-def _resident_bytes() -> int:
-    pages = int(Path("/proc/self/statm").read_text("ascii").split()[1])
-    return pages * os.sysconf("SC_PAGE_SIZE")
 
 
 def measure(counts: Sequence[int], worked: int) -> list[dict[str, Any]]:
@@ -287,15 +270,19 @@ async def start_nodes(served: Workflow) -> AsyncIterator[Nodes]:
     """Start an aggregator and an agent that serve this workflow."""
     admin, submitter = new_account(), new_account()
     ledger = PruningLedger(machine_settings(admin), (submitter.address,), auto_mine=False)
-    workflow, (keys,) = set_up_ledger(ledger, admin, served, operators=1)
+    workflow, (keys,) = set_up_ledger(ledger, admin, served.compile(), operators=1)
     nodes = Nodes(ledger, MemoryHub(), admin, workflow)
     with TemporaryDirectory(prefix="hourglass-") as folder, Journal.open(Path(folder) / "journal") as journal:
         signer = Signer(journal, keys)
         signer.record_heartbeat(ledger.head.timestamp)
         began = ledger.head.timestamp - asyncio.get_running_loop().time()
+        chain = DistantChain(ledger, epoch=began)
+        config = aggregator_settings(memory_chain_settings(chain.chain_id, chain.state_machine))
+        extensions = aggregator_extensions(deliveries=MemoryDeliveries(chain))
+        serving = aggregator_node.run(config, chain, MemoryBus(nodes.hub), submitter, extensions=extensions)
         nodes.tasks = {
-            "aggregator": _start_aggregator(nodes, ClockedChain(ledger, epoch=began), submitter),
-            "agent": start_agent(ClockedChain(ledger, epoch=began), MemoryBus(nodes.hub), signer, served),
+            "aggregator": asyncio.create_task(serving),
+            "agent": start_agent(DistantChain(ledger, epoch=began), MemoryBus(nodes.hub), signer, served),
         }
         try:
             yield nodes
@@ -312,12 +299,12 @@ def machine_settings(admin: Account) -> StateMachineSettings:
 
 
 def set_up_ledger(
-    ledger: LongLedger, admin: Account, served: Workflow, operators: int
+    ledger: LongLedger, admin: Account, definition: WorkflowDefinition, operators: int
 ) -> tuple[WorkflowId, list[OperatorKeys]]:
     """Publish a table of operators with equal stakes, and register the workflow. Return its ID and their keys."""
     keys = [operator_keys(new_account(), [OPERATOR_SET], ()) for _ in range(operators)]
     ledger.publish_table(OPERATOR_SET, operator_table_rows(OPERATOR_SET, [100] * operators, keys))
-    ledger.send(RegisterWorkflow(served.compile()), admin)
+    ledger.send(RegisterWorkflow(definition), admin)
     ledger.mine()
     (workflow,) = ledger.latest_block.state.workflows
     return workflow, keys
@@ -331,18 +318,16 @@ def start_agent(chain: MemoryChain, bus: MemoryBus, signer: Signer, served: Work
     return asyncio.create_task(agent_node.run(config, connections))
 
 
-def _start_aggregator(nodes: Nodes, chain: MemoryChain, submitter: Account) -> asyncio.Task[None]:
-    config = aggregator_settings(memory_chain_settings(chain.chain_id, chain.state_machine))
-    extensions = aggregator_extensions(deliveries=MemoryDeliveries(chain))
-    return asyncio.create_task(
-        aggregator_node.run(config, chain, MemoryBus(nodes.hub), submitter, extensions=extensions)
-    )
+def ticker_workflow(source_s: float = 0.0, interval_s: int = 1, step: int = 0) -> Workflow:
+    """Return a workflow with a stream whose handler takes `source_s`, and whose price rises by `step` each tick."""
+    ticker = Workflow("bench-ticker")
 
+    @ticker.continuous(operator_set=1, threshold="66.67%", timeout="7d", interval=interval_s, keep="latest")
+    async def price(ctx: Context) -> int:
+        await asyncio.sleep(source_s)
+        return 500_100 + step * ctx.tick
 
-@ticker.continuous(operator_set=1, threshold="66.67%", timeout="7d", interval="1s", keep="latest")
-async def price(ctx: Context) -> int:
-    """Return a different price on every tick."""
-    return 500_000 + ctx.tick
+    return ticker
 
 
 @dataclass(frozen=True, slots=True)
@@ -364,7 +349,7 @@ def measure_stream(counts: Sequence[int]) -> list[StreamMemory]:
 
 async def _sample_stream(counts: Sequence[int]) -> list[StreamMemory]:
     found, elapsed_s = [], 0
-    async with start_nodes(ticker) as nodes:
+    async with start_nodes(ticker_workflow(step=1)) as nodes:
         nodes.ledger.send(ExecuteWorkflow(nodes.workflow, b""), nodes.admin)
         for count in counts:
             # The execution starts with the first block.

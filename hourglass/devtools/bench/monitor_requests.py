@@ -9,7 +9,6 @@ Forecasts are refreshed too rarely for a window, so one refresh is measured afte
 
 import asyncio
 import json
-import logging
 import re
 from collections.abc import Sequence
 from contextlib import closing
@@ -36,7 +35,6 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.loop_time import loop_time
-from hourglass.cli.common.log_setup import set_up_logs
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.nodes.aggregator import open_contracts
 from hourglass.devtools.bench.distant_network import BLOCK_S
@@ -75,7 +73,6 @@ PROGRESS_STEP = 10
 
 async def measure(counts: Sequence[int], hours: int) -> list[dict[str, Any]]:
     """Return a row for each number of monitors. Requests are counted for `hours`."""
-    set_up_logs(logging.ERROR)
     return [await _measure(count, hours * 3_600) for count in sorted(counts)]
 
 

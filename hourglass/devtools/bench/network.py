@@ -34,6 +34,7 @@ async def start_bench_network(
     code: Mapping[str, str],
     operators: int = len(WEIGHTS),
     prepare: PrepareHook | None = None,
+    releases: Mapping[str, Any] | None = None,
     **plan: Any,
 ) -> AsyncIterator[tuple[LocalNetwork, Payer]]:
     """Start a local network and register these workflows. Yield the network and the registering account.
@@ -45,7 +46,8 @@ async def start_bench_network(
             (folder / f"{name}.py").write_text(text, "utf-8")
         specs = tuple(f"{folder / name}.py:{name}" for name in code)
         plans = tuple(
-            OperatorPlan(f"operator-{n + 1}", WEIGHTS[n % len(WEIGHTS)], specs) for n in range(operators)
+            OperatorPlan(f"operator-{n + 1}", WEIGHTS[n % len(WEIGHTS)], specs, releases=releases)
+            for n in range(operators)
         )
         async with (
             start_local(NetworkPlan(plans, **plan), prepare=prepare) as network,

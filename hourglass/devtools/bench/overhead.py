@@ -5,18 +5,17 @@ The networks run the same executions alternately, so background load affects bot
 """
 
 import asyncio
-import os
 import statistics
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import Any
 
 import aiohttp
 from aiohttp import web
 
 from hourglass.cli.workflow.executing import start_execution
+from hourglass.devtools.bench.figures import cpu_ms
 from hourglass.devtools.bench.network import start_bench_network
 from hourglass.devtools.bench.phase import WARM_UP, WORKFLOW, fetch_step_times
 from hourglass.localnet.local_network import LocalNetwork
@@ -25,10 +24,6 @@ from hourglass.runtime.local_server import serve_locally
 
 SCRAPE_INTERVAL_S = 15.0
 """A typical scrape interval. Prometheus defaults to one minute."""
-USER_TIME, SYSTEM_TIME = 11, 12
-"""The positions of the CPU time fields `utime` and `stime` in /proc/PID/stat. Positions are counted from the field
-after the process name.
-"""
 
 
 @dataclass(slots=True)
@@ -123,10 +118,3 @@ async def _run_mock_collector() -> AsyncIterator[str]:
     application.router.add_post("/v1/traces", accept)
     async with serve_locally(application) as url:
         yield url
-
-
-def cpu_ms(pid: int | None) -> float:
-    """Return a process's CPU time so far, summed over its threads, in milliseconds."""
-    after_name = Path(f"/proc/{pid}/stat").read_text("ascii").rpartition(")")[2].split()
-    ticks = int(after_name[USER_TIME]) + int(after_name[SYSTEM_TIME])
-    return 1_000 * ticks / os.sysconf("SC_CLK_TCK")

@@ -6,6 +6,7 @@ from typing import Any
 
 from hourglass.cli.common.aggregator_reports import fetch_phase_reports
 from hourglass.cli.workflow.executing import start_execution
+from hourglass.devtools.bench.figures import spread
 from hourglass.devtools.bench.network import start_bench_network
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.workflow.identifiers import ExecutionId
@@ -30,32 +31,22 @@ async def measure(operators: int, runs: int) -> list[dict[str, Any]]:
     """Return one table row per step of a phase. Each row shows the milliseconds since `PhaseStarted` and the step's
     share of the total time.
     """
-    journeys = await _collect_step_times(operators, runs)
-    reached = {step: [1000 * timeline[step] for timeline in journeys] for step in STEPS}
-    whole = statistics.median(reached["mined"]) or 1.0
-    rows, before = [], 0.0
-    for step in STEPS:
-        median = statistics.median(reached[step])
-        rows.append(
-            {
-                "step": "calldata ready" if step == "submitted" else step,
-                "min (ms)": round(min(reached[step]), 1),
-                "median (ms)": round(median, 1),
-                "max (ms)": round(max(reached[step]), 1),
-                "share": f"{100 * (median - before) / whole:.0f} %",
-            }
-        )
-        before = median
-    return rows
-
-
-async def _collect_step_times(operators: int, runs: int) -> list[dict[str, float]]:
     async with start_bench_network({"echo": WORKFLOW}, operators) as (_, payer):
         journeys = []
         for number in range(runs + WARM_UP):
             execution = await start_execution(payer, "bench-echo", b"%d" % number)
             journeys.append(await fetch_step_times(payer.network, execution))
-        return journeys[WARM_UP:]
+    reached = {step: [1000 * timeline[step] for timeline in journeys[WARM_UP:]] for step in STEPS}
+    whole = statistics.median(reached["mined"]) or 1.0
+    rows, before = [], 0.0
+    for step in STEPS:
+        median = statistics.median(reached[step])
+        name = "calldata ready" if step == "submitted" else step
+        share = f"{100 * (median - before) / whole:.0f} %"
+        low, middle, high = spread(reached[step]).values()
+        rows.append({"step": name, "min (ms)": low, "median (ms)": middle, "max (ms)": high, "share": share})
+        before = median
+    return rows
 
 
 async def fetch_step_times(config: NetworkConfig, execution: ExecutionId) -> dict[str, float]:

@@ -5,25 +5,21 @@ agent uses for idle releases.
 import asyncio
 import io
 import platform
-import statistics
 import time
 from contextlib import redirect_stderr, suppress
 from pathlib import Path
 from typing import Any
 
 from agent.releases.config import ReleasesConfig
-from agent.sandbox.quota import read_usage
-from hourglass.cli.common.network import load_network
 from hourglass.cli.common.progress import update_progress
-from hourglass.cli.common.sending import open_silent_payer
-from hourglass.devtools.bench.network import WEIGHTS
+from hourglass.devtools.bench.figures import memory_mib, spread
+from hourglass.devtools.bench.network import start_bench_network
 from hourglass.errors import ConfigError
-from hourglass.localnet.local_network import NetworkPlan, OperatorPlan, start_local, temporary_folder
+from hourglass.localnet.local_network import temporary_folder
 from hourglass.operations.payer import Payer
 from hourglass.operations.releases.publishing import publish_project
 from hourglass.operations.releases.switching import SwitchOptions
 from hourglass.reasons import Reason
-from hourglass.releases.limits import MIB
 
 WORKFLOW = """\
 from hourglass import Context, Workflow
@@ -50,29 +46,22 @@ async def measure(operators: int, releases: int) -> list[dict[str, Any]]:
     if platform.system() != "Linux":
         raise ConfigError(Reason.SANDBOX_UNAVAILABLE, "Releases run only on Linux.")
     setting = {"poll_interval_s": POLL_INTERVAL_S, "idle_s": IDLE_S}
-    plans = tuple(
-        OperatorPlan(f"operator-{n + 1}", WEIGHTS[n], (), releases=setting) for n in range(operators)
-    )
-    with temporary_folder() as folder:
-        async with (
-            start_local(NetworkPlan(plans)) as network,
-            open_silent_payer(load_network(network.network_file)) as payer,
-        ):
-            agents = [node.process.pid or 0 for node in network.agents]
-            await asyncio.sleep(POLL_INTERVAL_S)
-            before = [_resident_mib(pid) for pid in agents]
-            seconds = []
+    async with start_bench_network({}, operators, releases=setting) as (network, payer):
+        agents = [node.process.pid or 0 for node in network.agents]
+        await asyncio.sleep(POLL_INTERVAL_S)
+        before, seconds = [_resident_mib(pid) for pid in agents], []
+        with temporary_folder() as folder:
             for number in range(releases):
                 seconds.append(await _publish(payer, folder / str(number), number))
                 update_progress(number + 1, releases)
-            warm = [_resident_mib(pid) - base for pid, base in zip(agents, before, strict=True)]
-            await asyncio.sleep(IDLE_S + 3 * POLL_INTERVAL_S)
-            idle = [_resident_mib(pid) - base for pid, base in zip(agents, before, strict=True)]
+        warm = [_resident_mib(pid) - base for pid, base in zip(agents, before, strict=True)]
+        await asyncio.sleep(IDLE_S + 3 * POLL_INTERVAL_S)
+        idle = [_resident_mib(pid) - base for pid, base in zip(agents, before, strict=True)]
     return [
-        _row("publish to ready quorum and registration (s)", seconds),
-        _row("agent without releases (MiB)", before),
-        _row(f"added by {releases} releases, the latest still running (MiB)", warm),
-        _row(f"added by {releases} idle releases (MiB)", idle),
+        {"figure": "publish to ready quorum and registration (s)"} | spread(seconds),
+        {"figure": "agent without releases (MiB)"} | spread(before),
+        {"figure": f"added by {releases} releases, the latest still running (MiB)"} | spread(warm),
+        {"figure": f"added by {releases} idle releases (MiB)"} | spread(idle),
     ]
 
 
@@ -95,14 +84,9 @@ async def _publish(payer: Payer, project: Path, number: int) -> float:
 
 def _resident_mib(agent: int) -> float:
     """Return the resident memory of an agent and its child processes. Shared pages count once for each process."""
-    total = read_usage(agent).memory_bytes
+    total = memory_mib(agent)
     for stat in Path("/proc").glob("[0-9]*/stat"):
         with suppress(OSError):
             if int(stat.read_bytes().rpartition(b")")[2].split()[1]) == agent:
-                total += read_usage(int(stat.parent.name)).memory_bytes
-    return total / MIB
-
-
-def _row(figure: str, values: list[float]) -> dict[str, Any]:
-    summary = {"min": min(values), "median": statistics.median(values), "max": max(values)}
-    return {"figure": figure} | {name: round(value, 1) for name, value in summary.items()}
+                total += memory_mib(int(stat.parent.name))
+    return total

@@ -7,7 +7,6 @@ block.
 
 import asyncio
 import json
-import logging
 import statistics
 from collections import Counter
 from collections.abc import Callable, Coroutine
@@ -35,8 +34,8 @@ from hourglass.chain.events import followed_blocks, poll_schedule
 from hourglass.chain.events.watcher import watch
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Block
-from hourglass.cli.common.log_setup import set_up_logs
 from hourglass.devtools.bench.network import start_bench_network
+from hourglass.devtools.bench.phase import WORKFLOW
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.schedules.contracts.client import open_schedules
 from hourglass.monitoring.config import AlertsConfig
@@ -49,16 +48,6 @@ from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.identifiers import BlockNumber
 from messages.subjects import STREAMS
 
-WORKFLOW = """\
-from hourglass import Context, Workflow
-
-idle = Workflow("bench-idle")
-
-
-@idle.immediate(operator_set=1, threshold="66.67%", timeout=60)
-async def repeat(ctx: Context) -> bytes:
-    return ctx.payload
-"""
 HOUR_S, DAY_S = 3_600, 86_400
 WARM_UP_S = 120
 ROUND_TRIP_S = 0.08
@@ -114,14 +103,12 @@ class _Endpoint:
             parameters = (parameters[0], "latest", *parameters[2:])
         body = json.dumps({"jsonrpc": "2.0", "id": 1, "method": method, "params": parameters})
         if body not in self._cached_responses:
-            self._cached_responses[body] = self._post(body)
+            # The request blocks, because virtual time does not support sockets.
+            response = fetch(Request(self.url, data=body.encode(), use_proxy=False), 60, 60)
+            self._cached_responses[body] = json.loads(response)
         if "error" in self._cached_responses[body]:
             raise RpcRefusedError(self._cached_responses[body]["error"])
         return self._cached_responses[body]["result"]
-
-    def _post(self, body: str) -> dict[str, Any]:
-        """Send the request synchronously, because the virtual-time event loop does not support sockets."""
-        return dict(json.loads(fetch(Request(self.url, data=body.encode(), use_proxy=False), 60, 60)))
 
 
 def _as_json(block: Block) -> dict[str, str]:
@@ -136,8 +123,7 @@ def _as_json(block: Block) -> dict[str, str]:
 
 async def measure(hours: int) -> list[dict[str, Any]]:
     """Return one row per combination of node type and block timing."""
-    set_up_logs(logging.ERROR)
-    async with start_bench_network({"idle": WORKFLOW}, 1) as (network, payer):
+    async with start_bench_network({"echo": WORKFLOW}, 1) as (network, payer):
         nodes = network.agents[0], network.aggregators[0]
         for node in nodes:
             await node.process.stop()

@@ -15,18 +15,10 @@ from typing import Any
 from agent.performers.port import PerformerCall
 from agent.performers.python import PythonPerformer
 from agent.sandbox.confinement import Confinement
+from hourglass.devtools.bench.phase import WORKFLOW
 from hourglass.workflow.identifiers import Address, Attempt, ChainTime, ExecutionId, PhaseIndex, Tick
 from hourglass.workflow.phases import PhaseType
 
-SOURCE = """
-from hourglass import Context, Workflow
-
-workflow = Workflow("bench")
-
-@workflow.immediate(operator_set=1, threshold="66.67%", timeout=60)
-async def answer(ctx: Context) -> int:
-    return 1
-"""
 CALL_TIMEOUT_S = 60.0
 MEASURES = ("start, ms", "start, CPU ms", "call, CPU µs")
 
@@ -38,7 +30,7 @@ async def measure(calls: int, runs: int) -> list[dict[str, Any]]:
     samples: dict[bool, list[tuple[float, float, float]]] = {False: [], True: []}
     with tempfile.TemporaryDirectory() as folder:
         file = Path(folder, "workflow.py")
-        await asyncio.to_thread(file.write_text, SOURCE, "utf-8")
+        await asyncio.to_thread(file.write_text, WORKFLOW, "utf-8")
         for run in range(runs):
             for is_confined in (run % 2 == 0, run % 2 == 1):
                 start_s, start_cpu_s = await _run(file, is_confined, 0)
@@ -64,14 +56,14 @@ async def _run(file: Path, is_confined: bool, calls: int) -> tuple[float, float]
     """
     confinement = Confinement((file.parent,)) if is_confined else None
     began, cpu_before = time.perf_counter(), _cpu_s()
-    async with PythonPerformer.start([str(file)], {}, confinement=confinement) as performer:
+    async with PythonPerformer.start([f"{file}:echo"], {}, confinement=confinement) as performer:
         start_s = time.perf_counter() - began
         (definition,) = performer.definition_hashes
         work = PerformerCall(
             definition_hash=definition,
             execution_id=ExecutionId(bytes(32)),
             phase_index=PhaseIndex(0),
-            phase_name="answer",
+            phase_name="repeat",
             phase_type=PhaseType.IMMEDIATE,
             metadata=b"",
             attempt=Attempt(1),

@@ -3,29 +3,21 @@
 The production aggregator runs on virtual time, so every RPC request takes exactly `LATENCY_S`.
 """
 
-import logging
 from contextlib import aclosing
 from functools import partial
 from typing import Any
 
-from hourglass.bls.signatures import default_backend
-from hourglass.certificate.ecdsa import address_of
-from hourglass.certificate.operator_table import Operator
-from hourglass.chain.calls import Account, ExecuteWorkflow
-from hourglass.chain.contracts.registration import register
+from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.events.watcher import HeadAdvanced, watch
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.cli.common.log_setup import set_up_logs
 from hourglass.devtools.bench.long_chain import CountingChain, LongLedger, run_aggregator_on_chain
-from hourglass.testing.chain_under_test import FIRST, KEYS, MAIN_SET_ID, ONE_PHASE, OPERATORS, THIRD_PARTY
+from hourglass.devtools.bench.memory import machine_settings, set_up_ledger
+from hourglass.localnet.node_files import new_account
+from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, THIRD_PARTY
 from hourglass.testing.fakes.chain.chain import MemoryChain
-from hourglass.testing.fakes.chain.rules import StateMachineSettings
 from hourglass.testing.virtual_time import run_simulated
-from hourglass.workflow.execution.events import WorkflowExecutionStarted
-from hourglass.workflow.identifiers import Address, ChainId, StakeWeight
 
-ADMIN = Account(address_of(b"\x11" * 32), b"\x11" * 32)
 LATENCY_S = 0.05
 BLOCK_RANGE_LIMITS = (10_000, 10)
 """The maximum block ranges of a log query that the benchmark simulates. One is typical of RPC providers, and the
@@ -39,14 +31,14 @@ duration is extrapolated.
 
 def measure(blocks: int) -> list[dict[str, Any]]:
     """Return one row per block range limit."""
-    set_up_logs(logging.ERROR)
     return [run_simulated(partial(_build_result_row, blocks, limit), 0) for limit in BLOCK_RANGE_LIMITS]
 
 
 async def _build_result_row(blocks: int, limit: int) -> dict[str, Any]:
-    ledger = _create_ledger()
-    creator = TransactionSender(MemoryChain(ledger), ADMIN, timeout_s=10)
-    workflow = (await register(creator, ONE_PHASE, ())).event.workflow_id
+    admin = new_account()
+    ledger = LongLedger(machine_settings(admin), (THIRD_PARTY.address,))
+    creator = TransactionSender(MemoryChain(ledger), admin, timeout_s=10)
+    workflow, _ = set_up_ledger(ledger, admin, ONE_PHASE, operators=1)
     part = min(blocks, limit * MAX_SCANNED_RANGES)
     ledger.skip_empty_blocks(part)
     endpoint = CountingChain(ledger, max_block_range=limit, latency_s=LATENCY_S)
@@ -55,9 +47,8 @@ async def _build_result_row(blocks: int, limit: int) -> dict[str, Any]:
     endpoint.request_counts.clear()
     began = loop_time()
     async with run_aggregator_on_chain(endpoint, THIRD_PARTY) as aggregator:
-        started = (await creator.send(ExecuteWorkflow(workflow, b"payload"))).events[0].event
-        assert isinstance(started, WorkflowExecutionStarted)
-        await aggregator.wait_for_request(started.execution_id, FIRST)
+        (execution,) = (await creator.send(ExecuteWorkflow(workflow, b"payload"))).started_executions
+        await aggregator.wait_for_request(execution, FIRST)
         start_s, requests = loop_time() - began, endpoint.request_counts.total()
     all_s, all_requests = all_s * blocks / part, all_requests * blocks // part
     return {
@@ -68,15 +59,6 @@ async def _build_result_row(blocks: int, limit: int) -> dict[str, Any]:
         "seconds, reading all": round(all_s),
         "ratio": round(all_s / start_s),
     }
-
-
-def _create_ledger() -> LongLedger:
-    """Return a chain with a state machine and one operator table."""
-    settings = StateMachineSettings(ChainId(31_337), Address(b"\xaa" * 20), MAIN_SET_ID.avs, ADMIN.address)
-    ledger = LongLedger(settings, (THIRD_PARTY.address,))
-    key = KEYS[0].public_key(default_backend())
-    ledger.publish_table(MAIN_SET_ID, [Operator(OPERATORS[0], key.g1, key.g2, (StakeWeight(1),))])
-    return ledger
 
 
 async def _scan_all_events(chain: CountingChain) -> tuple[float, int]:

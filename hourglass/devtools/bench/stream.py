@@ -6,34 +6,31 @@ For comparison, it also measures the CPU time of certifying each value in a sepa
 import asyncio
 import statistics
 import time
-from collections.abc import AsyncGenerator, AsyncIterator
-from contextlib import aclosing, asynccontextmanager, suppress
+from collections.abc import AsyncGenerator
+from contextlib import aclosing, suppress
 from dataclasses import dataclass
-from http import HTTPStatus
 from typing import Any
 
-import aiohttp
-
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.cli.common.arguments import require_latest_workflow
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.workflow.executing import start_execution
-from hourglass.client.execution import wait_until_ended
 from hourglass.common.keccak import keccak
 from hourglass.devtools.bench import memory, stream_readers
-from hourglass.devtools.bench.network import start_bench_network
-from hourglass.devtools.bench.overhead import cpu_ms
+from hourglass.devtools.bench.figures import p99, powers_of_ten_to
+from hourglass.devtools.bench.network import wait_for_execution_end
+from hourglass.devtools.bench.stream_network import (
+    StreamNetwork,
+    count_ticks,
+    start_stream_network,
+    stream_payload,
+)
 from hourglass.extensions.delivery.contracts.stream_feed import build_update_call
-from hourglass.localnet.anvil import Anvil
-from hourglass.localnet.local_network import LocalNetwork
 from hourglass.localnet.nats_server import free_port
 from hourglass.operations.connection import Connection
 from hourglass.operations.feeds.verifiers import find_verifier
-from hourglass.operations.payer import Payer
 from hourglass.operations.streaming import verified_proofs
 from hourglass.records.sources import Sources
-from hourglass.workflow.definition import RegisteredWorkflow
-from hourglass.workflow.identifiers import Address, PhaseIndex, WorkflowId
+from hourglass.workflow.identifiers import Address, PhaseIndex
 from hourglass.workflow.streams.keyed.keys import parse_chosen_keys
 
 WORKFLOW = """\
@@ -77,97 +74,26 @@ GAS_TIMEOUT_S = 60.0
 PRICE = PhaseIndex(0)
 
 
-@dataclass(frozen=True, slots=True)
-class Sample:
-    """One read of a stream's latest value."""
-
-    latest: dict[str, Any] | None
-    """None if the stream has no value yet."""
-    read_at: float
-    """Each sample has its own time, because an overloaded aggregator takes minutes to answer for all streams."""
-
-    @property
-    def certified(self) -> int:
-        """The number of values since the stream began."""
-        return int(self.latest["count"]) if self.latest else 0
-
-    @property
-    def decided_until(self) -> int:
-        """The timestamp of the last one-second tick that is either certified or missed."""
-        return max(int(self.latest["time"]) if self.latest else 0, int(self.read_at) - 1)
-
-
-def stream_payload(stream: int) -> bytes:
-    """Return the payload that distinguishes the stream with this index."""
-    return b"%d" % stream
-
-
-async def fetch_samples(api_url: str, workflow: WorkflowId, streams: int) -> list[Sample]:
-    """Read the streams one at a time, so that the reads add little load."""
-    url, samples = f"{api_url}/streams/0x{workflow.hex()}/latest", []
-    async with aiohttp.ClientSession() as session:
-        for stream in range(streams):
-            async with session.get(url, params={"payload": "0x" + stream_payload(stream).hex()}) as response:
-                if response.status != HTTPStatus.NOT_FOUND:
-                    response.raise_for_status()
-                samples.append(Sample(await response.json() if response.ok else None, time.time()))
-    return samples
-
-
-def count_due_ticks(started_at: int, now: float, interval_s: int) -> int:
-    """Return the number of ticks so far, including the one whose window is open."""
-    return int(now - started_at) // interval_s + 1
-
-
-def count_missed_ticks(latest: dict[str, Any] | None, due: int, now: float, interval_s: int) -> int:
-    """Return how many of a stream's `due` ticks have no value. The tick whose window is open at `now` is not missed."""
-    if latest is None:
-        return max(0, due - 1)
-    overdue = max(0, int(now - latest["time"]) // interval_s - 1)
-    return int(latest["tick"] - latest["count"]) + overdue
-
-
-def describe_missed_ticks(samples: list[Sample], started_at: list[int], interval_s: int) -> str:
-    """Return the missed and the due ticks since each stream's start, as in "3 of 200"."""
-    missed = total = 0
-    for sample, start in zip(samples, started_at, strict=True):
-        due = count_due_ticks(start, sample.read_at, interval_s)
-        missed += count_missed_ticks(sample.latest, due, sample.read_at, interval_s)
-        total += due
-    return f"{missed:,} of {total:,}"
-
-
-def count_ticks_between(before: list[Sample], after: list[Sample]) -> tuple[int, int]:
-    """Return the certified and the due ticks of one-second streams. A stalled stream's ticks are due too."""
-    pairs = list(zip(before, after, strict=True))
-    certified = sum(later.certified - earlier.certified for earlier, later in pairs)
-    due = sum(later.decided_until - earlier.decided_until for earlier, later in pairs)
-    # A tick that was overdue in the first sample can still be certified.
-    return certified, max(certified, due)
-
-
 async def measure(streams: list[int], seconds: int, block_s: int, operators: int) -> list[dict[str, Any]]:
     """Return rows for each number of concurrent streams, each kind of feed update, and each number of phases."""
-    async with _start_bench("ticker", WORKFLOW, operators, block_s) as bench:
-        await sync_chain_clock(bench.network.anvil, block_s)
+    async with start_stream_network({"ticker": WORKFLOW}, operators, block_s) as network:
+        bench = _Bench(network)
         rows = [await bench.measure_streams(number, seconds) for number in sorted(streams)]
     # The gas needs ticks that every operator signs, which an overloaded network does not produce.
-    async with _start_bench("ticker", WORKFLOW, operators, 0) as bench:
-        await sync_chain_clock(bench.network.anvil, 0)
-        rows += await bench.measure_feed_updates()
-    async with _start_bench("single", WORKFLOW, operators, 0) as bench:
-        return rows + [await bench.measure_phases(number) for number in sorted(streams)]
+    async with start_stream_network({"ticker": WORKFLOW}, operators, 0) as network:
+        rows += await _Bench(network).measure_feed_updates()
+    async with start_stream_network({"single": WORKFLOW}, operators, 0) as network:
+        return rows + [await _Bench(network).measure_phases(number) for number in sorted(streams)]
 
 
 async def measure_keyed(keys: list[int], seconds: int, block_s: int, operators: int) -> list[dict[str, Any]]:
     """Return a row for one keyed stream with each number of keys."""
     rows = []
     for number in sorted(keys):
-        async with _start_bench("keyed", KEYED_WORKFLOW.format(keys=number), operators, block_s) as bench:
-            await sync_chain_clock(bench.network.anvil, block_s)
-            bench.keys = number
+        code = {"keyed": KEYED_WORKFLOW.format(keys=number)}
+        async with start_stream_network(code, operators, block_s) as network:
             label = f"{number:,} keys a second, {operators} operators"
-            rows.append(await bench.measure_streams(1, seconds) | {"": label})
+            rows.append(await _Bench(network, number).measure_streams(1, seconds) | {"": label})
     return rows
 
 
@@ -175,26 +101,24 @@ async def measure_readers(
     readers: int, keys: int, seconds: int, block_s: int, operators: int
 ) -> list[dict[str, Any]]:
     """Return a row for one keyed stream without other readers, and a row with this many on the public port."""
-    port, code = await free_port(), KEYED_WORKFLOW.format(keys=keys)
-    async with _start_bench("keyed", code, operators, block_s, (port,)) as bench:
-        await sync_chain_clock(bench.network.anvil, block_s)
-        bench.keys = keys
+    port, code = await free_port(), {"keyed": KEYED_WORKFLOW.format(keys=keys)}
+    async with start_stream_network(code, operators, block_s, streams_ports=(port,)) as network:
+        bench = _Bench(network, keys)
         alone = await bench.measure_streams(1, seconds)
-        path = f"/streams/{bench.payer.address}/bench-keyed/events?payload=0x{stream_payload(0).hex()}"
+        path = f"/streams/{network.payer.address}/bench-keyed/events?payload=0x{stream_payload(0).hex()}"
         names = [f"T{number:04}/USD" for number in range(keys)]
         async with stream_readers.subscribed(port, path, names, readers) as results:
             crowded = await bench.measure_streams(1, seconds)
-    complete, p99 = "readers with every value", "readers' p99 (ms)"
-    crowded |= {complete: results["complete"], p99: round(results["p99_ms"])}
+    complete, delay = "readers with every value", "readers' p99 (ms)"
+    crowded |= {complete: results["complete"], delay: round(results["p99_ms"])}
     return [
-        alone | {"": f"{keys:,} keys, no readers", complete: "", p99: ""},
+        alone | {"": f"{keys:,} keys, no readers", complete: "", delay: ""},
         crowded | {"": f"{keys:,} keys, {readers:,} readers"},
     ]
 
 
 def memory_rows(ticks: int) -> list[dict[str, Any]]:
     """Return memory rows after 1,000 ticks, at each further power of ten, and after the last tick."""
-    counts = [count for power in range(3, 7) if (count := 10**power) < ticks]
     return [
         _build_result_row(
             f"after {sample.ticks:,} ticks",
@@ -202,37 +126,8 @@ def memory_rows(ticks: int) -> list[dict[str, Any]]:
             agent_mib=round(sample.agent_mib, 1),
             aggregator_mib=round(sample.aggregator_mib, 1),
         )
-        for sample in memory.measure_stream([*counts, ticks])
+        for sample in memory.measure_stream(powers_of_ten_to(ticks))
     ]
-
-
-@asynccontextmanager
-async def _start_bench(
-    name: str, code: str, operators: int, block_s: int, streams_ports: tuple[int, ...] = ()
-) -> AsyncIterator["_Bench"]:
-    """Start a network and register the named workflow from this code."""
-    async with start_bench_network(
-        {name: code}, operators, block_s=block_s or None, streams_ports=streams_ports
-    ) as (network, payer):
-        registered = await require_latest_workflow(payer.chain, payer.address, f"bench-{name}")
-        yield _Bench(network, payer, registered)
-
-
-async def sync_chain_clock(anvil: Anvil, block_s: int) -> None:
-    """Align the chain's clock with the system clock.
-
-    Mining one block per transaction moves block timestamps ahead of real time, so the clocks differ after setup.
-    """
-    await anvil.request("evm_setIntervalMining", 0)
-    newest = await anvil.block_timestamp()
-    now = time.time()
-    next_second = max(newest, int(now)) + 1
-    await asyncio.sleep(next_second - now)
-    await anvil.mine_at(next_second)
-    if block_s:
-        await anvil.set_interval_mining(block_s)
-    else:
-        await anvil.set_automine(True)
 
 
 async def measure_proof_latencies(proofs: AsyncGenerator[Any, None], seconds: int) -> list[float]:
@@ -251,73 +146,56 @@ async def measure_proof_latencies(proofs: AsyncGenerator[Any, None], seconds: in
 
 @dataclass(slots=True)
 class _Bench:
-    network: LocalNetwork
-    payer: Payer
-    registered: RegisteredWorkflow
+    network: StreamNetwork
     keys: int = 0
     """The number of keys in each tick, or 0 for a stream of single values."""
-    started: int = 0
     updated_at: int = 0
     """Timestamp of the feed's latest value."""
-
-    async def start_streams(self, number: int) -> None:
-        """Add streams until `number` are running, and let them warm up."""
-        name, new = self.registered.definition.name, range(self.started, number)
-        await asyncio.gather(*(start_execution(self.payer, name, stream_payload(stream)) for stream in new))
-        self.started = max(self.started, number)
-        await asyncio.sleep(WARM_UP_S)
 
     async def measure_streams(self, number: int, seconds: int) -> dict[str, Any]:
         """Measure `number` concurrent streams while a client follows the first stream."""
         print_note(f"Measuring streams: {number:,} …")
-        await self.start_streams(number)
-        before, used = await self._fetch_samples(), self._cpu_ms()
+        streams = await self.network.grow_to(number)
+        await asyncio.sleep(WARM_UP_S)
+        start, used = time.time(), self.network.cpu_ms()
         latencies_ms = await measure_proof_latencies(self._iter_verified_proofs(), seconds)
-        certified, due = count_ticks_between(before, await self._fetch_samples())
+        certified = sum(count_ticks(ticks, start, start + seconds) for ticks in streams)
         return _build_result_row(
             f"{number} stream{'s' if number > 1 else ''}, one value a second",
             **_latency_cells(latencies_ms),
-            missed=_format_missed_share(certified, due),
+            missed=_format_missed_share(certified, number * seconds),
             **self._cpu_ms_per_value_since(used, certified * max(1, self.keys)),
         )
 
     async def measure_phases(self, number: int) -> dict[str, Any]:
         """Measure `number` concurrent executions of one COORDINATION phase, started at most once per second."""
         print_note(f"Measuring concurrent phases: {number:,} …")
-        connection = Connection(self.payer.chain, None, SAMPLE_S)
+        payer = self.network.payer
 
         async def execute() -> None:
-            await wait_until_ended(connection, await start_execution(self.payer, "bench-single", b""))
+            await wait_for_execution_end(
+                payer.chain, await start_execution(payer, "bench-single", b""), SAMPLE_S
+            )
 
         await execute()  # Warm-up: nodes load the operator tables.
-        used = self._cpu_ms()
+        used = self.network.cpu_ms()
         for _ in range(PHASE_ROUNDS):
             await asyncio.gather(asyncio.sleep(1), *(execute() for _ in range(number)))
         label = f"{number} value{'s' if number > 1 else ''} at once, a phase each"
         return _build_result_row(label, **self._cpu_ms_per_value_since(used, PHASE_ROUNDS * number))
 
-    def _cpu_ms(self) -> dict[str, float]:
-        """Return the mean CPU time used so far by an agent and by an aggregator."""
-        kinds = {"agent_ms": self.network.agents, "aggregator_ms": self.network.aggregators}
-        return {
-            kind: statistics.mean(cpu_ms(node.process.pid) for node in nodes) for kind, nodes in kinds.items()
-        }
-
     def _cpu_ms_per_value_since(self, before: dict[str, float], values: int) -> dict[str, float]:
         """Return the mean CPU time per value of an agent and of an aggregator since `before`, if there are values."""
         if not values:
             return {}
-        digits = 4 if self.keys else 1
-        return {kind: round((now - before[kind]) / values, digits) for kind, now in self._cpu_ms().items()}
+        used, digits = self.network.cpu_ms(), 4 if self.keys else 1
+        return {f"{role}_ms": round((used[role] - before[role]) / values, digits) for role in used}
 
     def _iter_verified_proofs(self) -> Any:
-        sources = Sources(self.payer.network.aggregators)
-        connection = Connection(self.payer.chain, None, SAMPLE_S, sources=sources)
+        sources = Sources(self.network.payer.network.aggregators)
+        connection = Connection(self.network.payer.chain, None, SAMPLE_S, sources=sources)
         keys = parse_chosen_keys([READ_KEY]) if self.keys else None
-        return verified_proofs(connection, self.registered, PRICE, stream_payload(0), keys=keys)
-
-    async def _fetch_samples(self) -> list[Sample]:
-        return await fetch_samples(self.network.api_url, self.registered.workflow_id, self.started)
+        return verified_proofs(connection, self.network.workflow, PRICE, stream_payload(0), keys=keys)
 
     async def measure_feed_updates(self) -> list[dict[str, Any]]:
         """Measure the gas of `StreamFeed.update`, with all operators signing and with one signature missing.
@@ -325,11 +203,12 @@ class _Bench:
         An operator's first missing signature is measured separately from later ones.
         """
         print_note("Measuring feed updates …")
-        await self.start_streams(1)
+        await self.network.grow_to(1)
+        await asyncio.sleep(WARM_UP_S)
         feed = await self._deploy_feed()
         await self._send_feed_update(feed, everybody=True)
         all_signed = await self._median_update_gas(feed, everybody=True)
-        await self.network.agents[-1].process.stop()
+        await self.network.nodes.agents[-1].process.stop()
         first = await self._send_feed_update(feed, everybody=False)
         later = await self._median_update_gas(feed, everybody=False)
         return [
@@ -339,7 +218,8 @@ class _Bench:
         ]
 
     async def _deploy_feed(self) -> Address:
-        chain, found, operator_set = self.payer.chain, self.registered, self.registered.operator_set(PRICE)
+        chain, found = self.network.payer.chain, self.network.workflow
+        operator_set = found.operator_set(PRICE)
         verifier, is_ecdsa = await find_verifier(chain, operator_set.avs, operator_set.number)
         source = (
             *(chain.chain_id, str(chain.state_machine), str(found.creator)),
@@ -347,7 +227,7 @@ class _Bench:
             *((str(operator_set.avs), operator_set.number), str(verifier), is_ecdsa, 6_667, 0),
         )
         code = load_contract("StreamFeed").encode_creation_code(source, 1, 3_600, 2, bytes(32), "")
-        return (await self.payer.deploy("StreamFeed", code))[0]
+        return (await self.network.payer.deploy("StreamFeed", code))[0]
 
     async def _median_update_gas(self, feed: Address, everybody: bool) -> int:
         """Return the median gas of several feed updates.
@@ -368,7 +248,7 @@ class _Bench:
                 is_new = proof.signed.time > self.updated_at
                 if is_new and (len(proof.certificate) <= FULL_CERTIFICATE_BYTES) == everybody:
                     self.updated_at = proof.signed.time
-                    return (await self.payer.sender.send(build_update_call(feed, proof))).gas_used
+                    return (await self.network.payer.sender.send(build_update_call(feed, proof))).gas_used
         raise TimeoutError
 
 
@@ -394,8 +274,7 @@ def _latency_cells(latencies_ms: list[float]) -> dict[str, object]:
     """Return the median and the 99th percentile. An overloaded machine may deliver too few values for them."""
     if not latencies_ms[1:]:
         return dict.fromkeys(("median_ms", "p99_ms"), "too few values")
-    p99 = statistics.quantiles(latencies_ms, n=100, method="inclusive")[98]
-    return {"median_ms": round(statistics.median(latencies_ms)), "p99_ms": round(p99)}
+    return {"median_ms": round(statistics.median(latencies_ms)), "p99_ms": round(p99(latencies_ms))}
 
 
 def _format_missed_share(values: int, ticks: int) -> str:

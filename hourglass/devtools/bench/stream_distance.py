@@ -1,13 +1,11 @@
 """Measures a stream whose nodes are far apart: latency, RPC requests, outages and restarts. Uses virtual time."""
 
 import asyncio
-import logging
 import statistics
 from dataclasses import replace
 from typing import Any
 
 from hourglass.chain.quorum_limits import DAY_S
-from hourglass.cli.common.log_setup import set_up_logs
 from hourglass.devtools.bench.distant_network import Distances, DistantNetwork, run_distant_network
 from hourglass.testing.virtual_time import run_simulated
 
@@ -21,10 +19,9 @@ RESTART_TIMEOUT_S = 600
 SLOW_SOURCE_S = 0.9
 
 
-def measure(distances: Distances, operators: int, absent: int, seconds: int) -> list[dict[str, Any]]:
+def measure(agents_s: tuple[float, float], operators: int, absent: int, seconds: int) -> list[dict[str, Any]]:
     """Return one row per measurement. `absent` agents are stopped for the second latency measurement."""
-    set_up_logs(logging.ERROR)
-    rows = run_simulated(lambda: _measure(distances, operators, absent, seconds), 0)
+    rows = run_simulated(lambda: _measure(Distances(agents_s), operators, absent, seconds), 0)
     return [{"": label, "result": result} for label, result in rows]
 
 

@@ -5,19 +5,14 @@ import json
 from types import SimpleNamespace
 
 import pytest
-from aiohttp import ClientResponseError, web
-from aiohttp.test_utils import RawTestServer
 from typer.testing import CliRunner
 
 from hourglass.cli.app import app
-from hourglass.devtools.bench.stream import (
-    Sample,
-    count_missed_ticks,
-    count_ticks_between,
-    describe_missed_ticks,
-    fetch_samples,
-    measure_proof_latencies,
-)
+from hourglass.devtools.bench import large_sets, overload
+from hourglass.devtools.bench.monitors import count_missed_ticks
+from hourglass.devtools.bench.stream import measure_proof_latencies
+from hourglass.devtools.bench.stream_network import count_ticks
+from hourglass.errors import ConfigError
 from hourglass.testing.virtual_time import run_simulated
 
 
@@ -29,37 +24,32 @@ def test_a_measurement_is_found_by_its_command() -> None:
     assert len(json.loads(answer.stdout)) > 1
 
 
-@pytest.mark.parametrize(
-    ("latest", "missed"),
-    [
-        ({"tick": 5, "count": 5, "time": 48}, 0),
-        ({"tick": 4, "count": 4, "time": 36}, 0),
-        ({"tick": 5, "count": 3, "time": 48}, 2),
-        ({"tick": 2, "count": 2, "time": 12}, 2),
-        (None, 4),
-    ],
-)
-def test_a_monitors_gaps_and_stalls_count_as_missed_ticks(latest: dict[str, int] | None, missed: int) -> None:
-    assert count_missed_ticks(latest, due=5, now=59.0, interval_s=12) == missed
-
-
-def test_ticks_are_due_until_each_monitor_is_read():
-    early = Sample({"tick": 2, "count": 1, "time": 12}, read_at=20.0)
-    late = Sample({"tick": 20, "count": 2, "time": 228}, read_at=230.0)
-    assert describe_missed_ticks([early, late], started_at=[0, 0], interval_s=12) == "19 of 22"
+def certified(*due_times: int, delay_s: float = 0.5) -> dict[int, float]:
+    return {due: due + delay_s for due in due_times}
 
 
 @pytest.mark.parametrize(
-    ("before", "after", "certified_and_due"),
+    ("due_times", "missed"),
+    [((0, 12, 24, 36, 48), 0), ((0, 12, 24, 36), 0), ((0, 24, 48), 2), ((0, 12), 2), ((), 4)],
+)
+def test_a_monitors_gaps_and_stalls_count_as_missed_ticks(due_times: tuple[int, ...], missed: int) -> None:
+    assert count_missed_ticks([certified(*due_times)], [0], now=59.0, interval_s=12) == (missed, 5)
+
+
+def test_ticks_are_due_from_each_monitors_own_start():
+    assert count_missed_ticks([certified(12), certified(216, 228)], [0, 216], 230.0, 12) == (18, 22)
+
+
+@pytest.mark.parametrize(
+    ("due_times", "count"),
     [
-        pytest.param({"count": 5, "time": 100}, {"count": 64, "time": 159}, (59, 59), id="healthy"),
-        pytest.param({"count": 5, "time": 100}, {"count": 15, "time": 110}, (10, 59), id="stalled"),
-        pytest.param({"count": 3, "time": 98}, {"count": 65, "time": 160}, (62, 62), id="caught up"),
-        pytest.param(None, None, (0, 60), id="no value"),
+        pytest.param(range(90, 161), 60, id="healthy"),
+        pytest.param(range(90, 110), 10, id="stalled"),
+        pytest.param((), 0, id="no value"),
     ],
 )
-def test_a_streams_ticks_are_due_by_the_clock(before, after, certified_and_due):
-    assert count_ticks_between([Sample(before, 100.5)], [Sample(after, 160.5)]) == certified_and_due
+def test_a_streams_ticks_count_if_their_window_closed_in_the_period(due_times, count):
+    assert count_ticks(certified(*due_times), 100.5, 160.5) == count
 
 
 def test_the_latency_measurement_ends_on_time_if_the_stream_stalls():
@@ -75,14 +65,100 @@ def test_the_latency_measurement_ends_on_time_if_the_stream_stalls():
     assert run_simulated(measure, 0) == (2, pytest.approx(60))
 
 
-async def test_an_aggregators_error_is_not_counted_as_a_stream_without_values():
-    statuses = iter([200, 404, 503])
+def test_an_overload_is_summarized_from_the_values_certified_in_the_period():
+    streams = [certified(*range(90, 120)), certified(101, 110), certified(50)]
+    keeper = certified(90, 96) | certified(102, delay_s=7) | certified(108)
+    assert overload.summarize(streams, keeper, capacity=2, end=112.2, seconds=12) == {
+        "streams": 3,
+        "values a second": 1.2,
+        "share of capacity (%)": 58,
+        "streams with values": 2,
+        "longest wait (s)": 12,
+        "keeper's ticks": "1 of 2",
+    }
 
-    async def respond(request):
-        return web.json_response({"count": 7}, status=next(statuses))
 
-    async with RawTestServer(respond) as server:
-        url = f"http://{server.host}:{server.port}"
-        assert [sample.certified for sample in await fetch_samples(url, bytes(32), 2)] == [7, 0]
-        with pytest.raises(ClientResponseError, match="503"):
-            await fetch_samples(url, bytes(32), 1)
+def test_nodes_that_certify_nothing_get_a_row_of_zeros_and_no_recovery():
+    cells = overload.summarize([{}, {}], {}, capacity=2, end=112.2, seconds=12)
+    assert list(cells.values()) == [2, 0, 0, 0, 12, "0 of 2"]
+    assert overload.find_recovery_s([{}, {}], ended=100) is None
+
+
+@pytest.mark.parametrize(
+    ("second", "recovery_s"),
+    [
+        pytest.param(certified(*range(95, 110)), 0, id="fresh throughout"),
+        pytest.param(certified(101, 102, 104, 105, 106), 4, id="a gap"),
+        pytest.param(certified(*range(100, 107), delay_s=3) | certified(107, 108, 109), 7, id="a backlog"),
+        pytest.param(certified(97, 98, 99, 100), None, id="stalled"),
+    ],
+)
+def test_recovery_needs_consecutive_fresh_ticks_of_every_stream(second, recovery_s):
+    assert overload.find_recovery_s([certified(*range(95, 110)), second], ended=100) == recovery_s
+
+
+def find_capacity(monkeypatch, served):
+    """Search a mock network in which `served(number)` of `number` streams get every value."""
+
+    async def grow_to(number, mine):
+        return [certified(*range(200)) if index < served(number) else {} for index in range(number)]
+
+    monkeypatch.setattr(overload, "time", SimpleNamespace(time=lambda: asyncio.get_running_loop().time()))
+    return run_simulated(lambda: overload.find_capacity(SimpleNamespace(grow_to=grow_to)), 0)
+
+
+@pytest.mark.parametrize(
+    ("served", "capacity"),
+    [
+        pytest.param(lambda number: min(number, 33), 33, id="nodes that shed"),
+        pytest.param(lambda number: number if number <= 33 else 0, 30, id="nodes that collapse"),
+    ],
+)
+def test_the_capacity_is_the_best_rate_of_the_search(monkeypatch, served, capacity):
+    assert find_capacity(monkeypatch, served) == capacity
+
+
+def test_a_search_without_any_value_is_an_error(monkeypatch):
+    with pytest.raises(ConfigError, match="--capacity"):
+        find_capacity(monkeypatch, lambda _: 0)
+
+
+@pytest.mark.soak
+@pytest.mark.network
+@pytest.mark.timeout(300)
+def test_real_nodes_below_their_capacity_serve_both_creators():
+    (row,) = asyncio.run(overload.measure([2], capacity=2, seconds=12, block_s=12, operators=2))
+    assert row["streams"] == row["streams with values"] == 4
+    assert row["keeper's ticks"] == "2 of 2"
+    assert row["fresh after (s)"] < overload.RECOVERY_TIMEOUT_S
+
+
+@pytest.mark.parametrize("kind", large_sets.WORKFLOWS)
+def test_a_ticks_messages_are_counted_for_each_present_subscriber(monkeypatch, kind):
+    monkeypatch.setattr(large_sets, "STREAMS", 1)
+    monkeypatch.setattr(large_sets, "WORKFLOWS", {kind: large_sets.WORKFLOWS[kind]})
+    result = CliRunner().invoke(
+        app, ["bench", "stream", "--set-sizes", "10", "--seconds", "12", "-o", "json"]
+    )
+    present, absent = json.loads(result.stdout)
+    # Each agent receives a request, a proposal and a certificate, and sends an observation and an attestation.
+    assert [(row["absent"], row["bus messages"]) for row in (present, absent)] == [(0, 50), (1, 45)]
+    assert min(row[cell] for row in (present, absent) for cell in ("agent CPU (ms)", "bus (kB)")) > 0
+
+
+@pytest.mark.parametrize(
+    ("options", "named"),
+    [
+        ("--capacity 5", "--capacity"),
+        ("--load 1,x", "--load"),
+        ("--load 0", "--load"),
+        ("--load 1 --block-time 0", "--block-time"),
+        ("--load 1 --set-sizes 5", "--set-sizes"),
+        ("--set-sizes 1", "--set-sizes"),
+        ("--operators 2", "--operators"),
+    ],
+)
+def test_invalid_options_are_rejected_before_a_network_starts(options, named):
+    result = CliRunner().invoke(app, ["bench", "stream", *options.split()])
+    assert result.exit_code == 2
+    assert named in result.stderr
