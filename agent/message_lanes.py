@@ -75,6 +75,8 @@ class Ticket:
     lane: "Lane | None" = None
     """The lane in which the message runs or waits. None while the message is in the intake."""
     owner: Owner | None = None
+    code_s: float | None = None
+    """The time that the message has spent in the author's code, or None if it has run none."""
 
 
 @dataclass(slots=True, eq=False)

@@ -42,6 +42,7 @@ from hourglass.bus.port import Delivery, Listeners, MetadataProvider
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.endpoints.agreement import MAX_HEAD_AGE_S
+from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import DecodeError, HourglassError, SignerError
 from hourglass.monitoring.alerts.watch import send_alerts
 from hourglass.monitoring.metrics import MetricsExporter, count_by_reason
@@ -49,7 +50,7 @@ from hourglass.monitoring.readiness import NodeDependencies, Readiness, Readines
 from hourglass.monitoring.tracing import NOOP_TRACER, Tracer
 from hourglass.monitoring.tracing_setup import open_tracer
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import Address, OperatorSetId, Tick
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, OperatorSetId, Tick
 from hourglass.workflow.streams.series import MAX_TICKS
 from messages.node_permissions import agent_access
 from messages.subjects import PHASES, STREAMS, agent_consumer_name, check_subject, requests_filter
@@ -195,6 +196,12 @@ class AgentNode:
     _task_counts: Counter[ObservationSlot] = field(default_factory=Counter)
     _timers: dict[ObservationSlot, asyncio.TimerHandle] = field(default_factory=dict)
     """Timers for the next condition poll or the next tick, by slot."""
+    _invited_ticks: BoundedCache[ObservationSlot, int] = field(
+        default_factory=lambda: BoundedCache(MAX_DUTIES)
+    )
+    """The latest tick of each attempt that the agent may begin unasked: the one after its latest request, unless that
+    request was paced. Requests are unsigned, but a false entry only makes a tick wait for its request.
+    """
 
     def __post_init__(self) -> None:
         self.io = NodeIO(self.identity, self.connections, self._schedule_duty_timer, self.tracer)
@@ -282,6 +289,7 @@ class AgentNode:
                 self.io.missed_phases.record_message(message.slot)
                 if isinstance(message, PhaseRequest):
                     self.io.outdated_peers.record_request(message)
+                    self._record_invitation(message)
                 await self._dispatch(message, len(delivery.data))
             elif isinstance(message, ReportRequest):
                 self.io.metrics.record_message(message)
@@ -293,6 +301,12 @@ class AgentNode:
         # Acknowledge before the work is done. Aggregators resend unanswered requests, and safety depends on the
         # journal, not on redelivery by the bus.
         await delivery.ack()
+
+    def _record_invitation(self, request: PhaseRequest) -> None:
+        if tick := request.slot.tick:
+            series = request.slot.at_tick(Tick(0))
+            invited = tick if request.paced else max(tick + 1, self._invited_ticks.get(series, 0))
+            self._invited_ticks.put_most_recent(series, invited)
 
     async def _dispatch(self, message: AggregatorMessage, size: int = 0) -> None:
         """Handle a message of `size` bytes in a new task, once the intake has room."""
@@ -385,11 +399,14 @@ class AgentNode:
             self._timers[request.slot] = asyncio.get_running_loop().call_later(after_s, look)
 
     def _begin_tick(self, request: PhaseRequest) -> None:
-        """Start a scheduled tick, unless the series has ended or the agent is busy.
+        """Start a scheduled tick, unless the series has ended, the agent is busy, or the aggregators may shed it.
 
         Skipping a tick here is harmless, because aggregators also send a request for each tick.
         """
-        series = self.duties.get(request.slot.at_tick(Tick(0)))
+        whole = request.slot.at_tick(Tick(0))
+        if request.aggregator == ZERO_ADDRESS and request.slot.tick > self._invited_ticks.get(whole, 0):
+            return
+        series = self.duties.get(whole)
         if not self.io.lanes.is_intake_full and not (series is not None and series.has_stopped):
             duty = self.get_or_create_duty(request.slot)
             self._start_duty_task(duty, partial(duty.begin_tick, request))

@@ -19,6 +19,7 @@ from typing import TypeVar
 
 import structlog
 
+from aggregator.admission.control import Admission
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
@@ -103,6 +104,7 @@ class OperatorLoad:
     quorum_latencies_s: deque[float] = field(default_factory=lambda: deque(maxlen=QUORUM_LATENCY_WINDOW))
     """Time from request to quorum in the most recent phases."""
     open_ticks: OpenTicks = field(default_factory=OpenTicks)
+    admission: Admission = field(default_factory=Admission)
 
     @property
     def min_retry_interval_s(self) -> float:

@@ -50,6 +50,7 @@ from aggregator.streams.tables import StreamTables
 from aggregator.supervision import supervise
 from aggregator.tables.needs import list_running_needs
 from aggregator.tables.outlook import TableOutlook
+from aggregator.work.phase_admission import review_forever
 from aggregator.work.phases import PhaseWork
 from aggregator.work.speculation import SpeculativeExecutor
 from aggregator.work.ticking_streams import TickingStreams
@@ -346,6 +347,7 @@ class AggregatorNode(NodeParts):
                     self.turns.poll_allowlist(chain.aggregators, self._on_allowlist_read), name="aggregators"
                 ),
                 main_group.create_task(self.answers.receive_all(), name="answers"),
+                main_group.create_task(review_forever(self.turns.pace.load.admission), name="admission"),
                 *(main_group.create_task(job.run(group), name=job.name) for job in self.jobs),
             )
             advisory = {}

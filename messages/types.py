@@ -63,6 +63,8 @@ class PhaseRequest:
     """The operators whose agents prevent a quorum, because they verify only observations that are signed with account
     keys. The field is absent if the aggregator itself verifies no others. It is used only for warnings.
     """
+    paced: int | None = field(default=None, compare=False)
+    """1 while the aggregator sheds ticks of this phase. Agents then begin the next tick only when they are asked."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -230,6 +232,8 @@ class Attestation:
     """
     dropped: str | None = field(default=None, compare=False)
     """An unsigned explanation of the failing calls that the operator left out of a phase's result."""
+    code_ms: int | None = field(default=None, compare=False)
+    """The milliseconds that the author's code took. It is unsigned, and tells a slow handler from a queue."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -104,6 +104,7 @@ MESSAGE_CODECS: Mapping[str, tuple[type[Any], Mapping[str, FieldCodec]]] = {
             "certified": PHASE_CERTIFICATES,
             "round": optional_codec(UINT32_FIELD),
             "outdated": optional_codec(list_codec(ADDRESS, MAX_OPERATORS)),
+            "paced": optional_codec(UINT32_FIELD),
         },
     ),
     "report_request": (
@@ -188,6 +189,7 @@ MESSAGE_CODECS: Mapping[str, tuple[type[Any], Mapping[str, FieldCodec]]] = {
             "signature": SIGNATURE,
             "values": KEYED_VALUES,
             "dropped": optional_codec(text_codec(MAX_DETAIL_CHARACTERS)),
+            "code_ms": optional_codec(UINT32_FIELD),
         },
     ),
     "refusal": (

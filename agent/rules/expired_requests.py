@@ -1,12 +1,16 @@
 """Decides which backlogged messages an agent can skip without reading the chain."""
 
 from hourglass.workflow.streams.series import MAX_TICKS
-from messages.types import TickCertificate
+from messages.types import PhaseRequest, Proposal, TickCertificate
 from messages.wire import Message
 
 EXPIRED_S = 60.0
 """Age in seconds at which a queued request is skipped. By default, an aggregator resends an unanswered request at least
 every 16 s. An older request is therefore a duplicate or no longer needed.
+"""
+EXPIRED_TICK_S = 5.0
+"""The same age for a request or a proposal of a tick. An aggregator resends those for ticks that it still awaits, and
+the others would delay the current ticks after an outage.
 """
 
 
@@ -19,4 +23,5 @@ def is_expired(message: Message, backlog_age_s: float) -> bool:
     """
     if isinstance(message, TickCertificate) and message.certified.tick <= MAX_TICKS:
         return False
-    return backlog_age_s > EXPIRED_S
+    is_tick = isinstance(message, PhaseRequest | Proposal) and message.slot.tick
+    return backlog_age_s > (EXPIRED_TICK_S if is_tick else EXPIRED_S)

@@ -5,6 +5,7 @@ from collections.abc import Callable, Coroutine
 from functools import wraps
 from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar
 
+from agent.message_lanes import current_ticket
 from agent.rules.checks import Rejection
 from agent.telemetry.metrics import AgentMetrics
 from agent.telemetry.tracing import AgentSpans
@@ -24,8 +25,11 @@ T = TypeVar("T")
 Step = Callable[Concatenate[S, P], Coroutine[Any, Any, T]]
 
 
-def timed_step(name: str) -> Callable[[Step[S, P, T]], Step[S, P, T]]:
-    """Return a decorator that records a method's duration and outcome under the given step name."""
+def timed_step(name: str, is_code: bool = False) -> Callable[[Step[S, P, T]], Step[S, P, T]]:
+    """Return a decorator that records a method's duration and outcome under the given step name.
+
+    The duration of a step that `is_code`, the author's, is also added to the message's ticket.
+    """
 
     def mark(method: Step[S, P, T]) -> Step[S, P, T]:
         @wraps(method)
@@ -33,7 +37,10 @@ def timed_step(name: str) -> Callable[[Step[S, P, T]], Step[S, P, T]]:
             clock = asyncio.get_running_loop().time
             began = clock()
             outcome = await method(self, *args, **options)
-            self.metrics.record_step(name, clock() - began)
+            took_s = clock() - began
+            self.metrics.record_step(name, took_s)
+            if is_code and (ticket := current_ticket.get(None)) is not None:
+                ticket.code_s = (ticket.code_s or 0.0) + took_s
             if self.spans.tracer is not NOOP_TRACER:
                 self.spans.record_step(
                     name, began, outcome.reason if isinstance(outcome, Rejection) else None

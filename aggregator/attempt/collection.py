@@ -79,6 +79,8 @@ class ResponseCollector(SlotResponses):
                 return (PublishRequest(self.terms.build_request(self.slot, self.decision.signers)),)
             return effects
         effects += self._certifier.certify(self, now, clock)
+        if self.is_certifying:
+            return effects
         if self.timers.should_request(now):
             effects += self._request_responses(now)
         return effects if self.is_recall else effects + self._proposer.propose(self, now, clock, series)

@@ -59,6 +59,8 @@ The minimum applies even when operators are overloaded, because messages can be 
 """
 BURST_TICKS_PER_S = 40
 """The lowest rate at which a burst of ticks is expected to drain. An earlier resend only lengthens the queue."""
+QUEUE_POLL_S = 1.0
+"""Seconds between two checks of whether a message may still be queued, during an overload."""
 MAX_TICK_QUEUE_SHARE = 0.75
 """The largest share of a tick's window for which a burst delays a resend. The rest serves to recover a lost message."""
 
@@ -88,6 +90,10 @@ class SlotTimers:
     """The next time at which the slot needs attention if no event arrives first."""
     proof_cost: ProofCostRead | None = None
     """The gas cost of proving non-signers, or None until the cost has been read from the chain."""
+    sent_at: float = float("-inf")
+    """Time of the latest request or proposal."""
+    repeated_at: float | None = None
+    """Time of the second request, or None before it."""
     _grace_started_at: dict[GracePeriod, float] = field(default_factory=dict)
     _key_wait_ends_at: float = float("inf")
     _has_requested_cost: bool = False
@@ -151,8 +157,13 @@ class SlotTimers:
         if self._last_request_at is not None:
             # The first ticks of a burst send their requests before the size of the burst is known.
             self.next_request_at = max(self.next_request_at, self._last_request_at + queue_s)
+            if now >= self.next_request_at and not self._may_resend(now):
+                self.next_request_at = now + QUEUE_POLL_S
         is_time = now >= self.next_request_at
         if is_time:
+            if self.repeated_at is None and self._first_request_at < now:
+                self.repeated_at = now
+            self.sent_at = now
             self._first_request_at, self._last_request_at = min(self._first_request_at, now), now
             self._requested_at = now if self._requested_at is None else self._requested_at
             self.next_request_at = now + self._request_interval_s(now)
@@ -161,16 +172,16 @@ class SlotTimers:
         self.wake_at = min(self.wake_at, self.next_request_at)
         return is_time
 
-    def may_propose_again(self, proposed_at: float, now: float) -> bool:
-        """Return False while this node's proposal for a stream's tick may still be queued behind other ticks.
+    def may_propose_again(self, proposed_at: float, now: float, is_due: bool) -> bool:
+        """Return False while this node's proposal may still be queued behind other work.
 
-        A burst of ticks can outlast a round. Each new round makes every operator verify and sign the tick again, which
-        lengthens the queue.
+        A burst can outlast a round. Each new round makes every operator verify and sign again, which lengthens the
+        queue. `is_due` is True if a later round than the proposal's has begun.
         """
         until = proposed_at + self._measure_tick_queue_s()
-        if now < until:
-            self.wake_at = min(self.wake_at, until)
-        return now >= until
+        if now >= until and is_due and not self._may_resend(now):
+            until = now + QUEUE_POLL_S
+        return self._has_passed(until, now)
 
     def record_response(self, now: float) -> None:
         """Record how long the first response to the latest request took.
@@ -187,6 +198,11 @@ class SlotTimers:
         soon asked again.
         """
         self.next_request_at, self._condition_backoff, self._last_request_at = now, 1, None
+
+    def _may_resend(self, now: float) -> bool:
+        """Return False while the latest message may be queued. A poll of a condition is no copy, and never waits."""
+        terms = self.terms
+        return terms.awaits_condition or self.pace.load.admission.may_resend(terms.owner, self.sent_at, now)
 
     def _has_elapsed(self, period: GracePeriod, lasts_s: float, now: float) -> bool:
         return self._has_passed(self._grace_started_at.setdefault(period, now) + lasts_s, now)

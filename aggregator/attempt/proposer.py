@@ -49,7 +49,7 @@ class Proposer:
             terms, slot, FIRST_SPECULATIVE_ROUND if terms.is_speculative else None
         )
         self._proposed_at: float | None = None
-        """The event loop time of this node's latest proposal for a tick."""
+        """The event loop time of this node's latest proposal of observations."""
         self._short_until: float | None = None
         """The time until which this node sends its proposals in the short form, or None if it sends the full form."""
         self._recovery = recovery
@@ -104,9 +104,10 @@ class Proposer:
         # Agents of earlier releases sign the first proposal that arrives, so a backup must not race the leader.
         if self._leader_rounds.is_tick_backup and not responses.timers.is_proposer_late(now):
             return ()
-        if self._proposed_at is not None and not responses.timers.may_propose_again(self._proposed_at, now):
+        current, timers = responses.current_round(now, clock), responses.timers
+        is_due = self._leader_rounds.has_unexamined_round(current)
+        if self._proposed_at is not None and not timers.may_propose_again(self._proposed_at, now, is_due):
             return ()
-        current = responses.current_round(now, clock)
         is_used = partial(_is_round_used, responses)
         round = self._leader_rounds.claim_leader_round(current, is_used)
         if round is None and self._should_fail_over_early(responses, current):
@@ -116,8 +117,7 @@ class Proposer:
         if series is not None:
             return (SignSeries(responses.slot.in_round(round), series.ticks, series.certified),)
         is_first = self._proposed_at is None
-        if responses.slot.tick:
-            self._proposed_at = now
+        self._proposed_at = responses.timers.sent_at = now
         previous_proposal = self.proposal
         if (
             responses.slot.tick

@@ -47,6 +47,10 @@ class LeaderRounds:
         if self._next is None:
             self._next = current
 
+    def has_unexamined_round(self, current: Round) -> bool:
+        """Return True if a round has begun since the last call of `claim_leader_round`."""
+        return self._next is None or self._next <= current
+
     def claim_leader_round(self, current: Round, is_used: Callable[[Round], bool]) -> Round | None:
         """Return the round in which this node should propose, or None if there is none.
 

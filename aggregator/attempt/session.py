@@ -53,10 +53,12 @@ from aggregator.attempt.events import (
     VerifyTicks,
     WakeAfter,
 )
+from aggregator.attempt.places import Places
 from aggregator.attempt.presence import Presence, StreamPresence
 from aggregator.attempt.responses import AgreementMode
 from aggregator.attempt.rounds import RoundSchedule
 from aggregator.attempt.terms import AttemptContext
+from aggregator.attempt.tick_gate import TickGate
 from aggregator.attempt.ticks import TickResponses, TickTracker, summarize_responses
 from aggregator.leader_rotation import DAY_S, TimingConfig, backoff_s, min_backoff_s
 from hourglass.certificate.operator_table import CurveType
@@ -66,7 +68,7 @@ from hourglass.workflow.execution.aggregator_order import preceding_aggregators
 from hourglass.workflow.execution.speculation import SPECULATIVE_HANDLER_ROUNDS
 from hourglass.workflow.identifiers import Address, ChainTime, Round, Tick
 from hourglass.workflow.streams.tick_clock import TOLERANCE_S
-from messages.types import Attestation, Observation, Refusal, TickCertificate
+from messages.types import Attestation, Observation, PhaseRequest, Refusal, TickCertificate
 
 WHOLE_PHASE = Tick(0)
 """The tick number of the slot that represents the whole phase or series."""
@@ -100,6 +102,9 @@ class PhaseSession:
     """The active response collectors, by tick number. The collectors of old ticks are removed."""
     tick_tracker: TickTracker | None = None
     """The tick state of a CONTINUOUS phase, or None for other phase types."""
+    places: Places = field(init=False)
+    gate: TickGate | None = None
+    """The admission of a CONTINUOUS phase's ticks, or None for other phase types."""
     _recovered_ticks: set[Tick] = field(default_factory=set)
     """Ticks that had already ended when this node first requested signatures for them.
 
@@ -121,8 +126,10 @@ class PhaseSession:
     _presence: StreamPresence | None = None
 
     def __post_init__(self) -> None:
+        self.places = Places(self.pace.load.admission)
         if self.terms.plan.ticks:
             self.tick_tracker = TickTracker(self.terms)
+            self.gate = TickGate(self.tick_tracker, self.places)
         if self.terms.phase.is_stream and self.terms.phase.consensus_threshold:
             members = self.terms.table.members
             self._presence = StreamPresence(Presence(members), Presence(members))
@@ -143,13 +150,22 @@ class PhaseSession:
                 case ProposalSigned(proposal):
                     collection = self.collections.get(proposal.slot.tick)
                     effects += collection.on_proposal_signed(proposal) if collection else ()
+                    self.places.record_proposal(proposal, len(self.terms.aggregators), now)
                 case _:
                     effects += self._handle_driver_event(event, now)
                     effects += self._reconcile(now, WHOLE_PHASE)
                     answered.clear()
         for tick in (WHOLE_PHASE,) if WHOLE_PHASE in answered else sorted(answered):
             effects += self._reconcile(now, tick)
+        if self.gate is not None and self.gate.is_paced(now):
+            return tuple(map(_mark_as_paced, effects))
         return tuple(effects)
+
+    def release_places(self, now: float) -> None:
+        """Give up all places and claims, because the attempt needs no further work from the operators."""
+        if self.gate is not None:
+            self.gate.stop_waiting(now)
+        self.places.release_all(now)
 
     def try_update_chain_time(self, chain_time: ChainTime) -> bool:
         """Try to record a new chain time without running the state machine. Return True on success.
@@ -167,17 +183,20 @@ class PhaseSession:
 
     def _on_response(self, message: Observation | Attestation | Refusal, now: float) -> Effects:
         tick = tick_of(message.slot)
-        if isinstance(message, Observation) and self._is_nearly_due(tick):
-            self._open_tick(tick, now)
+        if tick and tick not in self.collections:
+            self._open_answered_tick(message, tick, now)
         if tick and not isinstance(message, Refusal):
             self._record_presence(message, tick)
         collection = self.collections.get(tick)
         if collection is None:
-            return self._reject_unexpected_response(message)
+            is_shedding = self.gate is not None and (self.gate.is_waiting or self.gate.is_paced(now))
+            return () if tick and is_shedding else self._reject_unexpected_response(message)
         collection.timers.record_response(now)
         match message:
             case Attestation():
-                return collection.add_attestation(message, now, self._round_clock(tick))
+                effects = collection.add_attestation(message, now, self._round_clock(tick))
+                self.places.record_attestation(collection, message, now)
+                return effects
             case Observation():
                 return collection.add_observation(message)
             case Refusal():
@@ -187,7 +206,22 @@ class PhaseSession:
                 if member and tick == WHOLE_PHASE and message.reason_code == Reason.TICK_LEFT_OUT.code:
                     self._reopen_missed_ticks(now)
                     return collection.add_refusal(message) + self._verify_forwarded_ticks(message)
-                return collection.add_refusal(message)
+                effects = collection.add_refusal(message)
+                self.places.record_refusal(collection, message, now)
+                return effects
+
+    def _open_answered_tick(
+        self, message: Observation | Attestation | Refusal, tick: Tick, now: float
+    ) -> None:
+        """Open a tick that an agent has begun on schedule, or that another aggregator has admitted."""
+        if (gate := self.gate) is None or isinstance(message, Refusal):
+            return
+        if isinstance(message, Observation):
+            if not gate.is_paced(now) and self._is_nearly_due(tick) and gate.try_admit(tick, now):
+                self._open_tick(tick, now)
+        elif message.operator in self.terms.table.members and gate.may_follow(tick, now):
+            self._open_tick(tick, now)
+            self.collections[tick].is_recall, self.collections[tick].timers.next_request_at = True, NEVER
 
     def _record_presence(self, message: Observation | Attestation, tick: Tick) -> None:
         if self._presence is None or self.tick_tracker is None:
@@ -246,13 +280,13 @@ class PhaseSession:
         self._unproven_forwarders.add(refusal.operator)
         return (VerifyTicks(refusal.operator, ticks, tracker.scope),)
 
-    def _adopt_ticks(self, event: TicksVerified) -> None:
+    def _adopt_ticks(self, event: TicksVerified, now: float) -> None:
         self._unproven_forwarders.discard(event.operator)
         for certified in event.ticks:
             if self.tick_tracker is not None and self.tick_tracker.lacks(certified):
                 self.tick_tracker.record(certified)
                 if certified.tick in self.collections:
-                    self._release_tick(certified.tick)
+                    self._release_tick(certified.tick, now)
 
     # ── Outcomes ──────────────────────────────────────────────────────────────────────────────────────
 
@@ -271,7 +305,7 @@ class PhaseSession:
             case SessionOpened() if self.terms.is_declined:
                 return (RecordProblem(None, Reason.STREAM_DECLINED),)
             case TicksVerified():
-                self._adopt_ticks(event)
+                self._adopt_ticks(event, now)
             case ConflictProven(operator, tick):
                 self._on_conflict(operator, tick)
             case ResultDelivered():
@@ -300,7 +334,8 @@ class PhaseSession:
 
     def _advance_tick_clock(self, tick_time: float, now: float) -> None:
         self._tick_time = max(self._tick_time, tick_time, self._chain_time)
-        if self.tick_tracker is not None and tick_time:
+        if self.tick_tracker is not None and self.gate is not None and tick_time:
+            self.gate.set_clock(self._tick_time, now)
             change = self.tick_tracker.schedule.next_transition_time(self._tick_time)
             self._next_tick_at = NEVER if change is None else now + change - self._tick_time + TIMER_MARGIN_S
 
@@ -379,6 +414,7 @@ class PhaseSession:
         examined.
         """
         if self.is_past_deadline:
+            self.release_places(now)
             return self._close()
         if self.terms.started.waiting or self.terms.is_declined:
             # The phase awaits its trigger, or is an unsponsored stream. Only an on-chain change makes it runnable.
@@ -401,20 +437,22 @@ class PhaseSession:
                 now, self._round_clock(tick), series if tick == WHOLE_PHASE else None
             )
         wakes = [collection.timers.wake_at for collection in self.collections.values()]
-        return effects + self._schedule_wakeup(now, min((self._next_tick_at, *wakes)))
+        next_tick_at = NEVER if self.gate is not None and self.gate.is_waiting else self._next_tick_at
+        return effects + self._schedule_wakeup(now, min((next_tick_at, *wakes)))
 
     def _open_collectors(self, now: float, series: ProposedSeries | None) -> None:
         terms, started_at = self.terms, self.terms.started_at
-        if self.tick_tracker is None:
+        if self.gate is None:
             agreement = AgreementMode.OBSERVATIONS if terms.plan.observes else AgreementMode.HANDLER
             self._open_collector(WHOLE_PHASE, agreement, RoundSchedule(started_at, terms.duration_s), now)
             return
         if series is not None:
+            self.gate.stop_waiting(now)
             self._open_collector(
                 WHOLE_PHASE, AgreementMode.SERIES, RoundSchedule(started_at, terms.duration_s), now
             )
             return
-        for tick in self.tick_tracker.open_ticks_at(self._tick_time):
+        for tick in self.gate.admit(self.collections, self._tick_time, now):
             self._open_tick(tick, now)
 
     def _open_tick(self, tick: Tick, now: float) -> None:
@@ -438,7 +476,7 @@ class PhaseSession:
 
     def _settle_ticks(self, now: float) -> Effects:
         """Abandon ticks that expired without quorum, and release the collectors of finished ticks."""
-        if self.tick_tracker is None:
+        if self.tick_tracker is None or self.gate is None:
             return ()
         effects: Effects = ()
         for tick, collection in list(self.collections.items()):
@@ -446,27 +484,29 @@ class PhaseSession:
                 continue
             if collection.lacks_values:
                 if now >= collection.opened_at + self.pace.recall_s:
-                    self._release_tick(tick)
+                    self._release_tick(tick, now)
                     effects += (RecordProblem(None, Reason.TICK_VALUES_MISSING, f"Tick {tick}."),)
             elif collection.decision is not None:
-                self._release_tick(tick)
+                self._release_tick(tick, now)
             elif (
                 self.tick_tracker.is_missed(tick, self._tick_time, self._chain_time)
                 and now >= collection.opened_at + self.pace.recall_s
                 and not collection.is_certifying
             ):
                 # The `recall_s` wait lets agents resend signatures for a tick that was certified before a restart.
-                self._release_tick(tick)
+                self._release_tick(tick, now)
                 if tick not in self.tick_tracker.abandoned:
                     self.tick_tracker.abandoned.add(tick)
                     effects += (
                         RecordProblem(None, Reason.TICK_MISSED, f"Tick {tick}."),
                         *collection.report_non_responders(),
                     )
+        self.gate.skip_ended(self.collections, self._tick_time, now)
         self.tick_tracker.prune(self._tick_time)
         return effects
 
-    def _release_tick(self, tick: Tick) -> None:
+    def _release_tick(self, tick: Tick, now: float) -> None:
+        self.places.release(tick, now)
         responses = self.tick_responses(tick)
         del self.collections[tick]
         self._recovered_ticks.discard(tick)
@@ -633,3 +673,9 @@ class PhaseSession:
         if terms.is_speculative:
             return 0  # The node that certified the preceding phases submits the speculative ones too.
         return len(preceding_aggregators(terms.me, terms.aggregators, slot.execution_id, slot.phase_index))
+
+
+def _mark_as_paced(effect: Effect) -> Effect:
+    if isinstance(effect, PublishRequest) and isinstance(effect.message, PhaseRequest):
+        return PublishRequest(replace(effect.message, paced=1))
+    return effect

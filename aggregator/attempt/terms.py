@@ -3,6 +3,7 @@
 from collections.abc import Hashable
 from dataclasses import dataclass
 
+from aggregator.admission.claims import Owner
 from aggregator.attempt.alarm_backoff import AlarmBackoff
 from aggregator.leader_rotation import TimingConfig
 from hourglass.certificate.certification import AnyTable
@@ -71,6 +72,13 @@ class AttemptContext:
     """The workflow's creator. Tasks and speculative attempts have no ticks, and leave it unset."""
     workflow_name: str = ""
     """The workflow's name, which is set together with `creator`."""
+    admitted_for: Owner | None = None
+    """The party whose share the attempt uses, if admission control has found it."""
+
+    @property
+    def owner(self) -> Owner:
+        """The party whose share of the nodes' capacity the attempt uses."""
+        return self.admitted_for or Owner(self.creator, self.operator_set)
 
     @property
     def is_speculative(self) -> bool:

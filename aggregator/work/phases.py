@@ -16,7 +16,7 @@ from typing import Any
 import structlog
 
 from aggregator.attempt.events import ConflictProven, ResultDelivered, SessionOpened
-from aggregator.attempt.session import PhaseSession
+from aggregator.attempt.session import WHOLE_PHASE, PhaseSession
 from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.timings import StepTimes
 from aggregator.leader_rotation import SESSION_RETRY_POLICY, FailoverTracker, RetryState, retry_forever
@@ -25,6 +25,7 @@ from aggregator.sources.phases import PhaseSource
 from aggregator.sources.port import OpenWork, WorkSource
 from aggregator.tracing import AttemptSpans
 from aggregator.work.base import Work
+from aggregator.work.phase_admission import PhaseTicket
 from aggregator.work.speculation import SpeculativeExecutor
 from hourglass.certificate.evidence import Equivocation
 from hourglass.certificate.slots import ObservationSlot
@@ -72,6 +73,8 @@ class OpenAttempt:
     """The session's driver, or None before the session starts."""
     reading: asyncio.Task[Any] | None = None
     """The task that reads the attempt's parameters from the chain before the session starts."""
+    ticket: PhaseTicket | None = None
+    """The attempt's passage through admission control, from its turn until its session ends."""
     terms: AttemptContext | None = None
     """The predicted parameters of a speculative attempt, or None for a regular attempt. See `speculation.py`."""
     needs_restart: bool = False
@@ -189,6 +192,10 @@ class PhaseWork(Work[OpenAttempt]):
             self.speculation.block_at = self.now
         self.turns.set_block_time(head.block_s)
         self.edges.changes.notify()
+        if self.turns.pace.load.admission.waiting:
+            for attempt in self.attempts.values():
+                if attempt.ticket is not None:
+                    attempt.ticket.check_deadline(attempt.work.started.deadline - now, attempt.left_s)
         if now != before:
             for driver in self.drivers.values():
                 driver.advance_chain_time(now)
@@ -339,17 +346,25 @@ class PhaseWork(Work[OpenAttempt]):
             if attempt.predecessors
             else 0.0
         )
-        attempt.predecessors = ()
+        is_backup, attempt.predecessors = bool(attempt.predecessors), ()
+        ticket = attempt.ticket = PhaseTicket(attempt.work, self.turns.pace)
         spans = AttemptSpans.start(self.edges.tracer, slot)
         attempt.driver, attempt.reading = None, asyncio.current_task()
         try:
+            log_fields = self.log_fields(attempt)
+            if not attempt.work.started.waiting:
+                prepare = partial(ticket.prepare, self.source, is_backup, attempt.terms is not None)
+                await retry_forever(prepare, **log_fields)
+                await ticket.wait(attempt.work.started.deadline - (self.chain_time or 0), attempt.left_s)
             with spans.step_span("read chain"):
-                log_fields = {"execution": slot.execution_id.hex(), "phase": slot.phase_index}
                 terms = attempt.terms
                 if terms is None:
                     terms = await retry_forever(partial(self.source.read_context, attempt.work), **log_fields)
             absent = self.edges.proofs.non_responders_in_execution(slot.execution_id)
-            session = PhaseSession(replace(terms, delay_s=waited_s, absent_before=absent), self.turns.pace)
+            terms = replace(terms, delay_s=waited_s, absent_before=absent, admitted_for=ticket.owner)
+            session = PhaseSession(terms, self.turns.pace)
+            if ticket.claim is not None:
+                session.places.add(WHOLE_PHASE, ticket.claim)
             attempt.driver = SessionDriver(session, self.edges, StepTimes(), spans, opened_by=self.chain_time)
             attempt.driver.put(SessionOpened())
             if self.chain_time is not None:
@@ -359,6 +374,7 @@ class PhaseWork(Work[OpenAttempt]):
                 self.edges.running_streams.add(slot)
             await attempt.driver.run()
         finally:
+            ticket.release()
             is_decided = attempt.driver is not None and attempt.driver.session.decision is not None
             spans.end(is_decided)
             if attempt.driver is not None:
@@ -392,6 +408,7 @@ class PhaseWork(Work[OpenAttempt]):
     def _on_session_ended(self, slot: ObservationSlot, driver: SessionDriver, is_kept: bool) -> None:
         self.turns.pace.load.unanswered.discard(id(driver))
         self.turns.pace.load.open_ticks.discard(id(driver))
+        driver.session.release_places(self.now)
         if self.drivers.get(slot) is driver:
             if is_kept and _has_given_up(driver.session):
                 self._given_up[slot.execution_id] = self.given_up_phases(slot.execution_id)

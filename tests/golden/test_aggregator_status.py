@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Sequence
+from dataclasses import replace
 
 from golden.conftest import Same
 from support import samples
@@ -22,7 +23,7 @@ from aggregator.attempt.events import (
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.snapshot import build_attempt_status
 from aggregator.attempt.terms import AttemptContext
-from aggregator.leader_rotation import TimingConfig
+from aggregator.leader_rotation import OperatorLoad, TimingConfig
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.digests import SignedObservation, observation_digest
 from hourglass.certificate.ecdsa import sign_digest
@@ -52,7 +53,7 @@ class Session:
             table=samples.TABLE,
             aggregators=addresses,
         )
-        self.session = PhaseSession(terms, PACE)
+        self.session = PhaseSession(terms, replace(PACE, load=OperatorLoad()))
         self.hear(SessionOpened())
 
     def hear(self, event: Event, now: float = 0.0) -> None:

@@ -38,7 +38,7 @@ from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.snapshot import build_attempt_status
 from aggregator.attempt.terms import AttemptContext
 from aggregator.attempt.timings import StepTimes
-from aggregator.leader_rotation import TimingConfig
+from aggregator.leader_rotation import OperatorLoad, TimingConfig
 from aggregator.session_driver import SessionDependencies, SessionDriver
 from aggregator.work.phases import PhaseWork
 from hourglass.certificate.certificates import certify
@@ -77,7 +77,7 @@ def session(
             table=samples.TABLE,
             aggregators=ADDRESSES,
         ),
-        PACE,
+        replace(PACE, load=OperatorLoad()),
     )
 
 

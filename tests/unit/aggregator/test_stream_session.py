@@ -1,6 +1,7 @@
 """An aggregator works a phase that keeps the latest value: one tick each second, and nothing grows."""
 
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -62,7 +63,7 @@ def session(aggregators: tuple[Any, ...] = (FIRST,), **changes: Any) -> PhaseSes
             aggregators=aggregators,
             **{"phase": samples.streaming(), **changes},
         ),
-        PACE,
+        replace(PACE, load=OperatorLoad()),
     )
     made.receive(SessionOpened(), 0.0)
     return made

@@ -1,0 +1,1 @@
+"""Admission control: decides which ticks and phases begin while the nodes are overloaded."""

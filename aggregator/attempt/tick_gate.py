@@ -1,0 +1,163 @@
+"""Decides which ticks of one attempt this node opens, and sheds the others. Performs no I/O.
+
+A stream that has shed a tick is *paced* until `CALM_S` after the last. Agents then begin none of its ticks unasked, and
+only a tick's leader admits it, so that several aggregators do not each add their own choice of ticks. The others
+collect the signatures without asking.
+"""
+
+from collections.abc import Callable, Container
+from dataclasses import dataclass, field
+from math import inf
+
+from aggregator.admission.claims import Claim, Urgency, tick_urgency
+from aggregator.admission.window import CALM_S
+from aggregator.attempt.places import Places
+from aggregator.attempt.ticks import TickTracker
+from hourglass.workflow.execution.aggregator_order import submission_order
+from hourglass.workflow.identifiers import Tick
+from hourglass.workflow.streams.latest import RETAINED_TICKS
+from hourglass.workflow.streams.tick_clock import TOLERANCE_S
+
+
+@dataclass(slots=True)
+class TickGate:
+    """The admission of one attempt's ticks. `now` is event loop time, and `tick_time` comes from the tick clock."""
+
+    ticks: TickTracker
+    places: Places
+    on_granted: Callable[[], None] = lambda: None
+    """Called when the waiting tick may open. The driver then wakes the session."""
+    shed: int = 0
+    """The number of ticks that this node leads and has shed."""
+    shed_at: float = -inf
+    _urgency: Urgency = field(init=False)
+    _position: int | None = field(init=False)
+    """This node's position in the rotation of ticks, or None if it is not on the allowlist."""
+    _waiting: Claim | None = None
+    _waits_from: int = 0
+    """The first tick of the current wait that has not been counted as shed."""
+    _clock_offset: float = 0.0
+    _clock_read_at: float = -inf
+
+    def __post_init__(self) -> None:
+        terms = self.ticks.terms
+        order = submission_order(terms.aggregators, terms.slot.execution_id, terms.slot.phase_index)
+        self._position = order.index(terms.me) if terms.me in order else None
+        self._urgency = tick_urgency(terms.phase)
+
+    @property
+    def is_waiting(self) -> bool:
+        """True while a tick waits for its place. The session needs no timer for the next tick meanwhile."""
+        return self._waiting is not None
+
+    def is_paced(self, now: float) -> bool:
+        """Return True if the stream has recently shed a tick."""
+        return now < self.shed_at + CALM_S
+
+    def set_clock(self, tick_time: float, now: float) -> None:
+        """Record a reading of the tick clock."""
+        self._clock_offset, self._clock_read_at = tick_time - now, now
+
+    def skip_ended(self, opened: Container[Tick], tick_time: float, now: float) -> None:
+        """Abandon the ticks that have ended without a place, and the earlier ticks for which there is no room."""
+        if self._is_clock_stale(now):
+            return
+        ticks, admission = self.ticks, self.places.admission
+        current = ticks.schedule.tick_at(tick_time)
+        is_running = not ticks.is_window_closed(current, tick_time)
+        if self.is_waiting:
+            ended = [Tick(tick) for tick in range(self._waits_from, current + (not is_running))]
+            self._waits_from += len(ended)
+            if lost := sum(self._leads(t) and t not in opened and t not in ticks.certified for t in ended):
+                self.shed += lost
+                self.shed_at = now
+                admission.record_shed(lost, 0, now)
+        is_replaceable = ticks.schedule.keeps_latest and is_running
+        if self.is_paced(now) or (is_replaceable and not admission.has_room_for_past_ticks):
+            ticks.abandoned.update(
+                tick
+                for tick in ticks.open_ticks_at(tick_time)
+                if tick not in opened and ticks.is_window_closed(tick, tick_time)
+            )
+
+    def admit(self, opened: Container[Tick], tick_time: float, now: float) -> list[Tick]:
+        """Return the further ticks that open now. The current tick may have to wait."""
+        if self._is_clock_stale(now):
+            return []
+        due = [tick for tick in self.ticks.open_ticks_at(tick_time) if tick not in opened]
+        ended = [tick for tick in due if self.ticks.is_window_closed(tick, tick_time)]
+        if len(ended) < len(due) and self._may_ask(due[-1], now):
+            if not self._ask(due[-1], now):
+                return []
+        else:
+            due = ended
+            if self._waiting is not None and (self._waiting.granted_at is not None or not self.is_paced(now)):
+                self.stop_waiting(now)
+        for tick in ended:
+            self.places.add(tick, claim := self._new_claim())
+            self.places.admission.admit(claim, now)
+        return due
+
+    def try_admit(self, tick: Tick, now: float) -> bool:
+        """Give a tick a place if it need not wait."""
+        claim = self._new_claim()
+        if self.is_waiting or not self._may_ask(tick, now) or not self.places.admission.try_admit(claim, now):
+            return False
+        self.places.add(tick, claim)
+        return True
+
+    def may_follow(self, tick: Tick, now: float) -> bool:
+        """Return True if this node holds back a recent tick, which another aggregator may have admitted."""
+        if len(self.ticks.terms.aggregators) < 2 and self._position is not None:
+            return False
+        newest = self.ticks.schedule.tick_at(now + self._clock_offset + TOLERANCE_S)
+        is_recent = newest - RETAINED_TICKS < tick <= newest and tick not in self.ticks.certified
+        return is_recent and (self.is_waiting or self.is_paced(now))
+
+    def stop_waiting(self, now: float) -> None:
+        """Give up the claim for the next place."""
+        if (claim := self._waiting) is not None:
+            self._waiting = None
+            self.places.admission.release(claim, now)
+
+    def _ask(self, tick: Tick, now: float) -> bool:
+        """Return True if the tick has a place. Otherwise the stream waits for one."""
+        if self.try_admit(tick, now):
+            return True
+        if self._waiting is None:
+            self._waiting, self._waits_from = self._new_claim(), tick
+            self.places.admission.enqueue(self._waiting, now)
+        if self._waiting.granted_at is None:
+            return False
+        self.places.add(tick, self._waiting)
+        self._waiting = None
+        return True
+
+    def _is_clock_stale(self, now: float) -> bool:
+        """Return True if ticks may have passed unnoticed, because the session has waited without a timer."""
+        return self.is_waiting and now > self._clock_read_at
+
+    def _new_claim(self) -> Claim:
+        terms = self.ticks.terms
+        is_ready = self._is_ready if len(terms.aggregators) > 1 else None
+        return Claim(
+            terms.owner,
+            self._urgency,
+            terms.workflow_name,
+            not self.places.has_settled,
+            self.on_granted,
+            is_ready,
+        )
+
+    def _is_ready(self, now: float) -> bool:
+        tick_time, schedule = now + self._clock_offset, self.ticks.schedule
+        tick = schedule.tick_at(tick_time)
+        # A stream that has waited into the next tick is about to be paced. An ended one must wake to finish.
+        is_first = tick == self._waits_from and not self.is_paced(now)
+        return is_first or self._leads(tick) or tick_time >= schedule.last_window_end
+
+    def _may_ask(self, tick: Tick, now: float) -> bool:
+        return self._leads(tick) or not self.is_paced(now)
+
+    def _leads(self, tick: Tick) -> bool:
+        return self._position is None or tick % len(self.ticks.terms.aggregators) == self._position

@@ -1,0 +1,117 @@
+"""Lets a phase attempt wait for its place, and runs the timer of the node's admission control.
+
+An attempt waits before its parameters are read, so work that is shed costs no request to the endpoint or the bus.
+"""
+
+import asyncio
+from dataclasses import dataclass
+
+from aggregator.admission.claims import Claim, Owner, Urgency, tick_urgency
+from aggregator.admission.control import PERIOD_S, Admission
+from aggregator.leader_rotation import BLOCKS_PER_TURN, TimingConfig
+from aggregator.sources.phases import PhaseSource
+from aggregator.sources.port import OpenWork, WorkSource
+from hourglass.chain.loop_time import loop_time
+from hourglass.chain.transactions.pricing import TransactionCause
+from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.phases import PLANS
+
+SIGNING_S = 5.0
+"""The time allowed for a phase to get its certificate, when judging whether it can meet its deadline."""
+
+
+async def review_forever(admission: Admission) -> None:
+    """Adapt the windows in every period in which work is open, and measure the event loop's lag."""
+    is_busy = asyncio.Event()
+    admission.on_busy = is_busy.set
+    while True:
+        if not admission.is_busy:
+            is_busy.clear()
+            await is_busy.wait()
+        due_at = loop_time() + PERIOD_S
+        await asyncio.sleep(PERIOD_S)
+        now = loop_time()
+        admission.review(max(0.0, now - due_at), now)
+
+
+def phase_urgency(definition: WorkflowDefinition, index: int) -> Urgency:
+    """Return the urgency of a phase without ticks."""
+    earlier = [definition.phases[dependency] for dependency in definition.phases[index].dependencies]
+    if not earlier:
+        return Urgency.PHASE
+    streams = (phase for phase in definition.phases[:index] if phase.is_stream)
+    return Urgency.ALARM if Urgency.ALARM in map(tick_urgency, streams) else Urgency.LATER_PHASE
+
+
+@dataclass(slots=True)
+class PhaseTicket:
+    """One attempt's passage through admission control."""
+
+    work: OpenWork
+    pace: TimingConfig
+    claim: Claim | None = None
+    """The attempt's claim. A phase with ticks has none, because each tick makes its own."""
+    owner: Owner | None = None
+    is_shed: bool = False
+
+    @property
+    def is_waiting(self) -> bool:
+        """True while the attempt waits for its place."""
+        return self.claim is not None and self.claim.granted_at is None and not self.is_shed
+
+    async def prepare(self, source: WorkSource, is_backup: bool, is_speculative: bool) -> None:
+        """Take a place if one is free, and otherwise find the attempt's position in the queue. Raises ChainError."""
+        started, admission = self.work.started, self.pace.load.admission
+        claim = Claim(Owner(None, started.operator_set), Urgency.PHASE, None)
+        phases = source if isinstance(source, PhaseSource) else None
+        execution = None if phases is None else phases.history.executions.get(started.execution_id)
+        has_ticks = False
+        if phases is not None and execution is not None:
+            workflow = await phases.workflow(execution.workflow_id)
+            has_ticks = PLANS[workflow.definition.phases[started.phase_index].phase_type].ticks
+            if workflow.definition.phases[started.phase_index].is_stream:
+                return  # Only sponsored streams run.
+            urgency = phase_urgency(workflow.definition, started.phase_index)
+            claim = Claim(Owner(workflow.creator, started.operator_set), urgency, execution.workflow_id)
+        elif phases is not None:
+            return  # The attempt is older than the known events, which is usual only for a stream.
+        if is_speculative:
+            admission.admit(claim, loop_time())  # The execution's other certificates wait for this phase.
+        elif (has_ticks or not admission.try_admit(claim, loop_time())) and phases is not None:
+            sponsorship = await phases.causes.sponsorship_of(started.execution_id)
+            if sponsorship is not None and sponsorship.cause is not TransactionCause.CREATOR:
+                claim.owner = Owner(None, started.operator_set)
+        if is_backup and claim.urgency is not Urgency.ALARM:
+            claim.urgency = Urgency.BACKUP
+        self.owner = claim.owner
+        self.claim = None if has_ticks else claim
+
+    async def wait(self, left_s: float, seen_s: float) -> None:
+        """Return once the attempt has its place. A shed attempt waits until it is cancelled."""
+        if self.claim is not None and self.is_waiting:
+            granted = asyncio.Event()
+            self.claim.on_granted = granted.set
+            self.pace.load.admission.enqueue(self.claim, loop_time())
+            self.check_deadline(left_s, seen_s)
+            await granted.wait()
+
+    def check_deadline(self, left_s: float, seen_s: float) -> None:
+        """Shed a waiting attempt after its deadline, and put it last shortly before.
+
+        A standing queue would otherwise serve only attempts that are about to expire. `left_s` is the time until the
+        deadline, and `seen_s` the time that was left when this node first saw the attempt.
+        """
+        if self.claim is None or not self.is_waiting:
+            return
+        admission, needed_s = self.pace.load.admission, (BLOCKS_PER_TURN + 1) * self.pace.block_s + SIGNING_S
+        if left_s < 0:
+            self.is_shed = True
+            admission.record_shed(0, 1, loop_time())
+            self.release()
+        elif left_s < min(needed_s, seen_s / 2) and self.claim.urgency is not Urgency.ALARM:
+            admission.demote(self.claim, Urgency.LATE)
+
+    def release(self) -> None:
+        """Free the place, or end the wait."""
+        if self.claim is not None:
+            self.pace.load.admission.release(self.claim, loop_time())
