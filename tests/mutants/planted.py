@@ -54,6 +54,23 @@ BYZANTINE = (
         test="tests/simulation/test_tolerances.py::test_byzantine_stake_below_the_threshold_certifies_no_false_value",
     ),
     Mutant(
+        "operators sign a short proposal that differs from their observation",
+        "a tick's leader alone chooses the value and the billed count",
+        "agent/rules/short_proposals.py",
+        "    if short.value == observed:\n",
+        "    if True:\n",
+        symptom="outside the range of honest observations",
+        test="tests/unit/agent/test_short_proposals.py::test_only_an_own_observation_is_signed",
+    ),
+    Mutant(
+        "a backup may send a short proposal",
+        "a backup splits the operators before an honest leader can propose",
+        "agent/rules/short_proposals.py",
+        "short.slot.round % len(snapshot.view.aggregators) == 0,",
+        "True,",
+        test="tests/unit/agent/test_short_proposals.py::test_an_invalid_short_proposal_is_refused",
+    ),
+    Mutant(
         "watch: the forwarder accepts a tick that preceded its latest action",
         "a relayer gets one need served twice",
         FORWARDER,

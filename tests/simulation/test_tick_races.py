@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 import pytest
 
-from agent import handlers
+from agent import duty, handlers
 from agent.rules.proposal_conflicts import SignedProposal
 from hourglass.devtools.simulator.network import SimulatedNetwork
 from hourglass.devtools.simulator.plan import NONE, FaultKind, Plan
@@ -31,6 +31,31 @@ def test_the_oracle_catches_a_stop_without_an_honest_vote(monkeypatch: pytest.Mo
         text for seed in range(10) for text in race(seed, frozenset({FaultKind.OPERATOR_LIES})).violations
     )
     assert any("without an honest vote" in text for text in violations)
+
+
+@pytest.mark.parametrize(
+    ("ignored", "symptom"),
+    [
+        (slice(13, None), "outside the range of honest observations"),
+        (slice(9, 13), "its count follows neither"),
+    ],
+    ids=["value", "count"],
+)
+@pytest.mark.soak
+def test_the_oracle_catches_agents_that_trust_a_part_of_a_short_proposal(
+    monkeypatch: pytest.MonkeyPatch, ignored: slice, symptom: str
+) -> None:
+    check = duty.check_own_observation
+
+    def trusting(short, phase, observed, count):
+        adopted = bytearray(observed)
+        adopted[ignored] = short.value[ignored]
+        return check(short, phase, bytes(adopted), count)
+
+    monkeypatch.setattr(duty, "check_own_observation", trusting)
+    faults = frozenset({FaultKind.AGGREGATOR_LIES})
+    violations = (text for seed in range(10) for text in race(seed, faults).violations)
+    assert any(symptom in text for text in violations)
 
 
 def test_the_oracle_catches_proof_against_an_honest_aggregator(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -49,6 +49,7 @@ from hourglass.workflow.streams.keyed.observations import KEYED
 from hourglass.workflow.streams.latest import StreamFormat, StreamValue
 from hourglass.workflow.streams.series import TickValue, encode_continuous_metadata
 from messages.types import (
+    REVISION,
     Attestation,
     Observation,
     PhaseRequest,
@@ -210,6 +211,15 @@ def keyed_observation(number: int, values: dict[str, int], tick: int = 1) -> Obs
     data = StreamValue(STARTED_AT, 0, KEYED.encode(values), format=StreamFormat.KEYED).encode()
     signature = sign_digest(SECRETS[number], observation_digest(slot, SET, INPUTS, data))
     return Observation(slot, SET, INPUTS, SignedObservation(OPERATORS[number], data, signature))
+
+
+def stream_observation(number: int, value: int, count: int = 0, tick: int = 1, **changes: Any) -> Observation:
+    """Operator `number`'s observation for a tick of a stream, from an agent of this release."""
+    slot = OBSERVATION_SLOT.at_tick(Tick(tick))
+    data = StreamValue(ChainTime(STARTED_AT + tick - 1), count, value.to_bytes(32, "big")).encode()
+    signature = sign_digest(SECRETS[number], observation_digest(slot, SET, INPUTS, data))
+    signed = SignedObservation(OPERATORS[number], data, signature)
+    return replace(Observation(slot, SET, INPUTS, signed, revision=REVISION), **changes)
 
 
 def proposal_of(by: Account, observations: tuple[SignedObservation, ...], round: int = 0) -> Proposal:

@@ -85,6 +85,8 @@ class Operator:
         self.polls_condition = False
         self.counted = 0
         """The number of values that the stream has had."""
+        self.certified_count: int | None = None
+        """The count in the stream's latest earlier certificate."""
         self.built = ()
         """The completed phases on which it has speculated."""
         self.completed = None
@@ -142,6 +144,9 @@ class Operator:
     def record_stream_count(self, series: ObservationSlot, count: StreamCount) -> None:
         assert series == self.duty.slot
         self.counted = count.before(Tick(2**32))
+
+    def certified_count_before(self, slot: ObservationSlot) -> int | None:
+        return self.certified_count
 
     def attach_values(self, attestation: Attestation) -> Attestation:
         return attestation

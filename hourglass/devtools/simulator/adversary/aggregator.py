@@ -39,7 +39,14 @@ from hourglass.workflow.execution.speculation import FIRST_SPECULATIVE_ROUND
 from hourglass.workflow.identifiers import OperatorSetId, ReferenceTimestamp, Round
 from hourglass.workflow.streams.series import TickSchedule
 from messages.subjects import PHASES
-from messages.types import PhaseRequest, Proposal, ReportRequest, SeriesProposal, TickCertificate
+from messages.types import (
+    PhaseRequest,
+    Proposal,
+    ReportRequest,
+    SeriesProposal,
+    ShortProposal,
+    TickCertificate,
+)
 from messages.wire import Message
 
 INITIAL_MUTATIONS = 2
@@ -238,6 +245,10 @@ class ByzantineAggregator:
         """Yield the proposals, report requests and tick certificates built from the collected signatures."""
         if (proposal := self._build_proposal(target)) is not None:
             yield proposal
+            # Also in the slots that allow no short form.
+            table = self.coalition.find_attempt_table(proposal.slot)
+            if table is not None and isinstance(proposal, Proposal):
+                yield self.coalition.re_sign_message(ShortProposal.of(proposal, table))
         if (report := self.report_request(target.request)) is not None:
             yield report
         if target.series is not None:

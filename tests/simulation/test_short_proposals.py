@@ -1,0 +1,99 @@
+"""Short proposals on production nodes: dissent, slow and failing handlers, older agents and replay."""
+
+from collections import defaultdict
+from dataclasses import replace
+
+import pytest
+from simulation.test_replay import replayed, verdicts
+from simulation.test_tolerances import TERMS, TRUE, observing, oracle, refusers, result_of, signers_of
+from support.waiting import eventually, on_virtual_time
+
+from agent import node_io
+from hourglass import Context, Workflow
+from hourglass.replay.findings import ReplayVerdict
+from hourglass.testing.network import MemoryNetwork, memory_network
+from hourglass.workflow.encoding.value_codecs import INT
+from messages.types import Attestation, Observation, Proposal, ShortProposal
+
+
+def forms(network: MemoryNetwork) -> dict[int, list[type]]:
+    """Return the types of each tick's proposals, in order."""
+    found = defaultdict(list)
+    for message in network._published_messages("PHASES"):
+        if isinstance(message, Proposal | ShortProposal):
+            found[message.slot.tick].append(type(message))
+    return found
+
+
+async def until_signed_by_all(network: MemoryNetwork, tick: int) -> None:
+    def signers() -> set[bytes]:
+        responses = network._published_messages("RESPONSES")
+        return {
+            each.operator for each in responses if isinstance(each, Attestation) and each.slot.tick == tick
+        }
+
+    await eventually(lambda: signers() == set(network.operators), f"all operators sign tick {tick}")
+
+
+@pytest.mark.parametrize("kind", ["series", "alarm"])
+@on_virtual_time
+async def test_a_dissenter_and_a_slow_operator_keep_the_short_form_which_replays_exactly(kind: str) -> None:
+    async with observing(kind, [1, TRUE, TRUE], [10, 80, 10], "exact", slow_s=0.3) as network:
+        execution = await network.execute()
+        assert INT.encode(TRUE) in await result_of(network, execution)
+        await eventually(
+            lambda: signers_of(network, TRUE) == set(network.operators[1:]), "the slow one signs"
+        )
+        assert refusers(network) == {network.operators[0]}
+        assert forms(network) == {1: [ShortProposal]}
+        (attempt,) = await replayed(network, execution)
+    assert set(verdicts(attempt).values()) == {ReplayVerdict.EXACT}
+
+
+@on_virtual_time
+async def test_an_operator_whose_source_is_down_still_signs_a_median() -> None:
+    failing = Workflow("oracle")
+
+    @failing.continuous(**TERMS, interval=6, keep="latest", stored="bytes")
+    async def agree(ctx: Context) -> int:
+        raise ConnectionError
+
+    async with memory_network(
+        oracle("stream", TRUE, 0, None), weights=(80, 20), others={1: failing}
+    ) as network:
+        await network.execute()
+        for tick in (1, 2, 3):
+            await until_signed_by_all(network, tick)
+        assert forms(network)[3] == [Proposal]
+
+
+@on_virtual_time
+async def test_an_operator_with_another_count_signs_every_tick_and_needs_the_full_form_only_once(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async with observing("stream", [TRUE, TRUE], [80, 20], "exact") as network:
+        count = node_io.NodeIO._count_values_before
+        monkeypatch.setattr(
+            node_io.NodeIO,
+            "_count_values_before",
+            lambda io, slot: count(io, slot) + (io.identity.operator == network.operators[1]),
+        )
+        await network.execute()
+        for tick in (1, 2, 3):
+            await until_signed_by_all(network, tick)
+        assert forms(network) == {1: [ShortProposal, Proposal], 2: [ShortProposal], 3: [ShortProposal]}
+
+
+@on_virtual_time
+async def test_a_set_with_an_older_agent_gets_only_full_proposals(monkeypatch: pytest.MonkeyPatch) -> None:
+    async with observing("stream", [TRUE, TRUE], [80, 20], "exact") as network:
+        encode = node_io.encode
+
+        def as_older(message):
+            is_older = isinstance(message, Observation) and message.operator == network.operators[1]
+            return encode(replace(message, revision=1) if is_older else message)
+
+        monkeypatch.setattr(node_io, "encode", as_older)
+        await network.execute()
+        await until_signed_by_all(network, 2)
+        assert forms(network) == {1: [Proposal], 2: [Proposal]}
