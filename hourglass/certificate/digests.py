@@ -311,7 +311,10 @@ def proposal_digest(
 
 def observations_hash(observations: Sequence[SignedObservation]) -> bytes:
     """Hash the operators and values of a proposal, in order."""
-    return hash_words(*(hash_words(each.operator, keccak(each.value)) for each in observations))
+    # An agent does this in every tick, where a large set's values are often all the same.
+    hashes = {value: keccak(value) for value in {each.value for each in observations}}
+    entries = [keccak(each.operator.rjust(WORD_BYTES, b"\0") + hashes[each.value]) for each in observations]
+    return keccak(b"".join(entries))
 
 
 def proposal_digest_of_hash(

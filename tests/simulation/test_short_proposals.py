@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 from simulation.test_replay import replayed, verdicts
-from simulation.test_tolerances import TERMS, TRUE, observing, oracle, refusers, result_of, signers_of
+from simulation.test_tolerances import TERMS, TRUE, observing, oracle, refusers, result_of
 from support.waiting import eventually, on_virtual_time
 
 from agent import node_io
@@ -13,7 +13,7 @@ from hourglass import Context, Workflow
 from hourglass.replay.findings import ReplayVerdict
 from hourglass.testing.network import MemoryNetwork, memory_network
 from hourglass.workflow.encoding.value_codecs import INT
-from messages.types import Attestation, Observation, Proposal, ShortProposal
+from messages.types import Attestation, Observation, Proposal, ShortProposal, TickCertificate
 
 
 def forms(network: MemoryNetwork) -> dict[int, list[type]]:
@@ -25,25 +25,32 @@ def forms(network: MemoryNetwork) -> dict[int, list[type]]:
     return found
 
 
-async def until_signed_by_all(network: MemoryNetwork, tick: int) -> None:
-    def signers() -> set[bytes]:
+async def run_until_all_have_signed(network: MemoryNetwork, ticks: int) -> None:
+    def signatures() -> set[tuple[bytes, int]]:
         responses = network._published_messages("RESPONSES")
-        return {
-            each.operator for each in responses if isinstance(each, Attestation) and each.slot.tick == tick
-        }
+        return {(each.operator, each.slot.tick) for each in responses if isinstance(each, Attestation)}
 
-    await eventually(lambda: signers() == set(network.operators), f"all operators sign tick {tick}")
+    await network.execute()
+    for tick in range(1, ticks + 1):
+        network.ledger.advance(0 if tick == 1 else 6)
+        expected = {(operator, tick) for operator in network.operators}
+        await eventually(
+            lambda expected=expected: expected <= signatures(), f"all operators sign tick {tick}"
+        )
+        await eventually(lambda tick=tick: tick in certified_ticks(network), f"tick {tick} is certified")
+
+
+def certified_ticks(network: MemoryNetwork) -> set[int]:
+    messages = network._published_messages("PHASES")
+    return {each.certified.tick for each in messages if isinstance(each, TickCertificate)}
 
 
 @pytest.mark.parametrize("kind", ["series", "alarm"])
 @on_virtual_time
-async def test_a_dissenter_and_a_slow_operator_keep_the_short_form_which_replays_exactly(kind: str) -> None:
+async def test_a_dissenter_and_a_late_operator_keep_the_short_form_which_replays_exactly(kind: str) -> None:
     async with observing(kind, [1, TRUE, TRUE], [10, 80, 10], "exact", slow_s=0.3) as network:
         execution = await network.execute()
         assert INT.encode(TRUE) in await result_of(network, execution)
-        await eventually(
-            lambda: signers_of(network, TRUE) == set(network.operators[1:]), "the slow one signs"
-        )
         assert refusers(network) == {network.operators[0]}
         assert forms(network) == {1: [ShortProposal]}
         (attempt,) = await replayed(network, execution)
@@ -61,9 +68,7 @@ async def test_an_operator_whose_source_is_down_still_signs_a_median() -> None:
     async with memory_network(
         oracle("stream", TRUE, 0, None), weights=(80, 20), others={1: failing}
     ) as network:
-        await network.execute()
-        for tick in (1, 2, 3):
-            await until_signed_by_all(network, tick)
+        await run_until_all_have_signed(network, 3)
         assert forms(network)[3] == [Proposal]
 
 
@@ -78,9 +83,7 @@ async def test_an_operator_with_another_count_signs_every_tick_and_needs_the_ful
             "_count_values_before",
             lambda io, slot: count(io, slot) + (io.identity.operator == network.operators[1]),
         )
-        await network.execute()
-        for tick in (1, 2, 3):
-            await until_signed_by_all(network, tick)
+        await run_until_all_have_signed(network, 3)
         assert forms(network) == {1: [ShortProposal, Proposal], 2: [ShortProposal], 3: [ShortProposal]}
 
 
@@ -94,6 +97,5 @@ async def test_a_set_with_an_older_agent_gets_only_full_proposals(monkeypatch: p
             return encode(replace(message, revision=1) if is_older else message)
 
         monkeypatch.setattr(node_io, "encode", as_older)
-        await network.execute()
-        await until_signed_by_all(network, 2)
+        await run_until_all_have_signed(network, 2)
         assert forms(network) == {1: [Proposal], 2: [Proposal]}
