@@ -41,6 +41,8 @@ MAX_NAMED_RECIPIENTS = 64
 With more recipients, the request omits the list and goes to all operators. A longer list could leave too little room
 for the phase's inputs.
 """
+MAX_NAMED_IN_TICK = 32
+"""The same limit for a tick. Every agent receives the list, so a longer one costs more than the resends it saves."""
 GIVEN_UP_BACKOFF = 15
 """The multiple of `solicit_s` between requests to operators that gave up. They may sign after a restart or reload."""
 
@@ -96,7 +98,8 @@ class ResponseCollector(SlotResponses):
         effects: Effects = ()
         # Send the request even with all observations present: after a restart, it recovers earlier attestations.
         if missing or (self._proposer.proposal is None and not excused):
-            wanted = missing if answered and len(missing) <= MAX_NAMED_RECIPIENTS else ()
+            most = MAX_NAMED_IN_TICK if self.slot.tick else MAX_NAMED_RECIPIENTS
+            wanted = missing if answered and len(missing) <= most else ()
             outdated = self.blocking_agents
             effects += tuple(RecordProblem(operator, Reason.PEER_OUTDATED, "") for operator in outdated)
             effects += (PublishRequest(self.terms.build_request(self.slot, wanted, outdated)),)

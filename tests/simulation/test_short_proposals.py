@@ -32,7 +32,8 @@ async def run_until_all_have_signed(network: MemoryNetwork, ticks: int) -> None:
 
     await network.execute()
     for tick in range(1, ticks + 1):
-        network.ledger.advance(0 if tick == 1 else 6)
+        if tick > 1:
+            network.ledger.advance(6)
         expected = {(operator, tick) for operator in network.operators}
         await eventually(
             lambda expected=expected: expected <= signatures(), f"all operators sign tick {tick}"
