@@ -1,18 +1,22 @@
 """Short proposals on production nodes: dissent, slow and failing handlers, older agents and replay."""
 
+import runpy
 from collections import defaultdict
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 from simulation.test_replay import replayed, verdicts
 from simulation.test_tolerances import TERMS, TRUE, observing, oracle, refusers, result_of
 from support.waiting import eventually, on_virtual_time
 
+import hourglass
 from agent import node_io
 from hourglass import Context, Workflow
 from hourglass.replay.findings import ReplayVerdict
 from hourglass.testing.network import MemoryNetwork, memory_network
 from hourglass.workflow.encoding.value_codecs import INT
+from hourglass.workflow.streams.unanimity import allows_short_proposal, ignores_minority
 from messages.types import Attestation, Observation, Proposal, ShortProposal, TickCertificate
 
 
@@ -44,6 +48,15 @@ async def run_until_all_have_signed(network: MemoryNetwork, ticks: int) -> None:
 def certified_ticks(network: MemoryNetwork) -> set[int]:
     messages = network._published_messages("PHASES")
     return {each.certified.tick for each in messages if isinstance(each, TickCertificate)}
+
+
+@pytest.mark.parametrize("template", ["keeper", "security-monitor", "yield"])
+def test_the_keepers_and_monitors_of_the_templates_use_the_short_form(template: str) -> None:
+    module = runpy.run_path(str(Path(hourglass.__file__).parent / "templates" / template / "workflow.py"))
+    (workflow,) = (each for each in module.values() if isinstance(each, Workflow))
+    stream = workflow.compile().phases[0]
+    assert allows_short_proposal(stream)
+    assert ignores_minority(stream)
 
 
 @pytest.mark.parametrize("kind", ["series", "alarm"])

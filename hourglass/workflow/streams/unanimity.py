@@ -47,4 +47,6 @@ def _reducer_name(phase: PhaseDefinition) -> str | None:
     if not PLANS[phase.phase_type].ticks:
         return None
     plan = decode_continuous_metadata(phase.metadata)
+    if plan.sends_calls:
+        return majority.name  # The reducer of a `watch` has another name.
     return None if plan.format is StreamFormat.KEYED else plan.reducer

@@ -19,6 +19,7 @@ from aggregator.attempt.session import PhaseSession
 from hourglass.reasons import Reason
 from hourglass.workflow.execution.aggregator_order import round_leader
 from hourglass.workflow.identifiers import Round, Tick
+from hourglass.workflow.streams.latest import StreamFormat
 from hourglass.workflow.streams.series import encode_continuous_metadata
 from messages.types import Observation, Proposal, ShortProposal
 
@@ -27,7 +28,9 @@ AGREE, OTHER, LAGS, OLD = {}, {"value": 8}, {"count": 1}, {"revision": 1}
 
 
 def stream(reducer: str = EXACT, threshold: int = 6_667, **changes: Any) -> PhaseSession:
-    metadata = encode_continuous_metadata(1, 0, reducer, keeps_latest=True)
+    name = reducer.removeprefix("sign=definition ")
+    format = StreamFormat.PLAIN if name == reducer else StreamFormat.WITH_DEFINITION
+    metadata = encode_continuous_metadata(1, 0, name, keeps_latest=True, format=format)
     return session(phase=samples.streaming(metadata=metadata, consensus_threshold=threshold), **changes)
 
 
@@ -83,6 +86,10 @@ def observers(proposal: Proposal | ShortProposal) -> set[int]:
         ("tolerance=exact identical", [AGREE] * 5, ShortProposal, 5),
         ("tolerance=exact identical", [AGREE, AGREE, AGREE, AGREE, OTHER], Proposal, 5),
         ("tolerance=exact common_items(1/2)", [AGREE, AGREE, AGREE, AGREE, OTHER], ShortProposal, 4),
+        *(
+            (f"sign=definition tolerance=exact block_depth=2 {name}", [AGREE] * 4 + [OTHER], ShortProposal, 4)
+            for name in ("calls", "max_backoff=60 calls")
+        ),
         ("sum", [AGREE] * 5, Proposal, 5),
     ],
 )

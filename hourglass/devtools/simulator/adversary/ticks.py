@@ -32,7 +32,7 @@ from messages.wire import decode
 KEEP_STRATEGY_PROBABILITY = 0.6
 """The probability that a tick has the previous tick's strategy. Some attacks work only if they are sustained."""
 MUTATE_PROBABILITY = 0.2
-SHORT_PROBABILITY = 0.3
+SHORT_PROBABILITY = 0.4
 EXTREME_WORDS = (bytes(WORD_BYTES), b"\x7f" * WORD_BYTES, b"\x80" * WORD_BYTES)
 
 
@@ -164,8 +164,9 @@ class TickAdversary:
             max(0, stream_value_count(true) + self.random.choice((-2, -1, 1, 2))) if phase.is_stream else 0
         )
         stale = coalition.observations[slot.at_tick(Tick(slot.tick - 1))].get(prompt.operator, prompt)
-        false = self._falsify(prompt, prompt.operator)
-        values = true, false.observation.value, with_count(phase, true, count), stale.observation.value
+        false = self._falsify(prompt, prompt.operator).observation.value
+        extreme = true[:-WORD_BYTES] + self.random.choice(EXTREME_WORDS)
+        values = true, false, extreme, with_count(phase, true, count), stale.observation.value
         size = len(table.operators)
         return encode_bitmap(range(size), size), self.random.choice(values)
 
