@@ -19,8 +19,8 @@ from hourglass.workflow.identifiers import Address
 DEFAULT_GAS_PRICE_GWEI = 500
 """The fee vault's default cap too, so that a service does not stop in parts. The daily limit bounds the cost."""
 DEFAULT_MAX_GAS = 15_000_000
-"""After the Amsterdam fork, a verifier takes up to 700,000 gas to store an operator at its first absence under a table.
-This covers a call with twenty such operators, and stays below the 2^24 gas that a deposit can measure.
+"""After the Amsterdam fork, a verifier takes 460,000 gas to store an operator at its first absence under a table.
+This covers a call with thirty such operators, and stays below the 2^24 gas that a deposit can measure.
 """
 EARLIER_MAX_GAS = 5_000_000
 """The default of release 0.8.0, which added the gas limit of a forwarder's calls."""

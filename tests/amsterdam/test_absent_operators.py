@@ -36,6 +36,7 @@ from hourglass.chain.fees.terms import MARGIN_GAS
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import Budget
+from hourglass.devtools.bench import template_service
 from hourglass.devtools.bench.monthly_gas import measure_month
 from hourglass.devtools.bench.template_service import (
     GWEI,
@@ -53,6 +54,7 @@ from hourglass.extensions.delivery.contracts.remote_deliveries import EvmRemoteD
 from hourglass.extensions.delivery.contracts.reports import EvmReports
 from hourglass.extensions.services.facts import FeedFacts, Receiver
 from hourglass.extensions.services.receivers import ReceiverReader
+from hourglass.localnet.deployment import OperatorRegistration
 from hourglass.operations.gas_deposits import DEFAULT_MAX_GAS
 from hourglass.operations.review.funding_review import forecast_on_network
 from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, SET
@@ -163,6 +165,20 @@ async def test_the_default_limits_admit_a_first_action_at_20_gwei(on_fork: Fork,
             execution.absent = service.operators[:10]
             with patch.object(TemplateService, "send", lambda *both: record(both[0], sender, both[2])):
                 assert await act(execution)
+
+
+@pytest.mark.soak
+async def test_a_keeper_acts_with_three_stake_weight_types(on_fork: Fork, tmp_path: Path) -> None:
+    def register(address: Any, key: Any, weights: Any) -> OperatorRegistration:
+        return OperatorRegistration(address, key, {SET: weights[SET] * 3})
+
+    on_fork("amsterdam")
+    with operator_set_of(100), patch.object(template_service, "OperatorRegistration", register):
+        async with open_funded(tmp_path / "service", "keeper") as service:
+            execution = await service.start()
+            execution.absent = service.operators[:10]
+            assert await act(execution)
+            assert service.sent[Step.FORWARDED_CALL][0].gas > 7_000_000
 
 
 async def record(service: TemplateService, sender: TransactionSender, call: Any) -> Any:

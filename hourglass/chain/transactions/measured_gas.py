@@ -78,7 +78,9 @@ def max_certificate_gas(certificate: AnyCertificate, members: int) -> int:
     ECDSA certificate costs gas for each signer.
     """
     if isinstance(certificate, Certificate):
-        return len(certificate.non_signer_witnesses) * NON_SIGNER_LIMIT
+        # Each further stake weight type takes another storage slot, and has the same 10 % extra.
+        further = (len(each.operator_info.weights[1:]) for each in certificate.non_signer_witnesses)
+        return sum(NON_SIGNER_LIMIT + count * AMSTERDAM.slot * 11 // 10 for count in further)
     signers = len(certificate.signatures) // ECDSA_SIGNATURE_BYTES
     return signers * (ECDSA_SIGNER + members * ECDSA_SEARCH)
 

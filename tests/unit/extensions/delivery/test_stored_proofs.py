@@ -1,6 +1,6 @@
 """A certificate loses exactly the proofs that the receiver's verifier has stored at the time."""
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from hourglass.bls.curve import G1Point, G2Point
@@ -8,6 +8,8 @@ from hourglass.certificate.certificates import Certificate, NonSignerWitness
 from hourglass.certificate.ecdsa_table import EcdsaCertificate
 from hourglass.certificate.operator_table import OperatorInfo
 from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.transactions.measured_gas import NON_SIGNER_LIMIT, max_certificate_gas
+from hourglass.chain.transactions.storage_costs import AMSTERDAM
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.stored_proofs import omit_stored_proofs
 from hourglass.reasons import Reason
@@ -48,6 +50,13 @@ async def test_a_proof_returns_after_a_reorg_or_a_failed_read() -> None:
     assert await omit_stored_proofs(chain, FEED, WHOLE.encode()) == WHOLE.encode()
     chain.is_down, chain.stored = False, set()
     assert await omit_stored_proofs(chain, FEED, WHOLE.encode()) == WHOLE.encode()
+
+
+def test_the_gas_allowance_has_a_storage_slot_for_each_stake_weight_type() -> None:
+    info = OperatorInfo(G1Point(1, 2), (10, 20, 30))
+    wide = replace(WHOLE, non_signer_witnesses=tuple(replace(each, operator_info=info) for each in WITNESSES))
+    assert max_certificate_gas(WHOLE, 100) == 2 * NON_SIGNER_LIMIT
+    assert max_certificate_gas(wide, 100) >= 2 * (NON_SIGNER_LIMIT + 2 * AMSTERDAM.slot)
 
 
 async def test_an_ecdsa_certificate_stays_whole() -> None:
