@@ -9,7 +9,6 @@ from hourglass.devtools.bench import endpoints
 async def test_both_aggregators_are_measured(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(endpoints, "WARM_UP", 0)
     monkeypatch.setattr(endpoints, "BLOCK_S", 1)
-    monkeypatch.setattr(endpoints, "set_up_logs", lambda _: None)
     requests, delays = await endpoints.measure(seconds=4, runs=1)
     for row in (requests, delays):
         assert row["polling"] > 0

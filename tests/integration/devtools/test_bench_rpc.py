@@ -8,7 +8,6 @@ from hourglass.devtools.bench import rpc
 @pytest.mark.network
 async def test_idle_nodes_stay_within_their_request_budgets(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(rpc, "HOUR_S", 1_200)
-    monkeypatch.setattr(rpc, "set_up_logs", lambda _: None)
     counts = {(row["node"], row["blocks"]): row["requests_a_day"] for row in await rpc.measure(hours=1)}
     # The lower bounds show that each node ran: an aggregator needs a head and logs for every block or poll.
     assert 4_000 < counts["agent", rpc.STEADY.name] < 8_000

@@ -133,8 +133,8 @@ def test_real_nodes_below_their_capacity_serve_both_creators():
     assert row["fresh after (s)"] < overload.RECOVERY_TIMEOUT_S
 
 
-@pytest.mark.parametrize("kind", large_sets.WORKFLOWS)
-def test_a_ticks_messages_are_counted_for_each_present_subscriber(monkeypatch, kind):
+@pytest.mark.parametrize(("kind", "least_kb", "most_kb"), [("keeper", 10, 20), ("median", 30, 40)])
+def test_a_ticks_messages_are_counted_for_each_present_subscriber(monkeypatch, kind, least_kb, most_kb):
     monkeypatch.setattr(large_sets, "STREAMS", 1)
     monkeypatch.setattr(large_sets, "WORKFLOWS", {kind: large_sets.WORKFLOWS[kind]})
     result = CliRunner().invoke(
@@ -143,7 +143,9 @@ def test_a_ticks_messages_are_counted_for_each_present_subscriber(monkeypatch, k
     present, absent = json.loads(result.stdout)
     # Each agent receives a request, a proposal and a certificate, and sends an observation and an attestation.
     assert [(row["absent"], row["bus messages"]) for row in (present, absent)] == [(0, 50), (1, 45)]
-    assert min(row[cell] for row in (present, absent) for cell in ("agent CPU (ms)", "bus (kB)")) > 0
+    # Only the keeper's proposal is short.
+    assert least_kb < absent["bus (kB)"] < present["bus (kB)"] < most_kb
+    assert min(present["agent CPU (ms)"], present["aggregator CPU (ms)"]) > 0
 
 
 @pytest.mark.parametrize(
