@@ -37,11 +37,10 @@ def test_the_oracle_catches_a_stop_without_an_honest_vote(monkeypatch: pytest.Mo
     ("ignored", "symptom"),
     [
         (slice(13, None), "outside the range of honest observations"),
-        (slice(9, 13), "its count follows neither"),
+        pytest.param(slice(9, 13), "its count follows neither", marks=pytest.mark.soak),
     ],
     ids=["value", "count"],
 )
-@pytest.mark.soak
 def test_the_oracle_catches_agents_that_trust_a_part_of_a_short_proposal(
     monkeypatch: pytest.MonkeyPatch, ignored: slice, symptom: str
 ) -> None:
