@@ -3,8 +3,10 @@
 Lazy imports let a command start without loading other commands' dependencies, and keep shell completion fast.
 """
 
+import inspect
+import re
 from collections.abc import Container, Iterator, Mapping
-from contextlib import nullcontext
+from contextlib import contextmanager, nullcontext
 from functools import cache
 from importlib import import_module
 from typing import Any, NamedTuple
@@ -13,7 +15,8 @@ import typer
 from typer._click import Context
 from typer.core import TyperCommand, TyperGroup
 
-from hourglass.cli.common.help_pages import Command, Group
+SOFT_BREAK = re.compile(r"(?<=\S)\n(?![\s*-]|\d+\. )")
+"""Matches a line break inside a paragraph, except before a list item or an indented line."""
 
 
 class CommandEntry(NamedTuple):
@@ -204,6 +207,39 @@ AUTHOR_SUBCOMMANDS = {"validate": "workflow", "publish": "release"}
 NODE_COMMANDS = frozenset({"agent", "aggregator"})
 DEVTOOLS = "hourglass.devtools"
 """The developer tools package, which an installation may omit."""
+
+
+class Command(TyperCommand):
+    """A command whose help is wrapped to the terminal."""
+
+    def format_help(self, ctx: Any, formatter: Any) -> None:
+        """Print the help page."""
+        with _patch_help(self, ctx):
+            super().format_help(ctx, formatter)
+
+
+class Group(TyperGroup):
+    """A group of commands whose help is wrapped to the terminal."""
+
+    def format_help(self, ctx: Any, formatter: Any) -> None:
+        """Print the help page."""
+        with _patch_help(self, ctx):
+            super().format_help(ctx, formatter)
+
+
+@contextmanager
+def _patch_help(command: Any, ctx: Any) -> Iterator[None]:
+    for parameter in command.get_params(ctx):
+        # Since 0.29, Typer shows `<bool>` after flags, as if they took a value.
+        if getattr(parameter, "is_flag", False):
+            parameter.metavar = ""
+    # Typer reflows only a docstring's first paragraph. The generated reference needs the original.
+    original = command.help
+    command.help = SOFT_BREAK.sub(" ", inspect.cleandoc(original or ""))
+    try:
+        yield
+    finally:
+        command.help = original
 
 
 class LazyCommands(Mapping[str, Any]):

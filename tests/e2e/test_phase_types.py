@@ -22,7 +22,7 @@ from hourglass.chain.calls import Trigger
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.local.demo import PRICES_CENTS
-from hourglass.cli.local.examples import EXAMPLES, FEED_SEED
+from hourglass.cli.local.plan import EXAMPLES, FEED_SEED
 from hourglass.errors import RevertedError
 from hourglass.testing.price_feed import serve_prices
 from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus

@@ -6,7 +6,7 @@ from functools import partial
 import pytest
 from support.nodes.local_network_driver import THREE_OPERATORS, LocalNetworkDriver, Start
 
-from hourglass.cli.local.examples import EXAMPLES, FEED_SEED
+from hourglass.cli.local.plan import EXAMPLES, FEED_SEED
 from hourglass.testing.price_feed import NOISE_CENTS, SERIES_CENTS, serve_prices
 from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 

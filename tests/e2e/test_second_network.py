@@ -11,8 +11,7 @@ import yaml
 from support.commands import run
 from support.waiting import TIMEOUT_S, eventually
 
-from hourglass.cli.local.examples import serve_example_prices
-from hourglass.cli.local.plan import network_plan
+from hourglass.cli.local.plan import network_plan, serve_example_prices
 from hourglass.localnet.local_network import LocalNetwork, start_local
 from hourglass.project.contract_addresses import LOCAL_CHAIN, write_addresses
 from hourglass.workflow.identifiers import Address

@@ -18,7 +18,7 @@ from support.projects.bench_keepers import (
 from hourglass.chain.fees.at_cost import PayerAccount
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS, GasDeposits, build_call
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.cli.workflow.funding_forecast import review_funding
+from hourglass.cli.workflow.review import review_funding
 from hourglass.devtools.bench.template_service import Execution, Step, TemplateService
 from hourglass.errors import RevertedError
 from hourglass.extensions.costs.loads import Service

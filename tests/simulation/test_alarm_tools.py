@@ -10,11 +10,11 @@ from support.waiting import on_virtual_time
 from unit.workflow.test_update_rules import TIERS, define
 
 from hourglass import Call, Context, Workflow
+from hourglass.cli.local.project_network import serve_mock
 from hourglass.errors import ConfigError
 from hourglass.operations.aggregator_features import check_aggregators
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.replay.findings import ReplayVerdict
-from hourglass.testing.mock_server import serve_mock
 from hourglass.testing.network import memory_network
 from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 

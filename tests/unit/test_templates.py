@@ -14,7 +14,7 @@ from support.guides.pages import blocks, uncomment_funding
 
 from hourglass.certificate.digests import definition_hash
 from hourglass.chain.transactions.storage_costs import AMSTERDAM, STANDARD_PRICES, StoragePrices
-from hourglass.cli.workflow.funding_forecast import review_funding
+from hourglass.cli.workflow.review import review_funding
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
 from hourglass.extensions.costs.executions import ASSUMED_TARIFF

@@ -15,8 +15,7 @@ from hourglass.cli.avs.init import init
 from hourglass.cli.avs.join import join
 from hourglass.cli.avs.leave import leave
 from hourglass.cli.avs.rehearse import rehearse
-from hourglass.cli.common.arguments import KeyPassword
-from hourglass.cli.common.duration_options import duration_option
+from hourglass.cli.common.arguments import KeyPassword, duration_option
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output, YesOption, print_wrapped, require_consent, show_record
 from hourglass.cli.common.progress import await_with_progress
@@ -126,7 +125,6 @@ async def apply(
     from hourglass.chain.transactions.account import load_account
     from hourglass.chain.transactions.account_config import KeyConfig
     from hourglass.cli.avs import outputs
-    from hourglass.cli.avs.own_bus import prepare_bus_folder
     from hourglass.cli.avs.plan_view import print_plan, review_plan
     from hourglass.cli.common.log_setup import set_up_lazy_logs
     from hourglass.cli.common.sending import TerminalProgress
@@ -138,7 +136,7 @@ async def apply(
     invitation = invitation or file.with_name("invitation.yaml")
     async with open_deployment(config, record, LogCache.of_user(print_note)) as deployment:
         outputs.read_network_settings(network_file, deployment)
-        prepare_bus_folder(config, record)
+        outputs.prepare_bus_folder(config, record)
         outputs.read_bus_certificate(config)
         if account is not None:
             set_up_lazy_logs(logging.ERROR)

@@ -15,10 +15,9 @@ from hourglass.avs.membership.invitation import Invitation
 from hourglass.avs.membership.roles import Role
 from hourglass.cli.avs.files import load_invitation
 from hourglass.cli.common.arguments import KeyPassword, parse_address_argument
-from hourglass.cli.common.context import SafeContext
+from hourglass.cli.common.context import SafeContext, SafeFolderOption, SafeOption
 from hourglass.cli.common.output import Format, Output, YesOption, print_wrapped, show_record
 from hourglass.cli.common.progress import await_with_progress
-from hourglass.cli.common.safe_mode import SafeFolderOption, SafeOption
 from hourglass.operations.safe_mode import is_for_safe
 from hourglass.settings.usage_errors import invalid_config_error
 

@@ -1,8 +1,10 @@
-"""Writes the files that `hourglass avs apply` produces for others: the network file and the invitation."""
+"""Writes the files that `hourglass avs apply` produces for others: the network file, the bus's CA and the invitation."""
 
 from contextlib import suppress
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
+from urllib.parse import urlsplit
 
 from pydantic import ValidationError
 
@@ -10,6 +12,12 @@ from hourglass.avs.config import AvsConfig
 from hourglass.avs.deployment import AvsDeployment
 from hourglass.avs.file_writing import network_settings, write_yaml
 from hourglass.avs.membership.invitation import InvitedBus, build_invitation
+from hourglass.avs.record import Record
+from hourglass.bus.secured_bus import NODES
+from hourglass.bus.server_files import ServerFiles
+from hourglass.bus.server_settings import AUTHORITY
+from hourglass.bus.topology import PORT
+from hourglass.cli.bus.saved_options import load_options, save_options
 from hourglass.errors import ConfigError
 from hourglass.settings.loading import read_raw_settings
 from hourglass.settings.usage_errors import invalid_config_error
@@ -75,3 +83,37 @@ def without_invited_bus_url(settings: dict[str, Any], invitation: Path) -> dict[
                 "bus": {name: value for name, value in settings["bus"].items() if name != "url"}
             }
     return settings
+
+
+def prepare_bus_folder(config: AvsConfig, record: Record) -> None:
+    """Create the CA in `bus.folder`, and save the options for the first `hourglass bus init`. Raises ConfigError.
+
+    The first invitation then already has the CA certificate.
+    """
+    if config.bus is None or (folder := config.bus.folder) is None or (folder / NODES).exists():
+        return
+    # A second CA would invite new operators to a bus that does not exist.
+    if record.avs is not None and not (folder / AUTHORITY).exists():
+        raise invalid_config_error(
+            f"{folder / AUTHORITY} is missing, and the AVS is already deployed. Copy that certificate from the bus's "
+            f"administrator, or create a new bus with `hourglass bus init {folder}`."
+        )
+    options = load_options(folder, _bus_options(config, config.bus.url))
+    try:
+        ServerFiles.open(folder, options.build_topology(), datetime.now(UTC))
+    except OSError as error:
+        raise invalid_config_error(f"`bus.folder`, {folder}: {error.strerror}.") from error
+    save_options(folder, options)
+
+
+def _bus_options(config: AvsConfig, url: str) -> dict[str, Any]:
+    servers = [urlsplit(part.strip()) for part in url.split(",")]
+    hosts = [str(server.hostname) for server in servers]
+    cluster = [f"nats-{number}={host}" for number, host in enumerate(hosts, 1)]
+    return {
+        "operator_sets": [str(entry.id) for entry in config.operator_sets],
+        "authors": list(config.creators),
+        "port": servers[0].port or PORT,
+        "servers": cluster if len(hosts) > 1 else [],
+        "hosts": [] if len(hosts) > 1 else hosts,
+    }

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from hourglass.cli.avs.init import Draft
-from hourglass.cli.common.duration_options import duration_option
+from hourglass.cli.common.arguments import duration_option
 from hourglass.cli.common.screen import out, print_note
 from hourglass.cli.common.signals import run_until_signal
 from hourglass.settings.usage_errors import invalid_config_error

@@ -11,12 +11,13 @@ from collections.abc import Mapping
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from functools import cached_property, partial, wraps
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any, ClassVar, TypeVar
+
+import typer
 
 from hourglass.cli.common.arguments import KeyOption, KeyPassword, parse_address_argument, resolve_workflow
 from hourglass.cli.common.network import NetworkOption, find_network, load_network, load_paying_account
 from hourglass.cli.common.output import Format
-from hourglass.cli.common.safe_mode import SafeFolderOption, SafeOption
 from hourglass.operations.safe_mode import DEFAULT_SAFE_FOLDER
 from hourglass.runtime.library_imports import import_aiohttp
 from hourglass.settings.usage_errors import invalid_config_error
@@ -36,6 +37,24 @@ if TYPE_CHECKING:
 
 
 T = TypeVar("T")
+
+# `hourglass.cli.common.safe_run` implements --safe.
+SafeOption = Annotated[
+    str | None,
+    typer.Option(
+        "--safe",
+        metavar="ADDRESS",
+        help="Act as this Safe multisig, without a key. Transactions are simulated and written to a file for "
+        "the Safe's Transaction Builder instead of being sent.",
+    ),
+]
+SafeFolderOption = Annotated[
+    Path | None,
+    typer.Option(
+        "--safe-dir",
+        help=f"Folder for the files of --safe. Default: {DEFAULT_SAFE_FOLDER}.",
+    ),
+]
 
 
 class Context:

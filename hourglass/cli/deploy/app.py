@@ -32,10 +32,9 @@ from hourglass.cli.common.policy_options import (
     require_policy_for,
 )
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.deploy.consumers import ConsumedWorkflow, print_deployment
+from hourglass.cli.deploy.consumers import ConsumedWorkflow, print_deployment, select_site
 from hourglass.cli.deploy.other_chains import remote_deliveries, reports
 from hourglass.cli.deploy.policy import deploy_policy
-from hourglass.cli.deploy.site import select_site
 from hourglass.cli.deploy.stream_feed import DecimalsOption, key_adapter, keyed_feed, stream_feed
 from hourglass.cli.deploy.upgrade import upgrade
 from hourglass.extensions.delivery.contracts.client import open_deliveries

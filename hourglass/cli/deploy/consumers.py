@@ -9,6 +9,7 @@ from hourglass.cli.common.screen import print_note
 from hourglass.common.timestamps import format_timestamp
 from hourglass.operations.feeds.consumers import STARTER_GAS, ConsumerDeployer, DeployedConsumer
 from hourglass.operations.feeds.decimals import DEFAULT_DECIMALS
+from hourglass.operations.feeds.site import DeploymentSite, open_site
 from hourglass.project.workflow_files import load_workflow
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import Address
@@ -124,3 +125,10 @@ def print_deployment(
         output,
         fields | ({"to do": "\n".join(steps)} if is_table else {"argument": argument, "to do": steps}),
     )
+
+
+async def select_site(context: Context, on_chain: int | None) -> DeploymentSite:
+    """Return the command's account on the chain where it deploys. Raises ConfigError or ChainError."""
+    if on_chain is not None:
+        context.destination_chain(on_chain)  # its error names the network file
+    return await context.enter_resource(open_site(await context.payer(), on_chain))

@@ -15,7 +15,7 @@ from hourglass.cli.common.context import AccountContext
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.policy_fields import describe_policy
 from hourglass.cli.common.policy_options import parse_release, warn_without_unit
-from hourglass.cli.deploy.site import select_site
+from hourglass.cli.deploy.consumers import select_site
 from hourglass.extensions.delivery.contracts.trust_policy import (
     TrustPolicy,
 )

@@ -13,12 +13,12 @@ from hourglass.cli.common.arguments import (
     RegisteredWorkflowArgument,
     StreamInput,
     StreamOption,
+    duration_option,
     parse_address_argument,
     parse_keys,
     parse_payload,
 )
 from hourglass.cli.common.context import AccountContext
-from hourglass.cli.common.duration_options import duration_option
 from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.cli.common.policy_options import (
     ConnectOption,
@@ -29,7 +29,7 @@ from hourglass.cli.common.policy_options import (
     parse_policy,
     require_policy_for,
 )
-from hourglass.cli.deploy.site import select_site
+from hourglass.cli.deploy.consumers import select_site
 from hourglass.operations.arguments import select_stream_phase
 from hourglass.operations.feeds.bounds import BoundOptions
 from hourglass.operations.feeds.decimals import DEFAULT_DECIMALS

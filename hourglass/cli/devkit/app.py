@@ -17,7 +17,7 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.encoding.decoding import decode_log
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.devkit import adoption, deployment, releasing, supervisor
+from hourglass.cli.devkit import adoption, deployment, releasing, running
 from hourglass.cli.devkit.accounts import open_context_payer
 from hourglass.cli.devkit.call import CommandCall, parse_call
 from hourglass.cli.devkit.context import (
@@ -124,13 +124,13 @@ def run(
     ] = None,
 ) -> None:
     """Run the context's agents and aggregators until Ctrl-C."""
-    raise typer.Exit(supervisor.start_supervised(context))
+    raise typer.Exit(running.start_supervised(context))
 
 
 @app.command(hidden=True)
 def supervise() -> None:
     """Run the nodes for `hourglass devkit run` until stdin closes."""
-    asyncio.run(supervisor.supervise())
+    asyncio.run(running.supervise())
 
 
 @app.command()

@@ -31,7 +31,12 @@ from hourglass.certificate.operator_table import CurveType
 from hourglass.chain.quorum_limits import MAX_TABLE_AGE_S
 from hourglass.cli.common.network import DEFAULT_NETWORK_FILE
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.devkit.accounts import open_context_payer, parse_private_key
+from hourglass.cli.devkit.accounts import (
+    decrypt_bls_key,
+    decrypt_ecdsa_key,
+    open_context_payer,
+    parse_private_key,
+)
 from hourglass.cli.devkit.context import (
     DELIVERIES,
     GUARD,
@@ -45,7 +50,6 @@ from hourglass.cli.devkit.context import (
     ProjectSettings,
 )
 from hourglass.cli.devkit.foundry_scripts import FoundryScripts
-from hourglass.cli.devkit.keystores import decrypt_bls_key, decrypt_ecdsa_key
 from hourglass.cli.devkit.operator_sets import executors_by_set
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError

@@ -4,8 +4,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from hourglass.cli.devkit.accounts import find_keystore
 from hourglass.cli.devkit.context import CONTEXTS_FOLDER, DevkitContext, ProjectSettings, RoleOperator
-from hourglass.cli.devkit.keystores import find_keystore
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.encoding.abi import encode
 

@@ -17,12 +17,16 @@ from rich.progress_bar import ProgressBar
 from rich.table import Table
 from rich.text import Text
 
-from hourglass.cli.common.network import load_network
+from hourglass.cli.common.network import link_network_file, load_network, require_no_running_network
 from hourglass.cli.common.screen import err, out, parse_markup
 from hourglass.cli.common.signals import run_until_signal
-from hourglass.cli.local.examples import serve_example_prices
-from hourglass.cli.local.network_link import link_network_file, require_no_running_network
-from hourglass.cli.local.plan import SCHEDULE_DEPOSIT_ETHER, SHUTDOWN_GRACE_S, WEIGHTS, network_plan
+from hourglass.cli.local.plan import (
+    SCHEDULE_DEPOSIT_ETHER,
+    SHUTDOWN_GRACE_S,
+    WEIGHTS,
+    network_plan,
+    serve_example_prices,
+)
 from hourglass.cli.local.project import LocalProject
 from hourglass.localnet.forked_nodes import preload
 from hourglass.operations.project.templates import complete_template_name, templates, write_project

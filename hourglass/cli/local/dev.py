@@ -1,19 +1,21 @@
 """`hourglass dev`: runs a complete local network for development, follows its events and reloads changed code."""
 
 import asyncio
+import os
+import pickle
 import socket
+import sys
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, TypeVar
 
 import typer
 from typer._click.core import ParameterSource
 from typer._click.globals import get_current_context
 
-from hourglass.cli.common.arguments import parse_assignments
-from hourglass.cli.common.duration_options import duration_option
-from hourglass.cli.common.network import load_network
+from hourglass.cli.common.arguments import duration_option, parse_assignments
+from hourglass.cli.common.network import link_network_file, load_network, require_no_running_network
 from hourglass.cli.common.screen import err, out, print_note
 from hourglass.cli.common.signals import run_until_signal
 from hourglass.cli.local.code_changes import ReloadWatcher
@@ -24,11 +26,10 @@ from hourglass.cli.local.dev_output import (
     print_with_time,
     warn,
 )
-from hourglass.cli.local.examples import DEFAULT_WORKFLOW, serve_example_prices
 from hourglass.cli.local.fork import FORK_URL, ForkOptions, choose_fork, open_fork, warn_about_placeholders
 from hourglass.cli.local.handler_output import print_handler_output
-from hourglass.cli.local.network_link import link_network_file, require_no_running_network
 from hourglass.cli.local.plan import (
+    DEFAULT_WORKFLOW,
     MAX_OPERATORS,
     SCHEDULE_DEPOSIT_ETHER,
     SHUTDOWN_GRACE_S,
@@ -38,8 +39,8 @@ from hourglass.cli.local.plan import (
     parse_stakes,
     require_known_operator_sets,
     required_stake_of,
+    serve_example_prices,
 )
-from hourglass.cli.local.preview import call_in_child
 from hourglass.cli.local.project import LocalProject
 from hourglass.localnet.forked_nodes import preload
 from hourglass.project.contract_addresses import FORK_CHAIN
@@ -58,6 +59,8 @@ if TYPE_CHECKING:
 
 REHEARSAL_OPERATORS = 4
 """The fewest operators with equal stakes of which one may fail."""
+
+T = TypeVar("T")
 
 
 def dev(
@@ -435,3 +438,34 @@ async def _print_workflow_events(
     known = CallNames.of_loaded() if project is None else project.call_names(network)
     names = [workflow.name for workflow in workflows.values()]
     await print_events(load_network(network.network_file), names, known, print_with_time)
+
+
+def call_in_child(function: Callable[[], T]) -> T:
+    """Return the result of calling the function in a forked process. Call this before starting threads.
+
+    If the child fails, the function runs in this process, so that its exception reaches the caller unchanged.
+
+    `hourglass dev` plans its network before it deploys the project's contracts, and needs the workflows again with the
+    deployed addresses. A second execution in one process would repeat side effects, such as registering a metric.
+    """
+    sys.stdout.flush()
+    read_end, write_end = os.pipe()
+    if (child := os.fork()) == 0:
+        try:
+            # The parent shows the output of its own import.
+            silent = os.open(os.devnull, os.O_WRONLY)
+            os.dup2(silent, 1)
+            os.dup2(silent, 2)
+            with os.fdopen(write_end, "wb") as pipe:
+                pickle.dump(function(), pipe)
+        finally:
+            os._exit(0)
+    os.close(write_end)
+    try:
+        with os.fdopen(read_end, "rb") as pipe:
+            result: T = pickle.load(pipe)
+    except (EOFError, pickle.UnpicklingError):
+        return function()
+    finally:
+        os.waitpid(child, 0)
+    return result

@@ -8,7 +8,7 @@ from types import CodeType, FunctionType
 from typing import TYPE_CHECKING
 
 from hourglass.cli.common.screen import err, out, parse_markup
-from hourglass.cli.local.examples import DEFAULT_WORKFLOW
+from hourglass.cli.local.plan import DEFAULT_WORKFLOW
 from hourglass.workflow.authoring.workflow import Workflow
 
 if TYPE_CHECKING:

@@ -1,7 +1,9 @@
-"""Plans a local network's operators, their stakes and their operator sets."""
+"""Plans a local network's operators, their stakes, their operator sets and the example prices that they read."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
+from contextlib import asynccontextmanager
 from itertools import cycle, islice
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from hourglass.project.workflow_files import load_workflow
@@ -23,6 +25,10 @@ SHUTDOWN_GRACE_S = 10.0
 """The time that a local network's nodes are given to shut down."""
 SCHEDULE_DEPOSIT_ETHER = "10"
 """The deposit of each schedule on a local network in ether, or the creator's balance if the network has fees."""
+
+FEED_SEED = 7
+EXAMPLES = Path(__file__).parents[2] / "examples"
+DEFAULT_WORKFLOW = f"{EXAMPLES}/price_agreement/workflow.py:oracle"
 
 
 def network_plan(
@@ -102,3 +108,14 @@ def operator_sets_of(workflows: Iterable[str]) -> "tuple[OperatorSetRef, ...]":
         for phase in load_workflow(spec).compile().phases
     }
     return tuple(sorted(set_names, key=str))
+
+
+@asynccontextmanager
+async def serve_example_prices(
+    series: Sequence[int] | None = None, prices: Mapping[str, float] | None = None
+) -> AsyncIterator[str]:
+    """Serve a replayed price series, in cents, for the example workflows. Yields the server's URL."""
+    from hourglass.testing.price_feed import SERIES_CENTS, serve_prices
+
+    async with serve_prices(FEED_SEED, series or SERIES_CENTS, prices=prices) as url:
+        yield url

@@ -1,12 +1,16 @@
 """Runs a project's contracts and workflows on a local network, for the project's own tests."""
 
 import asyncio
+import logging
 import warnings
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, replace
 from datetime import timedelta
 from pathlib import Path
+
+import httpx
+from aiohttp import web
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.common.network import load_network
@@ -23,12 +27,15 @@ from hourglass.operations.project.settings import load_project
 from hourglass.operations.starting import start_own_workflow
 from hourglass.project.workflow_files import load_workflow
 from hourglass.records.sources import Sources
+from hourglass.runtime.local_server import serve_locally
 from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
 from hourglass.testing.mock_http import MockHttp
-from hourglass.testing.mock_server import serve_mock
 from hourglass.testing.story import LocalChain
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.durations import whole_seconds
+
+logger = logging.getLogger(__name__)
+FRAMING_HEADERS = ("content-length", "transfer-encoding", "connection")
 
 
 @dataclass(slots=True)
@@ -140,3 +147,33 @@ async def start_project_network(
         local = replace(LocalChain.from_anvil(nodes.anvil, print), feeds=project.feeds)
         running = ProjectNetwork(local, http, nodes, connection)
         yield running
+
+
+@asynccontextmanager
+async def serve_mock(current_mock: Callable[[], MockHttp | None]) -> AsyncIterator[str]:
+    """Run a local HTTP server that forwards requests to a mock, and yield the server's URL.
+
+    `current_mock` is called for each request to get the mock. The URL that the mock sees is built from the request's
+    `Host` header.
+    """
+
+    async def respond(request: web.Request) -> web.Response:
+        if (mock := current_mock()) is None:
+            logger.warning("A handler requested %s, but `http` is not set", request.host)
+            return web.Response(status=501, text=f"Set `http` to mock {request.host}.")
+        transport = mock if isinstance(mock, httpx.AsyncBaseTransport) else httpx.MockTransport(mock)
+        url, body = f"https://{request.host}{request.raw_path}", await request.read()
+        # aiohttp logs the traceback of a mock that raises, and responds with 500.
+        response = await transport.handle_async_request(
+            httpx.Request(request.method, url, headers=request.raw_headers, content=body)
+        )
+        assert isinstance(response.stream, httpx.AsyncByteStream)
+        content = b"".join([chunk async for chunk in response.stream])
+        await response.aclose()
+        headers = [pair for pair in response.headers.multi_items() if pair[0] not in FRAMING_HEADERS]
+        return web.Response(status=response.status_code, headers=headers, body=content)
+
+    application = web.Application()
+    application.router.add_route("*", "/{path:.*}", respond)
+    async with serve_locally(application, shutdown_timeout_s=0.1) as url:
+        yield url

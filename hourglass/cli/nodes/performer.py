@@ -8,7 +8,7 @@ from typing import Annotated
 
 import typer
 
-from hourglass.cli.common.duration_options import duration_option
+from hourglass.cli.common.arguments import duration_option
 from hourglass.cli.common.signals import print_ready, run_until_signal
 from hourglass.settings.usage_errors import invalid_config_error
 

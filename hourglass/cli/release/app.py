@@ -8,9 +8,13 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from hourglass.cli.common.arguments import CreatorOption, SkipPoliciesOption, parse_address_argument
+from hourglass.cli.common.arguments import (
+    CreatorOption,
+    SkipPoliciesOption,
+    duration_option,
+    parse_address_argument,
+)
 from hourglass.cli.common.context import AccountContext, Context
-from hourglass.cli.common.duration_options import duration_option
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import Format, Output, YesOption, require_consent, show_record
 from hourglass.cli.release.close import close

@@ -6,6 +6,7 @@ Each command imports its implementation lazily. Importing all of them up front w
 import json
 from contextlib import suppress
 from dataclasses import replace
+from enum import Enum
 from pathlib import Path
 from typing import Annotated
 
@@ -18,6 +19,7 @@ from hourglass.cli.common.arguments import (
     PhaseName,
     SkipPoliciesOption,
     WorkflowSpecArgument,
+    duration_option,
     parse_address_argument,
     parse_execution_id,
     parse_payload,
@@ -25,19 +27,18 @@ from hourglass.cli.common.arguments import (
     resolve_and_show,
 )
 from hourglass.cli.common.completion import complete_workflows
-from hourglass.cli.common.context import AccountContext
-from hourglass.cli.common.duration_options import duration_option
+from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.exit_codes import Exit
-from hourglass.cli.common.network import NetworkOrNone, load_network_if_any
+from hourglass.cli.common.network import NetworkOrNone, load_network, load_network_if_any
 from hourglass.cli.common.output import Format, Output, show_record
-from hourglass.cli.common.progress import await_with_progress
+from hourglass.cli.common.progress import await_with_progress, show_progress
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.workflow.graph import graph
+from hourglass.common.terminal_text import sanitize_for_terminal
 from hourglass.errors import ConfigError, HourglassError
 from hourglass.operations.safe_mode import is_for_safe
 from hourglass.settings.hex_text import parse_hex_option
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.definition import MAX_CONSUMER_GAS
+from hourglass.workflow.definition import MAX_CONSUMER_GAS, WorkflowDefinition
 
 app = typer.Typer()
 
@@ -131,6 +132,60 @@ def _project_specs(output: Format) -> tuple[str, ...]:
     if len(specs) > 1 and output is Format.json:
         raise invalid_config_error(f"JSON output describes one workflow: name one of {', '.join(specs)}.")
     return specs
+
+
+class GraphFormat(Enum):
+    """The output formats of `hourglass workflow graph`."""
+
+    mermaid = "mermaid"
+    svg = "svg"
+
+
+async def graph(
+    context: Context,
+    workflow: Annotated[
+        str,
+        typer.Argument(
+            metavar="MODULE:NAME|WORKFLOW",
+            help="The workflow: FILE.py, FILE.py:NAME or MODULE:NAME, or a registered workflow's name or id.",
+        ),
+    ],
+    format: Annotated[
+        GraphFormat,
+        typer.Option("--format", "-f", help="The output format: Mermaid for Markdown, or an SVG image."),
+    ] = GraphFormat.mermaid,
+    out: Annotated[Path | None, typer.Option(help="The file to write. Default: standard output.")] = None,
+    creator: CreatorOption = None,
+) -> None:
+    """Draw a workflow: its phases with their settings, dependencies and fallbacks."""
+    from hourglass.project.workflow_files import load_workflow
+    from hourglass.workflow.review.drawing.diagram import render_mermaid
+    from hourglass.workflow.review.drawing.svg import render_svg
+
+    if ":" in workflow or workflow.endswith(".py"):
+        if context.explicit_file is not None:
+            # Load the network first, so that the workflow's contract addresses resolve on the network's chain.
+            load_network(context.explicit_file)
+        definition = load_workflow(workflow).compile()
+    else:
+        with show_progress("Querying the chain"):
+            definition = await _load_registered_definition(context, workflow, creator)
+    text = render_mermaid(definition) if format is GraphFormat.mermaid else render_svg(definition)
+    if out is None:
+        typer.echo(sanitize_for_terminal(text), nl=False)
+        return
+    try:
+        out.write_text(text, "utf-8")
+    except OSError as error:
+        raise invalid_config_error(f"--out {out}: {error.strerror}.") from error
+
+
+async def _load_registered_definition(
+    context: Context, name: str, creator: str | None
+) -> "WorkflowDefinition":
+    workflow = await context.workflow(name, creator)
+    hash_only = await (await context.chain()).hash_only_phases(workflow.workflow_id) or frozenset()
+    return workflow.definition.with_hash_only_phases(hash_only)
 
 
 app.command()(graph)

@@ -2,7 +2,7 @@
 
 import sys
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -13,6 +13,7 @@ from rich.text import Text
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.registration import require_hash_storage
+from hourglass.chain.fees.at_cost import PayerAccount
 from hourglass.chain.fees.tokens import Currency
 from hourglass.chain.local_networks import is_local_network
 from hourglass.cli.common.arguments import parse_address_argument
@@ -20,26 +21,29 @@ from hourglass.cli.common.findings import MARKS
 from hourglass.cli.common.network import load_paying_account
 from hourglass.cli.common.screen import out, parse_markup, print_note
 from hourglass.cli.common.sending import TerminalProgress
-from hourglass.cli.workflow.feed_review import review_feed_kinds
-from hourglass.cli.workflow.funding_forecast import review_funding
 from hourglass.cli.workflow.serving_operators import check_serving_operators
-from hourglass.errors import ConfigError, DefinitionError
+from hourglass.errors import ChainError, ConfigError, DefinitionError
 from hourglass.extensions.costs.executions import ASSUMED_TARIFF, Cost, MonthlyCosts, Tariff, estimate_month
 from hourglass.extensions.costs.loads import Service
+from hourglass.extensions.delivery.contracts.consumer_kinds import ConsumerKind, identify_consumer
 from hourglass.extensions.delivery.contracts.consumers import deliveries_client_or_none
 from hourglass.extensions.delivery.contracts.receivers import UNPROTECTED_CONSUMER_WARNING
 from hourglass.extensions.delivery.contracts.remote_consumers import reports_client_or_none
+from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
+from hourglass.operations.declared.needs import find_needs
+from hourglass.operations.declared.split import find_shares, gas_fraction, split_funding
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.payer import NetworkReader
 from hourglass.operations.progress import merge_repeated_warnings
 from hourglass.operations.project.changes import review_contracts
+from hourglass.operations.project.funding_settings import FundingConfig
 from hourglass.operations.project.policy_settings import PolicyConfig
 from hourglass.operations.project.settings import ProjectConfig, find_spec_project, load_project, resolve_spec
 from hourglass.operations.project.tiny_stakes import review_stakes
 from hourglass.operations.releases.building import definition_on_network
 from hourglass.operations.review.deployed_forwarders import review_deployed_forwarders
-from hourglass.operations.review.forecast import ASSUMED_BASE_FEE_WEI, forecast
+from hourglass.operations.review.forecast import ASSUMED_BASE_FEE_WEI, Forecast, forecast
 from hourglass.operations.review.funding_review import FundingReview, format_count
 from hourglass.operations.review.idle_runs import format_gas, warn_about_idle_runs
 from hourglass.operations.review.network_checks import Costs, PlannedRegistration, RegistrationReview
@@ -58,13 +62,13 @@ from hourglass.workflow.authoring.stake_tolerance import (
     stake_tolerance,
 )
 from hourglass.workflow.authoring.workflow import Workflow
-from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.encoding.value_codecs import ValueType
-from hourglass.workflow.identifiers import Address
+from hourglass.workflow.identifiers import Address, PhaseIndex
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.review.definition_warnings import Finding, Severity
 from hourglass.workflow.review.drawing.diagram import HASH_ONLY
-from hourglass.workflow.streams.series import sends_calls
+from hourglass.workflow.streams.series import keyed_plan_of, sends_calls
 
 
 @dataclass(frozen=True, slots=True)
@@ -512,3 +516,82 @@ def _format_finding(finding: Finding, names: Mapping[str, str]) -> str:
         text = text.replace(address, name)
     rule = f" [dim]({finding.rule})[/dim]" if finding.rule and finding.severity.value != "fine" else ""
     return f"{MARKS[finding.severity.value]} {escape(text)}{rule}"
+
+
+async def review_feed_kinds(
+    source: EvmChain, definition: WorkflowDefinition, network: NetworkConfig
+) -> list[Finding]:
+    """Return a warning for each mismatched contract. Raises ChainError only for the source chain."""
+    local = {phase: consumer.account for phase, consumer in definition.consumers.items()}
+    findings = [finding async for finding in _review(source, definition, local)]
+    for destination in network.chains:
+        remote = {
+            phase: consumer.account
+            for phase, consumers in definition.remote_consumers.items()
+            for consumer in consumers
+            if consumer.chain_id == destination.chain_id
+        }
+        if not remote:
+            continue
+        try:
+            async with open_remote_deliveries(destination.to_chain_config()) as opened:
+                findings += [finding async for finding in _review(opened.chain, definition, remote)]
+        except ChainError as error:
+            text = f"The contracts on chain {destination.chain_id} were not checked: {error.detail}"
+            findings.append(Finding(Severity.WARNING, "unchecked_chain", text))
+    return findings
+
+
+async def _review(
+    chain: EvmChain, definition: WorkflowDefinition, contracts: dict[PhaseIndex, Address]
+) -> AsyncIterator[Finding]:
+    for phase, address in contracts.items():
+        if await chain.has_code(address) and (
+            problem := await _mismatch(chain, definition.phases[phase], address)
+        ):
+            yield Finding(
+                Severity.WARNING, "wrong_feed", f"{address} on chain {chain.chain_id} {problem}", phase
+            )
+
+
+async def _mismatch(chain: EvmChain, phase: PhaseDefinition, address: Address) -> str:
+    """Explain why the contract cannot take the phase's values, or return ""."""
+    found = await identify_consumer(chain, address)
+    if sends_calls(phase) or (found is not None and found.is_forwarder):
+        return ""  # `review_deployed_forwarders` checks these.
+    is_feed = found is not None and found.takes_stream
+    if not phase.is_stream:
+        return (
+            "is a stream feed, but this phase is not a stream. Use `hourglass deploy price-feed`."
+            if is_feed
+            else ""
+        )
+    is_keyed = keyed_plan_of(phase) is not None
+    if is_feed and is_keyed == (found is ConsumerKind.KEYED_FEED):
+        return ""
+    kind = "keyed" if is_keyed else "stream"
+    actual = "is a keyed feed" if is_feed and not is_keyed else f"is not a {kind} feed"
+    return f"{actual}, so it never receives this stream's values. Use `hourglass deploy {kind}-feed`."
+
+
+def review_funding(
+    spec: str, found: Forecast, chain_id: int, account: PayerAccount | None
+) -> FundingReview | None:
+    """Return the forecast with its amounts, or None if the project gives its schedules deposits of their own.
+
+    An account that has a budget counts with its balance. Raises ConfigError if the project file is invalid.
+    """
+    funding = FundingConfig() if (folder := find_spec_project(spec)) is None else load_project(folder).funding
+    needs = find_needs(found.definitions, chain_id, bool(found.feed_update))
+    shares, _ = find_shares(funding, needs, chain_id)
+    if not shares.balance:
+        return None
+    if funding.schedules is not None and funding.schedules.per_day is not None:
+        found = replace(found, event_limits=(funding.schedules.per_day,) * len(found.event_limits))
+    split = split_funding(funding, needs, chain_id)
+    review = FundingReview(found, gas_share=gas_fraction(funding, needs, chain_id), gas=split.gas)
+    if (declared := split.balance) is not None:
+        review = replace(review, balance=declared.deposit, budget=declared.per_day)
+    if account is not None and account.budget:
+        review = replace(review, balance=account.balance, budget=max(account.budget, review.budget or 0))
+    return review

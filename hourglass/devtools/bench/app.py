@@ -12,7 +12,7 @@ from typing import Annotated, Any
 
 import typer
 
-from hourglass.cli.common.duration_options import duration_option, parse_seconds
+from hourglass.cli.common.arguments import duration_option, parse_seconds
 from hourglass.cli.common.log_setup import set_up_logs
 from hourglass.cli.common.output import Format, Output, print_rows
 from hourglass.cli.common.progress import show_progress

@@ -11,9 +11,9 @@ from hourglass.chain.contracts.builds import Build
 from hourglass.chain.fees.gas_deposits import DEPOSITS_FEATURE, GAS_DEPOSITS_0_8, build_call
 from hourglass.cli.common.network import load_network
 from hourglass.cli.common.sending import open_silent_payer
+from hourglass.cli.local.project_network import serve_mock
 from hourglass.errors import ConfigError
 from hourglass.operations.feeds.site import open_site
-from hourglass.testing.mock_server import serve_mock
 from hourglass.workflow.identifiers import Address
 
 pytestmark = pytest.mark.processes

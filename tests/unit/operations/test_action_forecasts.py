@@ -7,7 +7,7 @@ import pytest
 
 from hourglass import Call, Consumer, Context, Workflow
 from hourglass.chain.transactions.storage_costs import AMSTERDAM, STANDARD_PRICES, StoragePrices
-from hourglass.cli.workflow.funding_forecast import review_funding
+from hourglass.cli.workflow.review import review_funding
 from hourglass.extensions.costs.executions import ASSUMED_TARIFF
 from hourglass.extensions.costs.loads import Service
 from hourglass.extensions.delivery.contracts.measured_gas import ACTION

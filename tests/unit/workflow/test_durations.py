@@ -12,7 +12,7 @@ from pydantic import ValidationError
 from aggregator.config import PaceConfig
 from hourglass import moved_by
 from hourglass.cli.app import app
-from hourglass.cli.common.duration_options import parse_seconds
+from hourglass.cli.common.arguments import parse_seconds
 from hourglass.cli.common.settings_models import SettingsKind
 from hourglass.cli.config.schema import build_schema
 from hourglass.errors import ConfigError, DefinitionError

@@ -18,10 +18,10 @@ from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.forwarder import STREAM_FORWARDER
 from hourglass.testing.fakes.chain.consumers import ConsumerReverted, ReportedResult
 from hourglass.testing.fakes.chain.delivery_rules import MAX_REASON_BYTES, DeliveriesReverted
-from hourglass.testing.fakes.chain.forwarder_state import StoredForwarder
 from hourglass.testing.fakes.chain.rules import (
     ContractState,
     StateMachineSettings,
+    StoredForwarder,
     revert_error,
     verified_weights,
 )

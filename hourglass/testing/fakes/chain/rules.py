@@ -14,6 +14,7 @@ from hourglass.certificate.certificates import Certificate
 from hourglass.certificate.certification import AnyCertificate, AnyTable, verify_certificate_for_curve
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
+from hourglass.certificate.stream_proofs import StreamSource
 from hourglass.certificate.table_rule import table_lifetime
 from hourglass.chain.reverts.contract_errors import reason_for_contract_error
 from hourglass.chain.tasks.values import TaskCreated, TaskHash, TaskStatus, TaskVerified
@@ -22,7 +23,6 @@ from hourglass.testing.fakes.chain.at_cost.state import VaultState
 from hourglass.testing.fakes.chain.consumers import ReportedResult
 from hourglass.testing.fakes.chain.cover_state import CoverState
 from hourglass.testing.fakes.chain.fee_state import FeeState
-from hourglass.testing.fakes.chain.forwarder_state import StoredForwarder
 from hourglass.testing.fakes.chain.schedule_state import StoredRenewalAccount, StoredSchedule
 from hourglass.workflow.definition import Consumer, RegisteredWorkflow
 from hourglass.workflow.execution.state import ExecutionState
@@ -85,6 +85,22 @@ class StoredTask:
         if self.verified is not None:
             return TaskStatus.VERIFIED
         return TaskStatus.EXPIRED if now > self.created.deadline else TaskStatus.CREATED
+
+
+@dataclass(frozen=True, slots=True)
+class StoredForwarder:
+    """A forwarder on the source chain, together with its trust policy."""
+
+    source: StreamSource
+    threshold: BasisPoints
+    definitions: frozenset[bytes]
+    """The definition hashes that the policy trusts."""
+    acted_in_block: BlockNumber
+    max_age_s: int
+    allowed: tuple[tuple[Address, bytes], ...] | None = None
+    """The target and the calldata's prefix of each allowed call. None allows every call."""
+    is_funded: bool = True
+    """True if the creator's gas deposit covers the forwarder."""
 
 
 @dataclass(frozen=True, slots=True)

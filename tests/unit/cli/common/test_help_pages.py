@@ -11,8 +11,7 @@ import typer
 from typer.testing import CliRunner
 
 from hourglass.cli.app import app
-from hourglass.cli.commands import COMMANDS, EVERYDAY_COMMANDS
-from hourglass.cli.common.help_pages import Command, Group
+from hourglass.cli.commands import COMMANDS, EVERYDAY_COMMANDS, Command, Group
 
 
 def all_commands(command: Any) -> Iterator[Any]:

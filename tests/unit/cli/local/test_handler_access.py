@@ -10,11 +10,11 @@ from agent.egress.egress import Egress
 from agent.egress.gateway import Gateway
 from agent.sandbox.confinement import require_confined
 from hourglass.cli.local.handler_access import parse_secrets, with_access, with_sandbox
+from hourglass.cli.local.project_network import serve_mock
 from hourglass.errors import ConfigError
 from hourglass.localnet.local_network import NetworkPlan, OperatorPlan
 from hourglass.localnet.node_files import NodeFolder
 from hourglass.operations.project.settings import DevConfig
-from hourglass.testing.mock_server import serve_mock
 from hourglass.workflow.handler.permissions import Permissions, placeholder_for
 
 PLAN = NetworkPlan((OperatorPlan("first", 1, ()), OperatorPlan("second", 1, ())))

@@ -2,7 +2,7 @@
 
 from hourglass import Context, Workflow
 from hourglass.cli.local.dev_output import execute_command
-from hourglass.cli.local.examples import DEFAULT_WORKFLOW
+from hourglass.cli.local.plan import DEFAULT_WORKFLOW
 from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.authoring.authored_phase import Handler
 
