@@ -26,8 +26,12 @@ from hourglass.chain.port import Chain, ChainLog
 from hourglass.chain.reading.handler_values import to_seen_event
 from hourglass.errors import ChainError, DefinitionError
 from hourglass.reasons import Reason
-from hourglass.workflow.conditions.trigger_conditions import Condition, alarm_phases_in, is_dynamic
-from hourglass.workflow.conditions.trigger_description import describe_condition
+from hourglass.workflow.conditions.trigger_conditions import (
+    Condition,
+    alarm_phases_in,
+    describe_condition,
+    is_dynamic,
+)
 from hourglass.workflow.conditions.trigger_encoding import decode, encode_log, with_computed
 from hourglass.workflow.conditions.trigger_rules import (
     ConditionFacts,

@@ -6,7 +6,7 @@ Lazy imports let a command start without loading other commands' dependencies, a
 import inspect
 import re
 from collections.abc import Container, Iterator, Mapping
-from contextlib import contextmanager, nullcontext
+from contextlib import nullcontext
 from functools import cache
 from importlib import import_module
 from typing import Any, NamedTuple
@@ -209,37 +209,30 @@ DEVTOOLS = "hourglass.devtools"
 """The developer tools package, which an installation may omit."""
 
 
-class Command(TyperCommand):
+class _WrappedHelp:
+    """A mixin that wraps a command's help text to the width of the terminal."""
+
+    def format_help(self: Any, ctx: Any, formatter: Any) -> None:
+        """Print the help page."""
+        for parameter in self.get_params(ctx):
+            # Since 0.29, Typer shows `<bool>` after flags, as if they took a value.
+            if getattr(parameter, "is_flag", False):
+                parameter.metavar = ""
+        # Typer reflows only a docstring's first paragraph. The generated reference needs the original.
+        original = self.help
+        self.help = SOFT_BREAK.sub(" ", inspect.cleandoc(original or ""))
+        try:
+            super().format_help(ctx, formatter)  # type: ignore[misc]
+        finally:
+            self.help = original
+
+
+class Command(_WrappedHelp, TyperCommand):
     """A command whose help is wrapped to the terminal."""
 
-    def format_help(self, ctx: Any, formatter: Any) -> None:
-        """Print the help page."""
-        with _patch_help(self, ctx):
-            super().format_help(ctx, formatter)
 
-
-class Group(TyperGroup):
+class Group(_WrappedHelp, TyperGroup):
     """A group of commands whose help is wrapped to the terminal."""
-
-    def format_help(self, ctx: Any, formatter: Any) -> None:
-        """Print the help page."""
-        with _patch_help(self, ctx):
-            super().format_help(ctx, formatter)
-
-
-@contextmanager
-def _patch_help(command: Any, ctx: Any) -> Iterator[None]:
-    for parameter in command.get_params(ctx):
-        # Since 0.29, Typer shows `<bool>` after flags, as if they took a value.
-        if getattr(parameter, "is_flag", False):
-            parameter.metavar = ""
-    # Typer reflows only a docstring's first paragraph. The generated reference needs the original.
-    original = command.help
-    command.help = SOFT_BREAK.sub(" ", inspect.cleandoc(original or ""))
-    try:
-        yield
-    finally:
-        command.help = original
 
 
 class LazyCommands(Mapping[str, Any]):

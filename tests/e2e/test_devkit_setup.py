@@ -16,9 +16,9 @@ from typer.testing import CliRunner
 from hourglass import __version__
 from hourglass.cli.app import app
 from hourglass.cli.devkit import template
-from hourglass.cli.devkit.adoption import adopt
 from hourglass.cli.devkit.call import parse_call
 from hourglass.cli.devkit.context import load_settings_by_name
+from hourglass.cli.devkit.template import adopt_project
 from hourglass.errors import ConfigError
 
 pytestmark = pytest.mark.processes
@@ -89,14 +89,14 @@ def test_adoption_adds_the_libraries_and_the_nodes_and_keeps_the_teams_code(stoc
 
 @pytest.mark.usefixtures("stock")
 def test_adopting_again_restores_only_what_a_template_upgrade_replaced() -> None:
-    adopt()
+    adopt_project()
     DEVNET.write_text(DEVNET.read_text().replace("operator_sets: []", "operator_sets: [1]"))
     commit()
-    adopt()
+    adopt_project()
     assert git("status", "--porcelain") == ""
     Path(".devkit/scripts/run").write_text("upgraded\n")
     commit()
-    adopt()
+    adopt_project()
     assert git("status", "--porcelain") == " M .devkit/scripts/run\n"
 
 
@@ -120,7 +120,7 @@ def test_a_refused_adoption_changes_nothing(path: str, text: str, said: str) -> 
     Path(path).write_text(text)
     before = git("status", "--porcelain", "--untracked-files=all")
     with pytest.raises(ConfigError, match=said):
-        adopt()
+        adopt_project()
     assert git("status", "--porcelain", "--untracked-files=all") == before
     assert Path(path).read_text() == text
 
@@ -129,7 +129,7 @@ def test_a_refused_adoption_changes_nothing(path: str, text: str, said: str) -> 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
 def test_settings_saved_on_windows_are_adopted(encoding: str) -> None:
     DEVNET.write_text(SETTINGS, encoding, newline="\r\n")
-    adopt()
+    adopt_project()
     assert load_settings_by_name("devnet").workflow.modules == ()
     assert b"\n" not in DEVNET.read_bytes().replace(b"\r\n", b"")
 
@@ -137,7 +137,7 @@ def test_settings_saved_on_windows_are_adopted(encoding: str) -> None:
 def test_another_folder_is_not_adopted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     with pytest.raises(ConfigError, match="is not a project from the stock Hourglass template"):
-        adopt()
+        adopt_project()
     assert list(tmp_path.iterdir()) == []
 
 

@@ -10,14 +10,13 @@ from simulation.test_stream_payments import Plant, skip, stall, wrap
 from aggregator.extensions.fees.payouts import CorrectionWork, PayoutWork
 from aggregator.extensions.fees.record_store import MemoryStore
 from aggregator.extensions.fees.recounts import LockRefundWork, RecountWork
-from hourglass.devtools.simulator import payouts
 from hourglass.devtools.simulator import simulate as simulation
 from hourglass.devtools.simulator.network import ADMIN, SimulatedNetwork
 from hourglass.devtools.simulator.oracle.vault import PAYOUT_WEI, least_earnings
 from hourglass.devtools.simulator.paid_streams import Script
 from hourglass.devtools.simulator.plan import FaultKind, Plan
 from hourglass.devtools.simulator.schedules import ETHER
-from hourglass.devtools.simulator.simulate import SeedResult, run_scenario, wait_until_ended
+from hourglass.devtools.simulator.simulate import SeedResult, run_payouts, run_scenario, wait_until_ended
 from hourglass.devtools.simulator.workflows import BN254_SET, ECDSA_SET
 from hourglass.testing.fakes.chain.at_cost.balances import Balances
 from hourglass.testing.fakes.chain.at_cost.state import Account
@@ -42,7 +41,7 @@ def play(
 ) -> SeedResult:
     """Run paid streams one after another, with all operators down for `outage_s`. Restart the aggregators later."""
     patch.setattr(Script, "draw", lambda _: script)
-    patch.setattr(payouts, "RESTART_PROBABILITY", 1)
+    patch.setattr("hourglass.devtools.simulator.simulate.RESTART_PROBABILITY", 1)
     patch.setattr("hourglass.devtools.simulator.adversary.aggregator.FEE_ATTACK_PROBABILITY", 1)
     patch.setattr(simulation, "REFUND_TIMEOUT_S", 150.0)
 
@@ -60,7 +59,7 @@ def play(
                 agent.link.can_receive = True
             await wait_until_ended(world)
         await simulation.check_payments(world, world.paid_streams, world.started_at)
-        await payouts.run_payouts(world)
+        await run_payouts(world)
 
     return run_scenario(Plan(operators, 2, 1, faults | {FaultKind.WORKLOADS}), SEED, scenario)
 

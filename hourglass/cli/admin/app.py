@@ -9,7 +9,7 @@ from hourglass.chain.contracts.roles import ROLES, logs_since_start, role_holder
 from hourglass.cli.admin.operations import cancel, execute, operations
 from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.context import AccountContext, Context
-from hourglass.cli.common.output import Format, Output, YesOption, print_rows, require_consent, show_record
+from hourglass.cli.common.output import YesOption, require_consent
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.extensions.delivery.contracts.consumers import require_deliveries
 from hourglass.operations.admin.roles import describe_account, set_paused, set_role, set_starter
@@ -24,22 +24,22 @@ AccountArgument = Annotated[str, typer.Argument(metavar="ADDRESS", help="The acc
 
 
 @app.command()
-async def pause(context: AccountContext, yes: YesOption = False, output: Output = Format.table) -> None:
+async def pause(context: AccountContext, yes: YesOption = False) -> None:
     """Pause the state machine's registrations, executions, triggers and results. Needs the pauser role.
 
     Deadlines keep running. To stop feeds and the delivery of existing results, use `hourglass guardian stop`.
     """
-    show_record(output, await _set_paused(await context.payer(), True, yes))
+    context.show_record(await _set_paused(await context.payer(), True, yes))
 
 
 @app.command()
-async def unpause(context: AccountContext, output: Output = Format.table) -> None:
+async def unpause(context: AccountContext) -> None:
     """End a pause of the state machine. Needs the pauser role."""
-    show_record(output, await _set_paused(await context.payer(), False, yes=True))
+    context.show_record(await _set_paused(await context.payer(), False, yes=True))
 
 
 @app.command()
-async def roles(context: Context, output: Output = Format.table) -> None:
+async def roles(context: Context) -> None:
     """List the accounts that have a role in the state machine, and show whether each is a key, Safe or timelock."""
     chain = await context.chain()
     holders = await await_with_progress("Reading the roles", role_holders(chain))
@@ -47,37 +47,29 @@ async def roles(context: Context, output: Output = Format.table) -> None:
         account: await describe_account(chain, account) for account in {account for _, account in holders}
     }
     rows = [{"role": role_name(role), "account": str(each), "kind": kinds[each]} for role, each in holders]
-    print_rows(output, "", sorted(rows, key=lambda row: row["role"]))
+    context.print_rows("", sorted(rows, key=lambda row: row["role"]))
 
 
 @app.command()
 async def grant(
-    context: AccountContext,
-    role: RoleArgument,
-    account: AccountArgument,
-    yes: YesOption = False,
-    output: Output = Format.table,
+    context: AccountContext, role: RoleArgument, account: AccountArgument, yes: YesOption = False
 ) -> None:
     """Give an account a role in the state machine. Needs the admin role.
 
     If a timelock has the admin role, the first run schedules the change, and a run after the delay executes it.
     """
-    show_record(output, await _set_role(context, role, parse_address_argument(account), True, yes))
+    context.show_record(await _set_role(context, role, parse_address_argument(account), True, yes))
 
 
 @app.command()
 async def revoke(
-    context: AccountContext,
-    role: RoleArgument,
-    account: AccountArgument,
-    yes: YesOption = False,
-    output: Output = Format.table,
+    context: AccountContext, role: RoleArgument, account: AccountArgument, yes: YesOption = False
 ) -> None:
     """Take a role from an account. Needs the admin role, and refuses to remove the last admin.
 
     If a timelock has the admin role, the first run schedules the change, and a run after the delay executes it.
     """
-    show_record(output, await _set_role(context, role, parse_address_argument(account), False, yes))
+    context.show_record(await _set_role(context, role, parse_address_argument(account), False, yes))
 
 
 @app.command()
@@ -86,7 +78,6 @@ async def starters(
     creator: Annotated[
         str | None, typer.Option(help="The workflow creator. Default: the network file's account.")
     ] = None,
-    output: Output = Format.table,
 ) -> None:
     """List the accounts whose executions a creator's consumers accept as the creator's own."""
     chain, address = await context.chain(), context.address(creator)
@@ -100,26 +91,22 @@ async def starters(
         for starter in dict.fromkeys(Address(log.topics[2][-ADDRESS_BYTES:]) for log in logs)
         if await deliveries.is_sponsored_starter(address, starter)
     ]
-    print_rows(output, "" if rows else f"{address} trusts no starter.", rows)
+    context.print_rows("" if rows else f"{address} trusts no starter.", rows)
 
 
 @app.command(name="add-starter")
-async def add_starter(
-    context: AccountContext, account: AccountArgument, output: Output = Format.table
-) -> None:
+async def add_starter(context: AccountContext, account: AccountArgument) -> None:
     """Trust an account to start your workflows.
 
     Your consumers then accept the results of its executions, and your deposit pays for their delivery.
     """
-    show_record(output, await _set_starter(context, parse_address_argument(account), True))
+    context.show_record(await _set_starter(context, parse_address_argument(account), True))
 
 
 @app.command(name="remove-starter")
-async def remove_starter(
-    context: AccountContext, account: AccountArgument, output: Output = Format.table
-) -> None:
+async def remove_starter(context: AccountContext, account: AccountArgument) -> None:
     """Stop trusting an account to start your workflows."""
-    show_record(output, await _set_starter(context, parse_address_argument(account), False))
+    context.show_record(await _set_starter(context, parse_address_argument(account), False))
 
 
 app.command()(operations)

@@ -37,7 +37,7 @@ class AdminSite:
         """Connect to a chain, by default the state machine's. Raises ConfigError or ChainError."""
         if chain_id is None or chain_id == context.network.chain.chain_id:
             return cls(context, await context.chain())
-        chain = (await context.connect_remote_deliveries(chain_id)).chain
+        chain = await context.chain(chain_id)
         await chain.check_chain_id()
         return cls(context, chain)
 

@@ -10,7 +10,7 @@ from hourglass.chain.contracts.timelock import Timelock
 from hourglass.cli.admin.every_chain import AdminSite, ChainsOption, Row, finish, on_every_chain, payer_on
 from hourglass.cli.common.arguments import parse_address_argument, parse_since
 from hourglass.cli.common.context import AccountContext, Context
-from hourglass.cli.common.output import Format, Output, print_rows
+from hourglass.cli.common.output import Format
 from hourglass.cli.common.pending_check import CheckOption, IgnoreOption, parse_ignored, require_complete_view
 from hourglass.cli.common.screen import print_note
 from hourglass.common.amounts import ETHER_DECIMALS, format_units
@@ -31,7 +31,7 @@ NO_POLICY = "no such policy"
 
 
 @app.command()
-async def stop(context: AccountContext, chain: ChainsOption = None, output: Output = Format.table) -> None:
+async def stop(context: AccountContext, chain: ChainsOption = None) -> None:
     """Stop all guarded deliveries and feeds, on every chain at once. Only the owner can resume them.
 
     The command does not ask for confirmation. A chain that fails does not delay the others. Exits with 1 if a chain
@@ -43,11 +43,11 @@ async def stop(context: AccountContext, chain: ChainsOption = None, output: Outp
         stopped = await stop_guard(payer_on(site), site.config)
         return {"state": "already stopped" if stopped.was_stopped else "stopped", "guard": str(stopped.guard)}
 
-    finish(await on_every_chain(context, chain, step), output)
+    finish(await on_every_chain(context, chain, step), context.output)
 
 
 @app.command()
-async def resume(context: AccountContext, chain: ChainsOption = None, output: Output = Format.table) -> None:
+async def resume(context: AccountContext, chain: ChainsOption = None) -> None:
     """Resume deliveries and feeds, as the guard's owner.
 
     If the owner is a timelock, the first run schedules the call, and a run after the delay executes it. Values and
@@ -61,7 +61,7 @@ async def resume(context: AccountContext, chain: ChainsOption = None, output: Ou
             return {"state": "already running"}
         return taken.fields() | ({"state": "running"} if taken.is_done else {})
 
-    finish(await on_every_chain(context, chain, step), output)
+    finish(await on_every_chain(context, chain, step), context.output)
 
 
 @app.command()
@@ -69,7 +69,6 @@ async def replace(
     context: AccountContext,
     guardian: Annotated[str, typer.Argument(metavar="ADDRESS", help="The new guardian.")],
     chain: ChainsOption = None,
-    output: Output = Format.table,
 ) -> None:
     """Replace the guardian, as the guard's owner. With a timelock, run the command again after the delay."""
     address, _ = parse_address_argument(guardian), context.account
@@ -78,7 +77,7 @@ async def replace(
         taken = await replace_guardian(payer_on(site), site.config, address)
         return {"state": "unchanged"} if taken is None else taken.fields()
 
-    finish(await on_every_chain(context, chain, step), output)
+    finish(await on_every_chain(context, chain, step), context.output)
 
 
 @app.command()
@@ -94,7 +93,6 @@ async def veto(
         ),
     ] = None,
     chain: ChainsOption = None,
-    output: Output = Format.table,
 ) -> None:
     """Drop a trust policy's pending version, and block proposals until the policy's owner allows them again.
 
@@ -120,7 +118,7 @@ async def veto(
         raise invalid_config_error(
             f"{address} is neither a trust policy nor a consumer with one, on any chain."
         )
-    finish(rows, output)
+    finish(rows, context.output)
 
 
 @app.command()
@@ -135,7 +133,6 @@ async def status(
             help="With --check, find proposals made after this time. Cover your policies' longest delay."
         ),
     ] = "30d",
-    output: Output = Format.table,
 ) -> None:
     """Show each chain's guard: its state, guardian and owner. Exits with 1 if a chain fails or has no guard.
 
@@ -169,11 +166,11 @@ async def status(
 
     rows = await on_every_chain(context, chain, step)
     proposals = [{"chain": row["chain"], **each} for row in rows for each in row.get("proposals", ())]
-    if output is not Format.json:
+    if context.output is not Format.json:
         title = "Pending proposals: veto with `hourglass guardian veto POLICY`"
-        print_rows(output, title if proposals else "", proposals)
+        context.print_rows(title if proposals else "", proposals)
         rows = [row | {"proposals": len(row["proposals"])} if "proposals" in row else row for row in rows]
-    finish(rows, output, is_pending=bool(proposals))
+    finish(rows, context.output, is_pending=bool(proposals))
 
 
 async def _read_proposals(history: History, guardian: Address, since: str, ignored: set[str]) -> list[Row]:

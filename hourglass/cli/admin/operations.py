@@ -12,7 +12,7 @@ from hourglass.cli.admin.every_chain import AdminSite, payer_on
 from hourglass.cli.common.arguments import parse_address_argument, parse_since
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.exit_codes import Exit
-from hourglass.cli.common.output import Format, Output, YesOption, print_rows, require_consent, show_record
+from hourglass.cli.common.output import YesOption, require_consent
 from hourglass.cli.common.pending_check import CheckOption, require_complete_view
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
@@ -51,7 +51,6 @@ async def operations(
     timelock: TimelockOption = None,
     since: SinceOption = "30d",
     check: CheckOption = False,
-    output: Output = Format.table,
 ) -> None:
     """List the timelock's operations that are waiting or ready, whoever scheduled them."""
     site = await AdminSite.connect(context, chain)
@@ -67,7 +66,7 @@ async def operations(
         async for contract in _timelocks(site, timelock, history)
         for operation in await _open_operations(contract, since, history)
     ]
-    print_rows(output, "" if rows else f"No operation is open within --since {since}.", rows)
+    context.print_rows("" if rows else f"No operation is open within --since {since}.", rows)
     if check:
         if rows:
             raise typer.Exit(Exit.PENDING)
@@ -89,7 +88,6 @@ async def execute(
         ),
     ] = None,
     yes: YesOption = False,
-    output: Output = Format.table,
 ) -> None:
     """Execute a timelock operation whose delay has passed."""
     given_salt = None if salt is None else _parse_word(salt, "--salt", "a salt")
@@ -104,7 +102,7 @@ async def execute(
     calls = describe_operation(waiting.timelock, ready)
     require_consent(f"Execute {calls}?", yes)
     receipt = await waiting.execute(payer_on(site), ready)
-    show_record(output, {"executed": operation, "calls": calls, "gas used": receipt.gas_used})
+    context.show_record({"executed": operation, "calls": calls, "gas used": receipt.gas_used})
 
 
 async def cancel(
@@ -112,13 +110,12 @@ async def cancel(
     operation: OperationArgument,
     chain: ChainOption = None,
     timelock: TimelockOption = None,
-    output: Output = Format.table,
 ) -> None:
     """Cancel a timelock operation. The account needs the timelock's canceller role, which proposers have."""
     site = await AdminSite.connect(context, chain)
     waiting = await _find_open(site, timelock, operation)
     receipt = await waiting.cancel(payer_on(site))
-    show_record(output, {"cancelled": operation, "gas used": receipt.gas_used})
+    context.show_record({"cancelled": operation, "gas used": receipt.gas_used})
 
 
 async def _timelocks(site: AdminSite, given: str | None, history: History) -> AsyncIterator[Timelock]:

@@ -25,6 +25,7 @@ from hourglass.settings.quantities import parse_amount_with_unit
 from hourglass.settings.usage_errors import invalid_config_error
 
 if TYPE_CHECKING:
+    from hourglass.avs.applying import Applier
     from hourglass.avs.steps import Plan
 
 app = typer.Typer()
@@ -127,7 +128,6 @@ async def apply(
     from hourglass.cli.avs import outputs
     from hourglass.cli.avs.plan_view import print_plan, review_plan
     from hourglass.cli.common.log_setup import set_up_lazy_logs
-    from hourglass.cli.common.sending import TerminalProgress
 
     config, record = load_avs(file)
     key_config = KeyConfig(file=key, password_file=password_file) if key else config.key
@@ -157,9 +157,7 @@ async def apply(
     if key is not None:
         applier.require_useful_key()
     result = {"avs": str(deployment.avs), "complete": not remaining.changes, **written}
-    _show_result(
-        output, result, remaining, applier.waiting, {"sent": applier.sent, "batches": applier.batches}
-    )
+    _show_result(output, result, remaining, applier)
     if applier.waiting and output is Format.table:
         # A former admin's handover is followed by the owner's operation, which needs another run.
         is_last_round = not is_launched and all(
@@ -179,24 +177,18 @@ async def _is_launched(deployment: AvsDeployment) -> bool:
     )
 
 
-def _show_result(
-    output: Format,
-    result: dict[str, Any],
-    remaining: "Plan",
-    waiting: list[dict[str, Any]],
-    details: dict[str, Any],
-) -> None:
+def _show_result(output: Format, result: dict[str, Any], remaining: "Plan", applier: "Applier") -> None:
     from hourglass.cli.avs.plan_view import note_fields, print_notes
 
     notes = note_fields(remaining)
-    notes["waiting"] = waiting + notes["waiting"]
+    notes["waiting"] = applier.waiting + notes["waiting"]
     if output is Format.json:
-        show_record(output, result | details | notes)
+        show_record(output, result | {"sent": applier.sent, "batches": applier.batches} | notes)
         return
     show_record(
-        output, result | {"complete": "yes" if result["complete"] else "no", "sent": len(details["sent"])}
+        output, result | {"complete": "yes" if result["complete"] else "no", "sent": len(applier.sent)}
     )
-    for batch in details["batches"]:
+    for batch in applier.batches:
         for caveat in batch["caveats"]:
             print_note(f"! {Path(batch['file']).name}: {caveat}")
     print_notes(notes)

@@ -1,11 +1,14 @@
 """`hourglass avs init`: writes a new AVS file."""
 
+import json
+import textwrap
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import Annotated
 
 import typer
+import yaml
 
 from hourglass.avs.config import DEFAULT_FEES, TESTNET_FEES
 from hourglass.avs.networks import CHAIN_IDS
@@ -99,10 +102,6 @@ class Draft:
 
     def text(self) -> str:
         """Return the file's contents."""
-        import json
-        import textwrap
-
-        import yaml
 
         def block(values: Mapping[str, object], indent: str) -> str:
             return textwrap.indent(yaml.safe_dump(dict(values), sort_keys=False), indent).rstrip()

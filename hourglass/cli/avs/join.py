@@ -29,7 +29,11 @@ PERCENTAGE = re.compile(r"(\d{1,3}(?:\.\d{1,16})?) ?%")
 class OperatorContext(SafeContext):
     """A context that offers --safe without --network, because the operator's own files replace the network file."""
 
-    options: ClassVar[Mapping[str, Any]] = {"safe": SafeOption, "safe_dir": SafeFolderOption}
+    options: ClassVar[Mapping[str, Any]] = {
+        "safe": SafeOption,
+        "safe_dir": SafeFolderOption,
+        "output": Output,
+    }
 
 
 async def join(
@@ -99,7 +103,6 @@ async def join(
         ),
     ] = None,
     yes: YesOption = False,
-    output: Output = Format.table,
 ) -> None:
     """Join an AVS: write your own settings from its invitation. An operator also registers and allocates stake.
 
@@ -137,7 +140,8 @@ async def join(
         safe = context.account.address if is_for_safe() else None
         urls = dict(map(_parse_endpoint, destination_rpc_urls or ()))
         _show_party(
-            output, await await_with_progress("Reading the chains", join_as_party(place, given, urls, safe))
+            context.output,
+            await await_with_progress("Reading the chains", join_as_party(place, given, urls, safe)),
         )
         return
     home = OperatorFolder(folder.absolute(), invitation)
@@ -148,7 +152,7 @@ async def join(
         )
     sets = _choose_sets(invitation, operator_sets or home.joined_sets())
     run = JoinRun(home, sets, choices, context.account if is_for_safe() else None, yes, context.progress)
-    _show(output, await run.run(given))
+    _show(context.output, await run.run(given))
 
 
 def _is_given(name: str) -> bool:

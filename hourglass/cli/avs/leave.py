@@ -7,7 +7,7 @@ import typer
 
 from hourglass.cli.avs.join import OperatorContext
 from hourglass.cli.common.arguments import KeyPassword
-from hourglass.cli.common.output import Format, Output, YesOption, print_rows, print_wrapped, show_record
+from hourglass.cli.common.output import Format, YesOption, print_rows, print_wrapped, show_record
 from hourglass.common.timestamps import format_timestamp
 from hourglass.operations.safe_mode import add_caveat, is_for_safe
 from hourglass.settings.usage_errors import invalid_config_error
@@ -41,7 +41,6 @@ async def leave(
     ] = None,
     password_file: KeyPassword = None,
     yes: YesOption = False,
-    output: Output = Format.table,
 ) -> None:
     """Leave an AVS as an operator: deregister, deallocate the stake, and claim and withdraw the pay.
 
@@ -86,7 +85,7 @@ async def leave(
             keys.chain.chain_id, "EigenLayer's deallocation delay starts when the Safe executes this batch."
         )
     payer = create_payer(account, source, network, progress) if account else None
-    _show(output, operator, sent, await leaving.finish(payer, gas_price_wei))
+    _show(context.output, operator, sent, await leaving.finish(payer, gas_price_wei))
 
 
 def _choose_sets(config: "AgentConfig", file: Path, numbers: list[int] | None) -> list[OperatorSetId]:

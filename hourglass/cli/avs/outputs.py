@@ -1,4 +1,4 @@
-"""Writes the files that `hourglass avs apply` produces for others: the network file, the bus's CA and the invitation."""
+"""Writes what `hourglass avs apply` produces for others: the network file, the bus's CA and the invitation."""
 
 from contextlib import suppress
 from datetime import UTC, datetime

@@ -30,7 +30,7 @@ from hourglass.bus.server_files import (
 from hourglass.bus.server_settings import AUTHORITY
 from hourglass.bus.topology import MONITOR_PORT, Server, Topology
 from hourglass.cli.bus.members import NamedMembers, find_members
-from hourglass.cli.bus.saved_options import load_options, save_options
+from hourglass.cli.bus.saved_options import BusOptions, load_options, save_options
 from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.key_files import write_private_file
@@ -313,7 +313,6 @@ async def init(
             "Saved for later runs.",
         ),
     ] = None,
-    output: Output = Format.table,
 ) -> None:
     """Generate NATS server configuration that authenticates each node by key and grants it only the permissions it
     needs.
@@ -325,25 +324,9 @@ async def init(
     Some options are saved for later runs. Omit such an option to keep its saved value, repeat it to give several
     values, or pass an empty value to clear it.
     """
-    options = load_options(
-        folder,
-        {
-            "operator_sets": operator_sets,
-            "revoked": revoked,
-            "hosts": hosts,
-            "port": port,
-            "listen": listen,
-            "servers": servers,
-            "leaves": leaves,
-            "behind": behind,
-            "stream_admins": stream_admins,
-            "observers": observers,
-            "authors": authors,
-            "bucket_mib": bucket_mib,
-            "installed_in": installed_in,
-            "servers_installed_in": servers_installed_in,
-        },
-    )
+    # Each parameter that has the name of a field of `BusOptions` is saved for later runs.
+    given = {name: value for name, value in locals().items() if name in BusOptions.model_fields}
+    options = load_options(folder, given)
     if not options.operator_sets:
         raise invalid_config_error(f"{folder} has no operator set yet: name it with --operator-set.")
     topology = options.build_topology()
@@ -373,8 +356,8 @@ async def init(
         )
     changes = write_bus_config(folder, members, topology, datetime.now(UTC), with_former_keys)
     save_options(folder, options)
-    print_rows(output, f"Nodes of the bus in {folder}", _format_change_rows(changes))
-    if output is Format.table:
+    context.print_rows(f"Nodes of the bus in {folder}", _format_change_rows(changes))
+    if context.output is Format.table:
         typer.echo(_format_next_steps(folder, topology, members, changes))
         if options.authors:
             typer.echo(

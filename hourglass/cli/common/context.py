@@ -1,14 +1,15 @@
 """The `Context` object, which gives a command the network's settings, a chain connection and the paying account.
 
 A command declares a `Context` as its first parameter. On the command line, this parameter appears as options such as
-`--network`. Each resource is opened on first use, and closed when the command ends.
+`--network` and `--output`. Each resource is opened on first use, and closed when the command ends.
 """
 
 import asyncio
 import inspect
 import logging
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
+from dataclasses import fields, is_dataclass
 from functools import cached_property, partial, wraps
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, ClassVar, TypeVar
@@ -17,7 +18,7 @@ import typer
 
 from hourglass.cli.common.arguments import KeyOption, KeyPassword, parse_address_argument, resolve_workflow
 from hourglass.cli.common.network import NetworkOption, find_network, load_network, load_paying_account
-from hourglass.cli.common.output import Format
+from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.operations.safe_mode import DEFAULT_SAFE_FOLDER
 from hourglass.runtime.library_imports import import_aiohttp
 from hourglass.settings.usage_errors import invalid_config_error
@@ -37,6 +38,7 @@ if TYPE_CHECKING:
 
 
 T = TypeVar("T")
+OPTION_DEFAULTS = {"output": Format.table}
 
 # `hourglass.cli.common.safe_run` implements --safe.
 SafeOption = Annotated[
@@ -60,7 +62,7 @@ SafeFolderOption = Annotated[
 class Context:
     """The network selected by a command's options, and the connections that the command has opened to it."""
 
-    options: ClassVar[Mapping[str, Any]] = {"network": NetworkOption}
+    options: ClassVar[Mapping[str, Any]] = {"network": NetworkOption, "output": Output}
 
     def __init__(
         self,
@@ -69,7 +71,9 @@ class Context:
         key: Path | None = None,
         password_file: Path | None = None,
         safe: "Address | None" = None,
+        output: Format = Format.table,
     ) -> None:
+        self.output = output
         self.explicit_file = network
         """Path of the network file if it was given explicitly, otherwise None."""
         self._stack, self._key, self._password_file = stack, key, password_file
@@ -112,6 +116,14 @@ class Context:
         self._progress = self._progress or CommandProgress()
         return self._progress
 
+    def show_record(self, record: dict[str, Any]) -> None:
+        """Print a single record in the format of --output."""
+        show_record(self.output, record)
+
+    def print_rows(self, title: str, rows: Sequence[dict[str, Any]]) -> None:
+        """Print rows in the format of --output."""
+        print_rows(self.output, title, rows)
+
     def add_mined_calls(self, error: Exception) -> None:
         """Add a note to the error that lists the mined transactions, because a failed command may have spent money."""
         if self._progress is not None and (summary := self._progress.summary()):
@@ -131,8 +143,10 @@ class Context:
             return parse_address_argument(network.operator)
         return (load_paying_account(network) if self._key or self._safe else self.account).address
 
-    async def chain(self) -> "EvmChain":
-        """Return the chain client, connecting on first use. Raises ConfigError or ChainError."""
+    async def chain(self, on_chain: int | None = None) -> "EvmChain":
+        """Return the client of the source chain, or of a destination chain. Raises ConfigError or ChainError."""
+        if on_chain is not None:
+            return (await self.connect_remote_deliveries(on_chain)).chain
 
         if self._chain is None:
             connecting = self.network.connect(monotonic=True)
@@ -189,7 +203,7 @@ class SafeContext(Context):
     options: ClassVar[Mapping[str, Any]] = {
         "safe": SafeOption,
         "safe_dir": SafeFolderOption,
-        "network": NetworkOption,
+        **Context.options,
     }
 
 
@@ -235,7 +249,10 @@ async def find_versions(
 
 
 def wrap_command(command: Any) -> Any:
-    """Wrap an async command for Typer: run it in an event loop, and pass it a `Context` if it declares one."""
+    """Wrap an async command for Typer: run it in an event loop, and pass it a `Context` if it declares one.
+
+    A parameter whose type is a dataclass is a group of options: each of its fields appears on the command line.
+    """
     if not inspect.iscoroutinefunction(command):
         return command
     own_parameters = list(inspect.signature(command, eval_str=True).parameters.values())
@@ -245,11 +262,12 @@ def wrap_command(command: Any) -> Any:
         and issubclass(own_parameters[0].annotation, Context)
     )
     kind: type[Context] | None = own_parameters.pop(0).annotation if is_context else None
+    groups = {each.name: each.annotation for each in own_parameters if is_dataclass(each.annotation)}
 
     async def work(given: dict[str, Any]) -> Any:
         if kind is None:
             return await command(**given)
-        options = {name: given.pop(name) for name in kind.options}
+        options = {name: given.pop(name) for name in kind.options if name in given}
         safe, folder = options.pop("safe", None), options.pop("safe_dir", None)
         if safe is None:
             if folder is not None:
@@ -265,7 +283,7 @@ def wrap_command(command: Any) -> Any:
         address = parse_address_argument(strip_chain_prefix(safe))
         running = partial(in_context, options | {"safe": address}, given)
         return await run_for_safe(
-            running, address, folder or DEFAULT_SAFE_FOLDER, given.get("output", Format.table)
+            running, address, folder or DEFAULT_SAFE_FOLDER, options.get("output", Format.table)
         )
 
     async def in_context(options: dict[str, Any], given: dict[str, Any]) -> Any:
@@ -275,8 +293,10 @@ def wrap_command(command: Any) -> Any:
             # Commands take None for the source chain, and users may also name that chain by its ID.
             if given.get("on_chain") is not None and given["on_chain"] == context.network.chain.chain_id:
                 given = given | {"on_chain": None}
+            for name, group in groups.items():
+                given = given | {name: group(**{each.name: given[each.name] for each in fields(group)})}
             try:
-                return await command(context, **given)
+                return await command(context, **{each.name: given[each.name] for each in own_parameters})
             except Exception as error:
                 context.add_mined_calls(error)
                 raise
@@ -291,14 +311,22 @@ def wrap_command(command: Any) -> Any:
             set_up_lazy_logs(logging.ERROR)
         return asyncio.run(work(given))
 
-    # --output comes last in every command's help.
-    last = [parameter for parameter in own_parameters if parameter.name == "output"]
+    own_options = [
+        option
+        for each in own_parameters
+        for option in (
+            inspect.signature(each.annotation).parameters.values() if each.name in groups else [each]
+        )
+    ]
     shared = [
-        inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY, default=None, annotation=option)
+        inspect.Parameter(
+            name, inspect.Parameter.KEYWORD_ONLY, default=OPTION_DEFAULTS.get(name), annotation=option
+        )
         for name, option in (kind.options.items() if kind else ())
     ]
-    parameters = [*(parameter for parameter in own_parameters if parameter not in last), *shared, *last]
-    keywords = [parameter.replace(kind=inspect.Parameter.KEYWORD_ONLY) for parameter in parameters]
+    keywords = [
+        parameter.replace(kind=inspect.Parameter.KEYWORD_ONLY) for parameter in (*own_options, *shared)
+    ]
     run.__signature__ = inspect.Signature(keywords)  # type: ignore[attr-defined]
     run.__annotations__ = {parameter.name: parameter.annotation for parameter in keywords}
     return run

@@ -12,7 +12,7 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.quorum_limits import DAY_S
 from hourglass.cli.common.arguments import parse_address_argument, parse_keys
 from hourglass.cli.common.context import Context
-from hourglass.cli.common.output import Format, Output, show_record
+from hourglass.cli.common.output import Format
 from hourglass.cli.common.policy_fields import describe_bounds, describe_guard, describe_policy
 from hourglass.cli.common.progress import show_progress
 from hourglass.common.timestamps import format_timestamp
@@ -65,7 +65,6 @@ async def consumer(
         list[str] | None,
         typer.Option("--key", metavar="KEY", help="Show this key's value in a keyed feed. Repeatable."),
     ] = None,
-    output: Output = Format.table,
 ) -> None:
     """Inspect a consumer contract: a feed's answer, a forwarder's or guard's calls, or a starter's workflow.
 
@@ -90,18 +89,20 @@ async def consumer(
         if key:
             fields["values"] = await _read_keys(chain, contract, key)
             if halts := await _read_halts(chain, contract, parse_keys(key)):
-                is_json = output is Format.json
+                is_json = context.output is Format.json
                 fields["halted keys"] = halts if is_json else "\n".join(map("  ".join, halts.items()))
         fields |= await _read_protections(contract, chain)
         if remote is not None:
             fields |= await _read_trusted_quorum(contract, remote)
-    if key and output is not Format.json:
+    if key and context.output is not Format.json:
         fields["values"] = "\n".join(_format_key(*item) for item in fields["values"].items())
-    for name in {"allowed calls", "last calls"}.intersection(fields if output is not Format.json else ()):
+    for name in {"allowed calls", "last calls"}.intersection(
+        fields if context.output is not Format.json else ()
+    ):
         fields[name] = "\n".join(fields[name])
-    if output is not Format.json and "policy" in fields and kind in GUARDED_NAMES:
+    if context.output is not Format.json and "policy" in fields and kind in GUARDED_NAMES:
         fields["contract"] = GUARDED_NAMES[kind]
-    show_record(output, fields)
+    context.show_record(fields)
 
 
 async def _read_consumer(chain: EvmChain, address: Address, kind: ConsumerKind) -> dict[str, Any]:

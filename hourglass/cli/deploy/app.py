@@ -5,6 +5,7 @@ No Solidity toolchain is required.
 
 import sys
 from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
 from typing import Annotated, Any
 
 import typer
@@ -19,7 +20,7 @@ from hourglass.cli.common.arguments import (
 )
 from hourglass.cli.common.completion import complete_workflows
 from hourglass.cli.common.context import AccountContext, Context
-from hourglass.cli.common.output import Format, Output, print_rows, require_consent, show_record
+from hourglass.cli.common.output import require_consent
 from hourglass.cli.common.policy_options import (
     ConnectOption,
     InputOption,
@@ -33,7 +34,7 @@ from hourglass.cli.common.policy_options import (
 )
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.deploy.consumers import ConsumedWorkflow, print_deployment, select_site
-from hourglass.cli.deploy.other_chains import remote_deliveries, reports
+from hourglass.cli.deploy.other_chains import remote_deliveries
 from hourglass.cli.deploy.policy import deploy_policy
 from hourglass.cli.deploy.stream_feed import DecimalsOption, key_adapter, keyed_feed, stream_feed
 from hourglass.cli.deploy.upgrade import upgrade
@@ -43,6 +44,7 @@ from hourglass.operations.deploying.extensions import (
     deploy_deliveries,
     deploy_execution_cover,
     deploy_releases,
+    deploy_reports,
     deploy_schedules,
 )
 from hourglass.operations.deploying.load_pricer import deploy_load_pricer
@@ -75,19 +77,50 @@ ConsumedWorkflowArgument = Annotated[
         autocompletion=complete_workflows,
     ),
 ]
-CreatorOption = Annotated[
-    str | None,
-    typer.Option(help="The account that registers the workflow. Default: the account in the network file."),
-]
-RemoteCreatorOption = Annotated[
-    str | None,
-    typer.Option(
-        metavar="ADDRESS",
-        help="With --chain: the account on the destination chain that may call `ignoreEarlier()`. Required "
-        "if the workflow creator is a contract, because someone else may control that address on the "
-        "destination chain. Default: the creator.",
-    ),
-]
+
+
+@dataclass(frozen=True, slots=True)
+class Placement:
+    """The options that say whose results a consumer accepts, and on which chain."""
+
+    creator: Annotated[
+        str | None,
+        typer.Option(
+            help="The account that registers the workflow. Default: the account in the network file."
+        ),
+    ] = None
+    on_chain: DeployOnChain = None
+    creator_there: Annotated[
+        str | None,
+        typer.Option(
+            metavar="ADDRESS",
+            help="With --chain: the account on the destination chain that may call `ignoreEarlier()`. Required "
+            "if the workflow creator is a contract, because someone else may control that address on the "
+            "destination chain. Default: the creator.",
+        ),
+    ] = None
+
+
+@dataclass(frozen=True, slots=True)
+class PolicyArguments:
+    """The options that subscribe a consumer to a phase under a trust policy."""
+
+    policy: PolicyOption = None
+    phase: PhaseOption = None
+    payload: InputOption = ""
+    connect: ConnectOption = False
+
+    def require_policy_for(self, **others: object) -> None:
+        """Raise ConfigError if one of these options, or of `others`, is set without --policy."""
+        require_policy_for(self.policy, phase=self.phase, input=self.payload, connect=self.connect, **others)
+
+    def parse(self, chain_id: int, max_age_s: int | None) -> PolicyOptions | None:
+        """Return the options of the operation, or None without --policy. Raises ConfigError."""
+        if self.policy is None:
+            return None
+        address = parse_policy(chain_id, self.policy)
+        payload = None if self.payload == ANY_INPUT else parse_payload(self.payload)
+        return PolicyOptions(address, self.phase, payload, self.connect, max_age_s)
 
 
 async def load_pricer(
@@ -115,7 +148,6 @@ async def load_pricer(
             "--charge", help="Make the fee vault use the pricer. The account must be a fee manager."
         ),
     ] = False,
-    output: Output = Format.table,
 ) -> None:
     """Deploy a dynamic pricing contract that raises prices while operators are busy.
 
@@ -126,7 +158,7 @@ async def load_pricer(
     payer = await context.payer()
     pricer = await deploy_load_pricer(payer, floor, ceiling, busy, gas, charges=charge)
     fields: dict[str, Any] = {"load pricer": str(pricer.address), "fee vault": str(pricer.vault)}
-    show_record(output, fields | {"a phase costs now": pricer.phase_price, "gas used": pricer.gas_used})
+    context.show_record(fields | {"a phase costs now": pricer.phase_price, "gas used": pricer.gas_used})
     if not charge:
         print_note(
             "→ The fee vault does not use this pricer yet: a fee manager must run the same command with "
@@ -134,7 +166,7 @@ async def load_pricer(
         )
 
 
-async def execution_cover(context: AccountContext, output: Output = Format.table) -> None:
+async def execution_cover(context: AccountContext) -> None:
     """Deploy the insurance contract that `hourglass cover` uses.
 
     The contract only reads from the state machine. No settings need to change.
@@ -142,7 +174,7 @@ async def execution_cover(context: AccountContext, output: Output = Format.table
     payer = await context.payer()
     deployed = await deploy_execution_cover(payer)
     fields = {"execution cover": str(deployed.address), "state machine": str(payer.chain.state_machine)}
-    show_record(output, fields | {"gas used": deployed.gas_used})
+    context.show_record(fields | {"gas used": deployed.gas_used})
 
 
 @app.command(name="price-feed")
@@ -151,10 +183,8 @@ async def price_feed(
     workflow: ConsumedWorkflowArgument,
     decimals: DecimalsOption = 8,
     description: FeedDescription = "",
-    policy: PolicyOption = None,
-    phase: PhaseOption = None,
-    payload: InputOption = "",
-    connect: ConnectOption = False,
+    *,
+    trust: PolicyArguments,
     max_change: MaxChangeOption = None,
     max_age: Annotated[
         str | None,
@@ -166,10 +196,7 @@ async def price_feed(
     ] = None,
     stale_after: StaleAfterOption = None,
     allow_non_positive: NonPositiveOption = False,
-    creator: CreatorOption = None,
-    on_chain: DeployOnChain = None,
-    creator_there: RemoteCreatorOption = None,
-    output: Output = Format.table,
+    place: Placement,
 ) -> None:
     """Deploy a price feed that exposes a workflow's results through the Chainlink feed interface.
 
@@ -177,21 +204,21 @@ async def price_feed(
     can stop it. The workflow must then be registered already.
     """
     limits = {"max_change": max_change, "max_age": max_age, "stale_after": stale_after}
-    require_policy_for(policy, phase=phase, input=payload, connect=connect, **limits)
-    require_policy_for(policy, allow_non_positive=allow_non_positive)
-    source = ConsumedWorkflow.from_argument(context, workflow, creator, int)
+    trust.require_policy_for(**limits)
+    require_policy_for(trust.policy, allow_non_positive=allow_non_positive)
+    source = ConsumedWorkflow.from_argument(context, workflow, place.creator, int)
     max_age_s = None if max_age is None else parse_period(max_age, "--max-age")
     bounds = (
         BoundOptions(max_change, stale_after, allow_non_positive).parse(max_age_s or 0)
-        if policy is not None
+        if trust.policy is not None
         else None
     )
-    options = _policy_options(context, on_chain, policy, phase, payload, connect, max_age_s)
-    deployer = await _consumer_deployer(context, source, on_chain, creator_there, options)
-    if policy is None:
+    options = trust.parse(place.on_chain or context.network.chain.chain_id, max_age_s)
+    deployer = await _consumer_deployer(context, source, place, options)
+    if trust.policy is None:
         decimals = await source.choose_decimals(context, decimals)
     feed = await deployer.deploy_price_feed(decimals, description, bounds)
-    print_deployment(source, deployer, feed, "", output)
+    print_deployment(source, deployer, feed, "", context.output)
 
 
 @app.command(name="fixed-call")
@@ -209,10 +236,8 @@ async def fixed_call(
     args: Annotated[
         str, typer.Option(help="The function's arguments, separated by commas, such as 5,true.")
     ] = "",
-    policy: PolicyOption = None,
-    phase: PhaseOption = None,
-    payload: InputOption = "",
-    connect: ConnectOption = False,
+    *,
+    trust: PolicyArguments,
     max_age: Annotated[
         str | None,
         typer.Option(
@@ -221,22 +246,19 @@ async def fixed_call(
             "chain. Default: the phase's timeout plus a day.",
         ),
     ] = None,
-    creator: CreatorOption = None,
-    on_chain: DeployOnChain = None,
-    creator_there: RemoteCreatorOption = None,
-    output: Output = Format.table,
+    place: Placement,
 ) -> None:
     """Deploy a guard contract that makes a fixed call whenever the result is True or a non-zero number."""
     target_address, data = parse_address_argument(target), build_calldata(call, args)
-    source = ConsumedWorkflow.from_argument(context, workflow, creator, bool, int)
-    require_policy_for(policy, phase=phase, input=payload, connect=connect, max_age=max_age)
+    source = ConsumedWorkflow.from_argument(context, workflow, place.creator, bool, int)
+    trust.require_policy_for(max_age=max_age)
     max_age_s = None if max_age is None else parse_period(max_age, "--max-age")
-    options = _policy_options(context, on_chain, policy, phase, payload, connect, max_age_s)
-    deployer = await _consumer_deployer(context, source, on_chain, creator_there, options)
+    options = trust.parse(place.on_chain or context.network.chain.chain_id, max_age_s)
+    deployer = await _consumer_deployer(context, source, place, options)
     chain = deployer.payer.chain
     guard = await deployer.deploy_fixed_call(target_address, data)
     missing = await check_call_permission(chain, guard.deployed.address, target_address, data, call)
-    print_deployment(source, deployer, guard, missing, output)
+    print_deployment(source, deployer, guard, missing, context.output)
 
 
 @app.command(name="workflow-starter")
@@ -256,68 +278,45 @@ async def workflow_starter(
             "network file. Required with --chain."
         ),
     ] = None,
-    creator: CreatorOption = None,
-    on_chain: DeployOnChain = None,
-    creator_there: RemoteCreatorOption = None,
-    output: Output = Format.table,
+    *,
+    place: Placement,
 ) -> None:
     """Deploy a starter contract that executes another workflow with each result as the payload.
 
     The started workflow may belong to another AVS.
     """
-    source = ConsumedWorkflow.from_argument(context, workflow, creator)
+    source = ConsumedWorkflow.from_argument(context, workflow, place.creator)
     overrides = {} if machine is None else {"state_machine": str(parse_address_argument(machine))}
     network = context.network.chain
-    if on_chain is not None:
+    if place.on_chain is not None:
         if machine is None:
             raise invalid_config_error(
                 "--chain needs --machine: the address of the destination chain's state machine, on which the "
                 "--starts workflow is registered."
             )
-        network = context.destination_chain(on_chain).to_chain_config()
-    deployer = await _consumer_deployer(context, source, on_chain, creator_there)
+        network = context.destination_chain(place.on_chain).to_chain_config()
+    deployer = await _consumer_deployer(context, source, place)
     chain, account = deployer.payer.chain, deployer.payer.address
     async with EvmChain.connect(network.model_copy(update=overrides), monotonic=True) as target_chain:
         started = await resolve_workflow(target_chain, starts, lambda: account)
         starter, fee = await deployer.deploy_starter(target_chain, started)
     missing = await check_starter_balance(chain, starter.deployed.address, fee)
-    print_deployment(source, deployer, starter, missing, output)
-
-
-def _policy_options(
-    context: Context,
-    on_chain: int | None,
-    policy: str | None,
-    phase: str | None,
-    payload: str,
-    connects: bool,
-    max_age_s: int | None,
-) -> PolicyOptions | None:
-    if policy is None:
-        return None
-    address = parse_policy(on_chain or context.network.chain.chain_id, policy)
-    return PolicyOptions(
-        address, phase, None if payload == ANY_INPUT else parse_payload(payload), connects, max_age_s
-    )
+    print_deployment(source, deployer, starter, missing, context.output)
 
 
 async def _consumer_deployer(
-    context: Context,
-    source: ConsumedWorkflow,
-    on_chain: int | None,
-    creator_there: str | None,
-    options: PolicyOptions | None = None,
+    context: Context, source: ConsumedWorkflow, place: Placement, options: PolicyOptions | None = None
 ) -> ConsumerDeployer:
-    """Create a deployer for the source chain, or for the destination chain `on_chain`.
+    """Create a deployer for the source chain, or for the destination chain of --chain.
 
     Raises ChainError, or ConfigError if the network has no delivery contract on that chain.
     """
-    if options is not None and creator_there is not None:
+    if options is not None and place.creator_there is not None:
         raise invalid_config_error(
             "--creator-there does not apply with --policy: the policy's owner has that role."
         )
-    remote_creator = None if creator_there is None else parse_address_argument(creator_there)
-    site = await select_site(context, on_chain)
+    remote_creator = None if place.creator_there is None else parse_address_argument(place.creator_there)
+    site = await select_site(context, place.on_chain)
     if options is None:
         return await ConsumerDeployer.unguarded(site, source.creator, source.name, remote_creator)
     registered = await context.workflow(source.name, str(source.creator))
@@ -335,7 +334,6 @@ async def contracts(
         bool,
         typer.Option("--dry-run", help="Show each new contract's address and arguments, and send nothing."),
     ] = False,
-    output: Output = Format.table,
 ) -> None:
     """Deploy the contracts listed in the project's hourglass.yaml, and save their addresses in addresses.json.
 
@@ -356,43 +354,44 @@ async def contracts(
         {"contract": contract.name, "address": str(contract.address), "gas used": contract.gas_used}
         for contract in deployed
     ]
-    print_rows(output, "" if rows else "The project has no contracts.", rows)
+    context.print_rows("" if rows else "The project has no contracts.", rows)
 
 
 @app.command()
-async def deliveries(context: AccountContext, output: Output = Format.table) -> None:
+async def deliveries(context: AccountContext) -> None:
     """Add result delivery to an existing state machine, without an upgrade.
 
     Deploys the Deliveries contract and prints the setting to add to your configuration.
     """
-    await _deploy_extension(context, "deliveries", deploy_deliveries, output)
+    await _deploy_extension(context, "deliveries", deploy_deliveries, "aggregator and agent")
 
 
 @app.command()
-async def schedules(context: AccountContext, output: Output = Format.table) -> None:
+async def schedules(context: AccountContext) -> None:
     """Add schedules to an existing state machine, without an upgrade.
 
     Deploys the Schedules contract and prints the setting to add to your configuration.
     """
-    await _deploy_extension(context, "schedules", deploy_schedules, output)
+    await _deploy_extension(context, "schedules", deploy_schedules, "aggregator and agent")
 
 
 @app.command()
-async def releases(context: AccountContext, output: Output = Format.table) -> None:
+async def releases(context: AccountContext) -> None:
     """Add releases to an existing network, without an upgrade.
 
     Deploys the Releases contract, in which authors announce their code to operators, and prints the setting to add to
     your configuration. The contract has no owner, and its address is the same whoever deploys it.
     """
-    deployed = await deploy_releases(await context.payer())
-    if deployed.is_configured:
-        print_note(f"{context.network_file_path} already lists this contract. Nothing was sent.")
-    show_record(output, {"releases": str(deployed.address), "gas used": deployed.gas_used})
-    if not deployed.is_configured:
-        print_note(
-            f"→ Add this to `chain` in {context.network_file_path}, and in the settings of every "
-            f'agent: releases: "{deployed.address}"'
-        )
+    await _deploy_extension(context, "releases", deploy_releases, "agent")
+
+
+async def reports(context: AccountContext) -> None:
+    """Enable cross-chain delivery by deploying the Reports contract, which defines the reports that operators sign.
+
+    Prints the setting to add to your configuration. Afterwards, run `hourglass deploy remote-deliveries` for each
+    destination chain.
+    """
+    await _deploy_extension(context, "reports", deploy_reports, "agent and aggregator")
 
 
 app.command(name="policy")(deploy_policy)
@@ -407,16 +406,16 @@ app.command()(upgrade)
 
 
 async def _deploy_extension(
-    context: Context, setting: str, deploy: Callable[[Payer], Awaitable[ExtensionDeployment]], output: Format
+    context: Context, setting: str, deploy: Callable[[Payer], Awaitable[ExtensionDeployment]], nodes: str
 ) -> None:
-    """Deploy an extension contract for the state machine, and print the setting that names it."""
+    """Deploy an extension contract, and print the setting that names it for these nodes."""
     file, payer = context.network_file_path, await context.payer()
-    deployed, machine = await deploy(payer), payer.chain.state_machine
+    deployed = await deploy(payer)
     if deployed.is_configured:
         print_note(f"{file} already lists this contract. Nothing was sent.")
-    show_record(
-        output, {setting: str(deployed.address), "state machine": str(machine), "gas used": deployed.gas_used}
-    )
+    # One Releases contract serves every state machine on its chain.
+    machine = {} if setting == "releases" else {"state machine": str(payer.chain.state_machine)}
+    context.show_record({setting: str(deployed.address), **machine, "gas used": deployed.gas_used})
     if deployed.replaces is not None:
         print_note(
             f"→ {file} lists an earlier contract, {deployed.replaces}. Follow the migration order in "
@@ -424,6 +423,5 @@ async def _deploy_extension(
         )
     elif not deployed.is_configured:
         print_note(
-            f"→ Add this to `chain` in {file}, and in the settings of every aggregator and agent: "
-            f'{setting}: "{deployed.address}"'
+            f'→ Add this to `chain` in {file}, and in the settings of every {nodes}: {setting}: "{deployed.address}"'
         )

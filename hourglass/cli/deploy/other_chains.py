@@ -1,4 +1,4 @@
-"""`hourglass deploy reports` and `remote-deliveries`: deploy the contracts for cross-chain delivery."""
+"""`hourglass deploy remote-deliveries`: deploys a destination chain's contract for cross-chain delivery."""
 
 from typing import Annotated
 
@@ -11,12 +11,10 @@ from hourglass.chain.endpoints.urls import RPC_URL
 from hourglass.chain.quorum_limits import DAY_S, DEFAULT_TABLE_AGE_S
 from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.context import AccountContext, Context
-from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import create_payer
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
-from hourglass.operations.deploying.extensions import deploy_reports
 from hourglass.operations.deploying.remote_deliveries import choose_remote_trust, deploy_remote_deliveries
 from hourglass.operations.payer import Payer
 from hourglass.settings.usage_errors import invalid_config_error
@@ -24,27 +22,6 @@ from hourglass.workflow.identifiers import ZERO_ADDRESS, OperatorSetId
 from hourglass.workflow.phase_arguments import parse_threshold
 
 RPC_TIMEOUT_S = 10.0
-
-
-async def reports(context: AccountContext, output: Output = Format.table) -> None:
-    """Enable cross-chain delivery by deploying the Reports contract, which defines the reports that operators sign.
-
-    Prints the setting to add to your configuration. Afterwards, run `hourglass deploy remote-deliveries` for each
-    destination chain.
-    """
-    payer = await context.payer()
-    deployed, machine = await deploy_reports(payer), payer.chain.state_machine
-    if deployed.is_configured:
-        print_note(f"{context.network_file_path} already lists this contract. Nothing was sent.")
-    show_record(
-        output,
-        {"reports": str(deployed.address), "state machine": str(machine), "gas used": deployed.gas_used},
-    )
-    if not deployed.is_configured:
-        print_note(
-            f"→ Add this to `chain` in {context.network_file_path}, and in the settings of every agent and aggregator: "
-            f'reports: "{deployed.address}"'
-        )
 
 
 async def remote_deliveries(
@@ -71,7 +48,6 @@ async def remote_deliveries(
     max_table_age: Annotated[
         str, typer.Option(help="The maximum age of an operator table that the contract accepts; at most 13d.")
     ] = f"{DEFAULT_TABLE_AGE_S // DAY_S}d",
-    output: Output = Format.table,
 ) -> None:
     """Deploy the contract that delivers results to consumer contracts on a destination chain.
 
@@ -106,7 +82,7 @@ async def remote_deliveries(
         "max table age": f"{trust.limits.max_table_age_s / DAY_S:g} days",
         "gas used": deployed.gas_used,
     }
-    show_record(output, fields)
+    context.show_record(fields)
     entry = f'{{chain_id: {payer.chain.chain_id}, rpc_url: "…", deliveries: "{deployed.address}"}}'
     print_note(
         f"→ Add this to `chains` in {context.network_file_path}, and in the settings of every aggregator: {entry}"

@@ -12,7 +12,6 @@ from hourglass.cli.common.arguments import (
     parse_operator_set,
 )
 from hourglass.cli.common.context import AccountContext
-from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.policy_fields import describe_policy
 from hourglass.cli.common.policy_options import parse_release, warn_without_unit
 from hourglass.cli.deploy.consumers import select_site
@@ -96,7 +95,6 @@ async def deploy_policy(
     ] = False,
     creator: CreatorOption = None,
     on_chain: DeployOnChain = None,
-    output: Output = Format.table,
 ) -> None:
     """Deploy a trust policy, with which consumers accept only the versions of a workflow that meet its rules.
 
@@ -128,8 +126,7 @@ async def deploy_policy(
     site = await select_site(context, on_chain)
     deployed, first = await deploy_trust_policy(site, registered, terms)
     fields = await describe_policy(TrustPolicy(site.target.chain, deployed.address))
-    show_record(
-        output,
+    context.show_record(
         fields | {"chain id": deployed.chain_id, "version": first.version, "gas used": deployed.gas_used},
     )
 

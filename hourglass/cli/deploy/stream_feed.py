@@ -19,7 +19,7 @@ from hourglass.cli.common.arguments import (
     parse_payload,
 )
 from hourglass.cli.common.context import AccountContext
-from hourglass.cli.common.output import Format, Output, print_rows, show_record
+from hourglass.cli.common.output import Format, show_record
 from hourglass.cli.common.policy_options import (
     ConnectOption,
     MaxChangeOption,
@@ -109,7 +109,6 @@ async def stream_feed(
     stale_after: StaleAfterOption = None,
     allow_non_positive: NonPositiveOption = False,
     on_chain: DeployOnChain = None,
-    output: Output = Format.table,
 ) -> None:
     """Deploy a pull oracle for a stream: any caller who needs a fresh value submits it and pays the gas.
 
@@ -143,7 +142,7 @@ async def stream_feed(
     index = select_stream_phase(registered.definition, phase)
     site = await select_site(context, on_chain)
     options = replace(options, description=description, price_id=raw_id or bytes(WORD_BYTES))
-    show_feed(await deploy_stream_feed(site, registered, index, options), registered, output)
+    show_feed(await deploy_stream_feed(site, registered, index, options), registered, context.output)
 
 
 def show_feed(feed: StreamFeed, workflow: RegisteredWorkflow, output: Format) -> None:
@@ -183,7 +182,6 @@ async def keyed_feed(
     stale_after: StaleAfterOption = None,
     allow_non_positive: NonPositiveOption = False,
     on_chain: DeployOnChain = None,
-    output: Output = Format.table,
 ) -> None:
     """Deploy one pull oracle for all keys of a keyed stream, with Pyth's interface.
 
@@ -206,7 +204,7 @@ async def keyed_feed(
     registered = await context.workflow(workflow, creator)
     index = select_stream_phase(registered.definition, phase)
     site = await select_site(context, on_chain)
-    show_feed(await deploy_keyed_feed(site, registered, index, options), registered, output)
+    show_feed(await deploy_keyed_feed(site, registered, index, options), registered, context.output)
 
 
 async def key_adapter(
@@ -216,7 +214,6 @@ async def key_adapter(
         list[str], typer.Argument(metavar="KEY...", help="Up to 100 keys, such as BTC/USD ETH/USD.")
     ],
     on_chain: DeployOnChain = None,
-    output: Output = Format.table,
 ) -> None:
     """Deploy a contract with Chainlink's interface for each of these keys of a keyed feed.
 
@@ -234,4 +231,4 @@ async def key_adapter(
         }
         for each in await deploy_key_adapters(payer, address, chosen)
     ]
-    print_rows(output, "", rows)
+    context.print_rows("", rows)

@@ -13,7 +13,7 @@ from hourglass.chain.contracts.upgrades import (
 )
 from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.context import AccountContext
-from hourglass.cli.common.output import Format, Output, YesOption, require_consent, show_record
+from hourglass.cli.common.output import Format, YesOption, require_consent
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.common.amounts import ETHER_DECIMALS, format_gwei, format_units
@@ -32,7 +32,6 @@ async def upgrade(
         ),
     ] = None,
     yes: YesOption = False,
-    output: Output = Format.table,
 ) -> None:
     """Upgrade the state machine to this release, or roll back to an earlier implementation.
 
@@ -51,7 +50,7 @@ async def upgrade(
     fields: dict[str, Any] = {"state machine": str(chain.state_machine), "chain": chain.chain_id}
     if plan.then is None:
         fields["implementation"] = _format_implementation(plan.now)
-        show_record(output, fields | _rollback_fields(command, plan.former))
+        context.show_record(fields | _rollback_fields(command, plan.former))
         print_note("The state machine already runs this implementation. Nothing was sent.")
         return
     own_upgrader = await choose_upgrader(payer, plan)
@@ -64,15 +63,15 @@ async def upgrade(
         "may upgrade": "\n".join(map(str, plan.upgraders)),
         "cost": await _estimate_cost(chain, plan),
     }
-    if output is Format.table:
-        show_record(output, fields)
+    if context.output is Format.table:
+        context.show_record(fields)
         fields = {}
     if is_upgrader or plan.missing:
         require_consent(
             "Upgrade the state machine?" if is_upgrader else "Deploy the new implementation?", yes
         )
     fields |= _upgrade_fields(await apply_upgrade(payer, plan, own_upgrader))
-    show_record(output, fields | _rollback_fields(command, plan.now))
+    context.show_record(fields | _rollback_fields(command, plan.now))
     if plan.is_irreversible:
         print_note(
             "! A rollback is possible only until the new version stores data, such as a result, because "

@@ -17,7 +17,7 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.encoding.decoding import decode_log
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.screen import print_note
-from hourglass.cli.devkit import adoption, deployment, releasing, running
+from hourglass.cli.devkit import deployment, releasing, running
 from hourglass.cli.devkit.accounts import open_context_payer
 from hourglass.cli.devkit.call import CommandCall, parse_call
 from hourglass.cli.devkit.context import (
@@ -32,7 +32,7 @@ from hourglass.cli.devkit.context import (
 from hourglass.cli.devkit.deployment import executor_set, write_network
 from hourglass.cli.devkit.operator_sets import operator_registrations as registrations_of
 from hourglass.cli.devkit.operator_sets import operator_sets as sets_of
-from hourglass.cli.devkit.template import write_template
+from hourglass.cli.devkit.template import adopt_project, write_template
 from hourglass.operations.payer import Payer
 from hourglass.runtime.cli_command import CLI_COMMAND
 from hourglass.settings.usage_errors import invalid_config_error
@@ -70,7 +70,7 @@ def adopt() -> None:
     Your contracts, deployment scripts and performer are not changed. Run it again after upgrading this package or the
     template.
     """
-    for path in adoption.adopt():
+    for path in adopt_project():
         print_note(f"Wrote {path}")
     print_note(
         "Next, add a workflow to your L2 script and your performer: see the manual's page from-hourglass."

@@ -78,12 +78,8 @@ CONTEXT_ENTRIES = {
 RUN_FOLDER = Path(".hourglass/run")
 """The folder for running nodes' settings, keys, journals and logs. Never included in a release."""
 DEVNET_POLL_S = 0.2
-EXTENSION_CONTRACTS = {
-    "deliveries": DELIVERIES,
-    "schedules": SCHEDULES,
-    "guard": GUARD,
-}
-"""Maps keys of the `chain` settings, such as `deliveries`, to the names of those contracts in DevKit's context."""
+EXTENSION_CONTRACTS = (DELIVERIES, SCHEDULES, GUARD)
+"""The contracts that have the same name in the `chain` settings and in DevKit's context."""
 EIGENLAYER_CONTRACTS = ("key_registrar", "cross_chain_registry")
 """The names of the EigenLayer contracts from which nodes read operator tables.
 
@@ -312,9 +308,9 @@ def chain_settings(context: DevkitContext, project: ProjectSettings) -> dict[str
     }
     if context.task_mailbox is not None:
         settings["task_mailbox"] = str(context.task_mailbox)
-    for setting, contract in EXTENSION_CONTRACTS.items():
+    for contract in EXTENSION_CONTRACTS:
         if (address := context.deployed_address(contract)) is not None:
-            settings[setting] = str(address)
+            settings[contract] = str(address)
     if project.workflow.verifier == "eigenlayer":
         core = {name: str(context.eigenlayer_address("l1", name)) for name in EIGENLAYER_CONTRACTS}
         settings["eigenlayer"] = {"rpc_url": context.chains.l1.rpc_url, **core}

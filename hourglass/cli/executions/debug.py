@@ -23,7 +23,7 @@ from hourglass.cli.common.arguments import (
 )
 from hourglass.cli.common.context import Context, find_workflow
 from hourglass.cli.common.open_records import find_task_attempt, open_records
-from hourglass.cli.common.output import Format, Output, print_rows, show_record
+from hourglass.cli.common.output import Format
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.screen import out, print_note
 from hourglass.common.timestamps import format_timestamp
@@ -67,7 +67,6 @@ async def debug(
         ),
     ] = None,
     log: LogFiles = None,
-    output: Output = Format.table,
 ) -> None:
     """Explain timed-out phase attempts, optionally for one execution, task or workflow.
 
@@ -84,11 +83,16 @@ async def debug(
             None if execution_text is None else await resolve_execution_id(execution_text, network.chain)
         )
         attempt_filter = AttemptFilter(
-            resolved_id, workflow_id, limit, since, limit_lookback=output is not Format.json, creator=creator
+            resolved_id,
+            workflow_id,
+            limit,
+            since,
+            limit_lookback=context.output is not Format.json,
+            creator=creator,
         )
         verdicts, searched_since = await _explain_timed_out_attempts(network, attempt_filter, files)
-    if output is Format.json:
-        print_rows(output, "", [verdict_to_json(verdict, network.names) for verdict in verdicts])
+    if context.output is Format.json:
+        context.print_rows("", [verdict_to_json(verdict, network.names) for verdict in verdicts])
         return
     since_when = "" if searched_since is None else f" since {format_timestamp(searched_since)}"
     if not verdicts:
@@ -96,7 +100,7 @@ async def debug(
     elif since_when and len(verdicts) < limit:
         print_note(f"No other attempts timed out{since_when}. Use --since to search further back.")
     for verdict in verdicts:
-        show_record(output, _format_verdict(verdict, network.names))
+        context.show_record(_format_verdict(verdict, network.names))
         out.print()
 
 

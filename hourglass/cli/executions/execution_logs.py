@@ -16,7 +16,7 @@ from hourglass.cli.common.arguments import (
 )
 from hourglass.cli.common.completion import complete_operators
 from hourglass.cli.common.context import Context
-from hourglass.cli.common.output import Format, Output
+from hourglass.cli.common.output import Format
 from hourglass.cli.common.signals import run_until_signal
 
 DEFAULT_LIMIT = 20
@@ -58,7 +58,6 @@ async def logs(
     follow: Annotated[
         bool, typer.Option("--follow", "-f", help="Keep printing new entries until Ctrl-C.")
     ] = False,
-    output: Output = Format.table,
 ) -> None:
     """Show the events of an execution or a workflow in causal order.
 
@@ -82,12 +81,13 @@ async def logs(
         None if execution_text is None else await resolve_execution_id(execution_text, context.network.chain)
     )
     operator_name = None if operator_address is None else names.get(operator_address, operator_address)
-    max_executions = DEFAULT_LIMIT if limit is None and since is None and output is not Format.json else limit
+    max_executions = (
+        DEFAULT_LIMIT if limit is None and since is None and context.output is not Format.json else limit
+    )
     work = print_timeline(
         context,
         TimelineQuery(workflow_id, resolved_id, phase, operator_name, since, max_executions, creator),
         log or (),
         follow,
-        output,
     )
     await (run_until_signal(work) if follow else work)

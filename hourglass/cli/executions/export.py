@@ -10,7 +10,6 @@ from hourglass.bus.port import StreamReader
 from hourglass.cli.common.arguments import ExecutionPrefix, resolve_execution_id
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.open_records import read_from_bus
-from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.progress import show_progress
 from hourglass.monitoring.status_client import build_request
 from hourglass.operations.network_config import NetworkConfig, read_access_token
@@ -57,7 +56,6 @@ async def export(
         bool,
         typer.Option("--html", help="Export the execution's web console page as standalone HTML instead."),
     ] = False,
-    output: Output = Format.table,
 ) -> None:
     """Export an execution's chain events and bus messages to a file for `hourglass replay`.
 
@@ -80,7 +78,7 @@ async def export(
             data = encode_recording(recording)
             counts = {"events": len(recording.events), "messages": len(recording.messages)}
     path.write_bytes(data)
-    show_record(output, {"file": str(path), "bytes": len(data)} | counts)
+    context.show_record({"file": str(path), "bytes": len(data)} | counts)
 
 
 async def read_recording(network: NetworkConfig, execution: ExecutionId) -> Recording:

@@ -23,7 +23,7 @@ from hourglass.cli.common.completion import complete_execution_or_file, complete
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.network import load_network_if_any
-from hourglass.cli.common.output import Format, Output, print_rows
+from hourglass.cli.common.output import Format, print_rows
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.screen import out
 from hourglass.cli.executions.export import read_recording
@@ -71,7 +71,6 @@ async def replay(
             help="The RPC endpoint of a chain that the handlers read and the network file lacks. Repeatable.",
         ),
     ] = None,
-    output: Output = Format.table,
 ) -> None:
     """Replay a recorded execution offline, and compare the outcome with the recording.
 
@@ -87,9 +86,11 @@ async def replay(
             execution_id = await resolve_execution_id(execution, context.network.chain)
             recording = await read_recording(context.network, execution_id)
     if handlers is None:
-        await _replay(recording, output)
+        await _replay(recording, context.output)
     else:
-        await _rerun_with_new_code(recording, handlers, context, output, _parse_chain_urls(chain_url or ()))
+        await _rerun_with_new_code(
+            recording, handlers, context, context.output, _parse_chain_urls(chain_url or ())
+        )
 
 
 def _parse_chain_urls(texts: Sequence[str]) -> list[AgentChainConfig]:

@@ -117,13 +117,7 @@ def open_webhook(url: str, token_file: Path | None) -> Webhook:
 
 
 async def check_services(
-    context: Context,
-    workflow: str | None,
-    creator: str | None,
-    output: Format,
-    *,
-    watch: bool,
-    webhook: Webhook | None,
+    context: Context, workflow: str | None, creator: str | None, *, watch: bool, webhook: Webhook | None
 ) -> None:
     """Print the services' health and exit, or with `watch` print each change until the user interrupts."""
     monitor, alerts, shown = await _open_monitor(context, workflow, creator), ServiceAlerts(), None
@@ -143,7 +137,7 @@ async def check_services(
         ]
         if summary != shown:
             shown = summary
-            _print(verdicts, output, watch)
+            _print(verdicts, context.output, watch)
         if not watch:
             raise typer.Exit(
                 Exit.FAILED if any(each.state.needs_attention for each in verdicts) else Exit.FINE

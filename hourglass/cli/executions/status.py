@@ -21,7 +21,7 @@ from hourglass.cli.common.arguments import (
 from hourglass.cli.common.completion import complete_executions, complete_operators
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.exit_codes import Exit
-from hourglass.cli.common.output import MAX_RESULT_CHARS, Format, Output, format_rows, print_rows
+from hourglass.cli.common.output import MAX_RESULT_CHARS, Format, format_rows
 from hourglass.cli.common.progress import await_with_progress, update_progress
 from hourglass.errors import HourglassError
 from hourglass.settings.hex_text import parse_hex_option
@@ -69,12 +69,34 @@ class State(Enum):
 class Filters:
     """The command-line options that filter the list of executions."""
 
-    workflow: str | None = None
-    state: State | None = None
-    since: str | None = None
-    operator: str | None = None
-    limit: int = DEFAULT_LIMIT
-    creator: str | None = None
+    workflow: Annotated[
+        str | None,
+        typer.Option(
+            help="List only executions of this workflow: all versions by name, or one version by ID."
+        ),
+    ] = None
+    creator: Annotated[
+        str | None, typer.Option(help="List only executions of workflows that this address registered.")
+    ] = None
+    state: Annotated[State | None, typer.Option(help="List only executions in this state.")] = None
+    since: Annotated[
+        str | None,
+        typer.Option(
+            help="List only executions started after this time: a duration such as 90m, 24h or 7d, or a "
+            "date such as 2026-01-31. With the `cursor` from earlier JSON output, list the executions "
+            "that have changed since."
+        ),
+    ] = None
+    operator: Annotated[
+        str | None,
+        typer.Option(
+            help="List only executions assigned to this operator, by name or address.",
+            autocompletion=complete_operators,
+        ),
+    ] = None
+    limit: Annotated[int, typer.Option(min=1, help="Maximum number of executions to list, latest first.")] = (
+        DEFAULT_LIMIT
+    )
 
 
 async def status(
@@ -93,34 +115,8 @@ async def status(
             autocompletion=complete_executions,
         ),
     ] = None,
-    workflow: Annotated[
-        str | None,
-        typer.Option(
-            help="List only executions of this workflow: all versions by name, or one version by ID."
-        ),
-    ] = None,
-    creator: Annotated[
-        str | None, typer.Option(help="List only executions of workflows that this address registered.")
-    ] = None,
-    state: Annotated[State | None, typer.Option(help="List only executions in this state.")] = None,
-    since: Annotated[
-        str | None,
-        typer.Option(
-            help="List only executions started after this time: a duration such as 90m, 24h or 7d, or a "
-            "date such as 2026-01-31. With the `cursor` from earlier JSON output, list the executions "
-            "that have changed since."
-        ),
-    ] = None,
-    operator: Annotated[
-        str | None,
-        typer.Option(
-            help="List only executions assigned to this operator, by name or address.",
-            autocompletion=complete_operators,
-        ),
-    ] = None,
-    limit: Annotated[
-        int, typer.Option(min=1, help="Maximum number of executions to list, latest first.")
-    ] = DEFAULT_LIMIT,
+    *,
+    filters: Filters,
     watch: Annotated[
         bool,
         typer.Option(
@@ -145,7 +141,6 @@ async def status(
     webhook_token_file: Annotated[
         Path | None, typer.Option(help="A file with the bearer token that the webhook requires.")
     ] = None,
-    output: Output = Format.table,
 ) -> None:
     """Show whether a project's services work and list executions, or show one execution's phases.
 
@@ -159,8 +154,7 @@ async def status(
     In JSON output, the list contains complete results and its last object has a `cursor`. Pass the cursor to --since to
     get the executions that have changed since, oldest change first, up to --limit at a time and without gaps.
     """
-    network = context.network
-    filters = Filters(workflow, state, since, operator, limit, creator)
+    network, workflow, creator = context.network, filters.workflow, filters.creator
     execution_text = argument_or_option(execution, execution_id)
     if execution_text is not None and filters != Filters():
         raise typer.BadParameter(
@@ -177,10 +171,10 @@ async def status(
 
         receiver = None if webhook is None else open_webhook(webhook, webhook_token_file)
         await check_services(
-            context, workflow, creator, output, watch=watch or receiver is not None, webhook=receiver
+            context, workflow, creator, watch=watch or receiver is not None, webhook=receiver
         )
-    is_overview = execution_text is None and filters == Filters(limit=limit, creator=creator)
-    read_summary = _open_summary(context, creator) if is_overview and output is Format.table else None
+    is_overview = execution_text is None and filters == Filters(limit=filters.limit, creator=creator)
+    read_summary = _open_summary(context, creator) if is_overview and context.output is Format.table else None
     resolved_id = (
         None if execution_text is None else await resolve_execution_id(execution_text, network.chain)
     )
@@ -198,7 +192,7 @@ async def status(
 
     def look() -> Awaitable[StatusSnapshot]:
         return (
-            _list_executions(network, output, filters, log, names)
+            _list_executions(network, context.output, filters, log, names)
             if resolved_id is None
             else _read_phases(network, resolved_id, chain, log, names())
         )
@@ -206,13 +200,13 @@ async def status(
     first = await await_with_progress("Querying the chain", look())
     if read_summary is not None:
         await await_with_progress("Checking the services", read_summary())
-    is_plain = output is Format.json or not (watch or first[1])
+    is_plain = context.output is Format.json or not (watch or first[1])
     with nullcontext() if is_plain else _open_screen(watch) as draw:
         async for title, current_state, rows in poll_with_backoff(look, first):
             summary = "" if read_summary is None else await read_summary()
             if draw is None:
                 typer.echo(summary, nl=False)
-                print_rows(output, title, rows)
+                context.print_rows(title, rows)
             else:
                 draw(_render_snapshot(title, current_state, rows, summary))
             if not watch or current_state in FINAL_STATE_EXIT_CODES:

@@ -20,7 +20,7 @@ from hourglass.cli.common.arguments import (
 )
 from hourglass.cli.common.context import Context
 from hourglass.cli.common.log_setup import set_up_lazy_logs
-from hourglass.cli.common.output import Format, Output, print_wrapped
+from hourglass.cli.common.output import Format, print_wrapped
 from hourglass.cli.common.signals import run_until_signal
 from hourglass.errors import DefinitionError
 from hourglass.operations.arguments import parse_duration_option, select_stream_phase
@@ -89,7 +89,6 @@ async def stream(
             help="Skip values older than this, such as 10s or 7d. Default: the stream's interval plus 60s."
         ),
     ] = None,
-    output: Output = Format.table,
 ) -> None:
     """Print each new value of a `keep="latest"` phase until Ctrl-C.
 
@@ -151,10 +150,10 @@ async def stream(
         async with aclosing(proofs) as proven:
             async for proof in proven:
                 if updates is None:
-                    _print_value(proof, keys, output, decimals, names)
+                    _print_value(proof, keys, context.output, decimals, names)
                 elif (sent := await updates.update_if_due(proof)) is not None:
                     submitted_keys = {value.id: keys[value.id] for value in sent.keyed} if keys else keys
-                    _print_value(sent, submitted_keys, output, decimals, names)
+                    _print_value(sent, submitted_keys, context.output, decimals, names)
                 if once:
                     return
 

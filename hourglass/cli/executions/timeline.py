@@ -83,10 +83,11 @@ class _TimelineReader:
 
 
 async def print_timeline(
-    context: Context, query: TimelineQuery, log_options: Sequence[Path], follow: bool, output: Format
+    context: Context, query: TimelineQuery, log_options: Sequence[Path], follow: bool
 ) -> None:
     """Print the current timeline. With `follow`, keep printing until cancelled. Raises ConfigError or ChainError."""
-    network, files = context.network, log_files(context.network_file_path, log_options)
+    network, output = context.network, context.output
+    files = log_files(context.network_file_path, log_options)
     async with open_records(network) as (chain, log, sources):
         with show_progress("Reading the chain, the bus and logs"):
             execution_id = query.execution

@@ -6,7 +6,7 @@ import typer
 
 from hourglass.cli.common.arguments import ExecutionPrefix, LogFiles
 from hourglass.cli.common.context import Context
-from hourglass.cli.common.output import Format, Output, print_rows, print_wrapped, show_record
+from hourglass.cli.common.output import Format, print_wrapped
 from hourglass.cli.common.progress import show_progress
 
 
@@ -21,7 +21,6 @@ async def why(
         int | None, typer.Option(min=1, help="The attempt to explain. Default: the latest.")
     ] = None,
     log: LogFiles = None,
-    output: Output = Format.table,
 ) -> None:
     """Explain why a phase is stalled or failed, and why operators did not sign.
 
@@ -37,14 +36,14 @@ async def why(
 
     with show_progress("Querying the chain, aggregators and the bus"):
         explanation = await explain(context, execution, phase, attempt, log or ())
-    if output is Format.json:
-        show_record(output, explanation)
+    if context.output is Format.json:
+        context.show_record(explanation)
         return
     print_wrapped(explanation["sentence"])
     if len(story := explanation.get("story", ())) > 1:
         for line in story:
             print_wrapped(f"· {line}")
-    print_rows(output, "", explanation["proofs"])
+    context.print_rows("", explanation["proofs"])
     for found in explanation.get("tracebacks", ()):
         print_wrapped(f"Traceback of {', '.join(found['operators'])} (most recent call last):")
         for line in (*found["frames"], *found["exception"].splitlines()):

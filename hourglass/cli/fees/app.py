@@ -16,7 +16,7 @@ from hourglass.cli.common.arguments import (
 )
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.exit_codes import Exit
-from hourglass.cli.common.output import Format, Output, print_rows, show_record
+from hourglass.cli.common.output import Format
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.fees.claim import claim
@@ -76,7 +76,6 @@ async def deposit(
         ),
     ] = None,
     vault: VaultOption = None,
-    output: Output = Format.table,
 ) -> None:
     """Add ether to an account's balance in the fee vault, and set its daily budget.
 
@@ -102,8 +101,7 @@ async def deposit(
     elif to is None and vault is None and (folder := find_project()) is not None:
         parts = await top_up_project(payer, folder, amount_wei, budget_wei)
     if parts and (chain not in (None, payer.chain.chain_id) or await FeeVault.find(payer.chain) is None):
-        show_record(
-            output,
+        context.show_record(
             {"deposited": ETHER.format_amount(amount_wei), "account": str(account)} | _split_fields(parts),
         )
         return
@@ -123,7 +121,7 @@ async def deposit(
                 f"{account} has no daily budget, so its balance pays for no execution. → It sets one with "
                 "`hourglass fees deposit 0 --per-day AMOUNT`."
             )
-    show_record(output, fields | _split_fields(parts))
+    context.show_record(fields | _split_fields(parts))
 
 
 def _split_fields(parts: list[TopUp]) -> dict[str, Any]:
@@ -135,24 +133,20 @@ def _split_fields(parts: list[TopUp]) -> dict[str, Any]:
 
 
 @app.command()
-async def bill(
-    context: Context, execution: ExecutionArgument, vault: VaultOption = None, output: Output = Format.table
-) -> None:
+async def bill(context: Context, execution: ExecutionArgument, vault: VaultOption = None) -> None:
     """Show what an execution has cost so far in fees and gas, and what is left of its deposit.
 
     With an earlier vault, shows only the cost of streams.
     """
     execution_id = parse_execution_id(execution)
     with show_progress("Querying the fee vault"):
-        found = await _find_bill(await context.chain(), vault, execution_id, output)
+        found = await _find_bill(await context.chain(), vault, execution_id, context.output)
         fields = await found.summary()
-    show_record(output, fields)
+    context.show_record(fields)
 
 
 @app.command()
-async def ticks(
-    context: Context, execution: ExecutionArgument, vault: VaultOption = None, output: Output = Format.table
-) -> None:
+async def ticks(context: Context, execution: ExecutionArgument, vault: VaultOption = None) -> None:
     """Show the ticks of an execution's streams that are due and charged, and what each operator earns with them.
 
     The weekly payout deducts an operator's absences. With an earlier vault, shows the settled ticks that each operator
@@ -160,25 +154,20 @@ async def ticks(
     """
     execution_id = parse_execution_id(execution)
     with show_progress("Querying the fee vault"):
-        found = await _find_bill(await context.chain(), vault, execution_id, output)
+        found = await _find_bill(await context.chain(), vault, execution_id, context.output)
         rows = await found.operator_rows()
-    if rows and output is Format.json and not isinstance(found, StreamBill):
+    if rows and context.output is Format.json and not isinstance(found, StreamBill):
         print_note(
             "! This vault records no attendance for a stream, so `missed` is 0 even for an absent operator. To see "
             "absences, run `hourglass operator score`."
         )
-    print_rows(
-        output, "Settled ticks" if isinstance(found, StreamBill) else "Ticks, and pay before absences", rows
+    context.print_rows(
+        "Settled ticks" if isinstance(found, StreamBill) else "Ticks, and pay before absences", rows
     )
 
 
 @app.command()
-async def refund(
-    context: AccountContext,
-    execution: ExecutionArgument,
-    vault: VaultOption = None,
-    output: Output = Format.table,
-) -> None:
+async def refund(context: AccountContext, execution: ExecutionArgument, vault: VaultOption = None) -> None:
     """Return what an ended execution has not used to its payer, if that has not happened by itself.
 
     The deposit of a stream that was cancelled, timed out or recounted is held for a while, and aggregators then return
@@ -188,13 +177,13 @@ async def refund(
     """
     execution_id, payer = parse_execution_id(execution), await context.payer()
     with show_progress("Querying the fee vault"):
-        found = await _find_bill(payer.chain, vault, execution_id, output)
+        found = await _find_bill(payer.chain, vault, execution_id, context.output)
     rows = await refund_stream(payer, found) if isinstance(found, StreamBill) else await found.refund(payer)
     if not rows:
         print_note(
             "Everything has been refunded. The payer collects any credit with `hourglass fees withdraw`."
         )
-    print_rows(output, "Credited to the payer", rows)
+    context.print_rows("Credited to the payer", rows)
     raise typer.Exit(Exit.FINE if rows else Exit.FAILED)
 
 
@@ -209,7 +198,6 @@ async def withdraw(
         typer.Option(help="Withdraw only this token: its address, or `ether`. Default: all tokens."),
     ] = None,
     vault: VaultOption = None,
-    output: Output = Format.table,
 ) -> None:
     """Withdraw all of the account's credit from the fee vault, and from every vault that it replaced.
 
@@ -265,7 +253,7 @@ async def withdraw(
         print_note("→ Run this command again then, to collect the refunds.")
     if not rows:
         print_note(f"{payer.address} has no credit in {' or '.join(str(found.address) for found in vaults)}.")
-    print_rows(output, "Paid out", rows)
+    context.print_rows("Paid out", rows)
     raise typer.Exit(Exit.FINE if rows else Exit.FAILED)
 
 
@@ -285,7 +273,6 @@ async def allow(
         str | None, typer.Option(help="The contract's address. Default: the network's Deliveries.")
     ] = None,
     vault: VaultOption = None,
-    output: Output = Format.table,
 ) -> None:
     """Allow a contract to spend the account's ether credit on deliveries, up to a daily limit (UTC).
 
@@ -303,7 +290,7 @@ async def allow(
         "spender": str(spender_address),
         "a day": ETHER.format_amount(wei_per_day),
     }
-    show_record(output, fields | {"left now": ETHER.format_amount(remaining_wei)})
+    context.show_record(fields | {"left now": ETHER.format_amount(remaining_wei)})
 
 
 async def _find_bill(

@@ -11,7 +11,6 @@ from hourglass.cli.common.arguments import parse_execution_id
 from hourglass.cli.common.completion import complete_executions
 from hourglass.cli.common.context import AccountContext
 from hourglass.cli.common.exit_codes import Exit
-from hourglass.cli.common.output import Format, Output, print_rows
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.fees.vaults import VaultOption, find_all_vaults, find_paid_vault
@@ -58,7 +57,6 @@ async def claim(
         int | None, typer.Option(min=0, help="Search only the shares that were settled from this block on.")
     ] = None,
     vault: VaultOption = None,
-    output: Output = Format.table,
 ) -> None:
     """Collect an operator's pay that has not arrived by itself.
 
@@ -107,7 +105,7 @@ async def claim(
         print_note("Aggregators send the pay for each operator table weekly, so it needs no claim.")
     if not rows:
         print_note(f"{operator_address} has no unclaimed shares.")
-    print_rows(output, f"Shares of {operator_address}", rows)
+    context.print_rows(f"Shares of {operator_address}", rows)
     raise typer.Exit(Exit.FINE if any(row["claimed"] for row in rows) else Exit.FAILED)
 
 

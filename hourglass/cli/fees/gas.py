@@ -12,7 +12,7 @@ from hourglass.cli.common.amounts import parse_ether_to_wei
 from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.exit_codes import Exit
-from hourglass.cli.common.output import Format, Output, show_record
+from hourglass.cli.common.output import Format, show_record
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.common.amounts import GWEI_DECIMALS, format_gwei, to_wei
@@ -55,7 +55,6 @@ async def deposit(
         typer.Option(help="The workflow creator whose deposit grows. Only that account can withdraw it."),
     ] = None,
     chain: ChainOption = None,
-    output: Output = Format.table,
 ) -> None:
     """Add ether to a workflow creator's gas deposit, by default to your own.
 
@@ -64,7 +63,7 @@ async def deposit(
     sponsor, wei = context.address(to), parse_ether_to_wei(amount)
     payer = await _payer(context, chain)
     await deposit_gas(payer, sponsor, wei)
-    await _show(payer.chain, sponsor, output)
+    await _show(payer.chain, sponsor, context.output)
 
 
 @app.command()
@@ -91,7 +90,6 @@ async def limit(
         ),
     ] = None,
     chain: ChainOption = None,
-    output: Output = Format.table,
 ) -> None:
     """Set the most that your gas deposit pays per day (UTC). Options that you omit keep their current values.
 
@@ -106,7 +104,7 @@ async def limit(
     relayers = await set_gas_terms(
         payer, wei, price_wei, relayers, context.chain, pays_aggregators=AGGREGATORS in (relayer or ())
     )
-    await _show(payer.chain, payer.address, output)
+    await _show(payer.chain, payer.address, context.output)
     if wei and payer.chain.chain_id != context.network.chain.chain_id:
         await warn_about_unfunded_relayers(payer, relayers.listed)
 
@@ -141,7 +139,6 @@ async def cover(
         ),
     ] = None,
     chain: ChainOption = None,
-    output: Output = Format.table,
 ) -> None:
     """Pay for a feed's updates, or for deliveries on a destination chain, from your gas deposit."""
     interval_s = None if interval is None else parse_uint32_seconds(interval, "--interval")
@@ -157,7 +154,7 @@ async def cover(
     payer = await _payer(context, chain)
     options = CoverOptions(max_gas, interval_s, reserve_wei, is_deliveries=address == deliveries)
     await cover_target(payer, address, options, context.chain)
-    await _show(payer.chain, payer.address, output)
+    await _show(payer.chain, payer.address, context.output)
 
 
 @app.command()
@@ -167,16 +164,15 @@ async def show(
         str | None, typer.Argument(help="The workflow creator. Default: the account in the network file.")
     ] = None,
     chain: ChainOption = None,
-    output: Output = Format.table,
 ) -> None:
     """Show a gas deposit's balance, limits, covered contracts and reserves."""
     sponsor = context.address(address)
     if chain is None or chain == context.network.chain.chain_id:
-        await _show(await context.chain(), sponsor, output)
+        await _show(await context.chain(), sponsor, context.output)
         return
     remote = await context.connect_remote_deliveries(chain)
     await remote.read_config()
-    await _show(remote.chain, sponsor, output)
+    await _show(remote.chain, sponsor, context.output)
 
 
 @app.command()
@@ -187,7 +183,6 @@ async def withdraw(
         str | None, typer.Option(help="The recipient's address. Default: the sending account.")
     ] = None,
     chain: ChainOption = None,
-    output: Output = Format.table,
 ) -> None:
     """Withdraw ether from your gas deposit.
 
@@ -198,11 +193,11 @@ async def withdraw(
     if not await withdraw_gas(payer, wei, recipient):
         print_note(f"{payer.address} has no gas deposit on chain {payer.chain.chain_id}.")
         raise typer.Exit(Exit.FAILED)
-    await _show(payer.chain, payer.address, output)
+    await _show(payer.chain, payer.address, context.output)
 
 
 @app.command()
-async def move(context: AccountContext, chain: ChainOption = None, output: Output = Format.table) -> None:
+async def move(context: AccountContext, chain: ChainOption = None) -> None:
     """Move your gas deposit, with its limits and covered contracts, from an earlier release's contract to this one's.
 
     Each guarded feed keeps or gains its reserve. On the source chain, a deposit that lists all aggregators then follows
@@ -214,7 +209,7 @@ async def move(context: AccountContext, chain: ChainOption = None, output: Outpu
     """
     payer = await _payer(context, chain)
     await move_gas_deposit(payer, context.chain)
-    await _show(payer.chain, payer.address, output)
+    await _show(payer.chain, payer.address, context.output)
 
 
 def _parse_relayers(given: list[str]) -> Relayers:

@@ -12,7 +12,7 @@ from hourglass.chain.fees.tokens import ETHER, read_currency
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.context import Context
-from hourglass.cli.common.output import Format, Output, show_record
+from hourglass.cli.common.output import Format
 from hourglass.cli.common.progress import show_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.fees.vaults import NO_TOKEN, VaultOption, find_vault
@@ -34,7 +34,6 @@ async def show(
         typer.Argument(help="The account's address. Default: the operator or the account in the settings."),
     ] = None,
     vault: VaultOption = None,
-    output: Output = Format.table,
 ) -> None:
     """Show the fee vault's prices, and an account's balance, budget and earnings.
 
@@ -51,7 +50,7 @@ async def show(
                 await fee_vault.credit(token, account)
             )
         if isinstance(fee_vault, AtCostVault):
-            if output is Format.json:
+            if context.output is Format.json:
                 # Scripts read the earlier vaults' fields. This vault has no periodic settlements.
                 fields |= {"streams are settled every": "0 s", "gas for a settlement, at most": "0 ETH"}
             standing = await fee_vault.account(account)
@@ -72,7 +71,7 @@ async def show(
             print_note(
                 f"! Locks, earnings and replaced vaults may be missing, because a search failed. {error}"
             )
-    show_record(output, fields)
+    context.show_record(fields)
 
 
 async def _price_fields(vault: FeeVault) -> dict[str, Any]:

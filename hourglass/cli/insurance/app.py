@@ -16,7 +16,7 @@ from hourglass.cli.common.arguments import (
 from hourglass.cli.common.completion import complete_workflows
 from hourglass.cli.common.context import AccountContext
 from hourglass.cli.common.exit_codes import Exit
-from hourglass.cli.common.output import Format, Output, print_rows, show_record
+from hourglass.cli.common.output import Format, show_record
 from hourglass.cli.common.screen import print_note
 from hourglass.errors import ConfigError
 from hourglass.extensions.insurance.contract import (
@@ -59,7 +59,6 @@ async def list_(
     ] = None,
     creator: CreatorOption = None,
     contract: ContractOption = None,
-    output: Output = Format.table,
 ) -> None:
     """List insurance offers for executions, cheapest first."""
     payer = await context.payer()
@@ -69,8 +68,8 @@ async def list_(
     offers = await cover.list_offers(workflow_id)
     await warn_about_uninsurable(payer, offers)
     rows = [await _offer_row(cover, cover_offer) for cover_offer in offers]
-    print_rows(
-        output, "" if rows else "There is no offer yet: create one with `hourglass cover offer`.", rows
+    context.print_rows(
+        "" if rows else "There is no offer yet: create one with `hourglass cover offer`.", rows
     )
 
 
@@ -102,7 +101,6 @@ async def offer(
     ] = "",
     creator: CreatorOption = None,
     contract: ContractOption = None,
-    output: Output = Format.table,
 ) -> None:
     """Offer insurance for a workflow: you earn a premium, and pay out if an insured execution fails or is late.
 
@@ -126,7 +124,7 @@ async def offer(
         max_insured_wei=max_insured_wei,
         premium_bps=round(premium * BPS_PER_PERCENT),
     )
-    show_record(output, await _offer_row(cover, made))
+    context.show_record(await _offer_row(cover, made))
 
 
 @app.command()
@@ -136,7 +134,6 @@ async def renew(
         int, typer.Argument(min=0, help="The offer's number, as shown by `hourglass cover list`.")
     ],
     contract: ContractOption = None,
-    output: Output = Format.table,
 ) -> None:
     """Reactivate one of your offers that was suspended after a payout.
 
@@ -144,7 +141,7 @@ async def renew(
     """
     payer = await context.payer()
     cover = await _find_insurance_contract(payer, contract)
-    show_record(output, await _offer_row(cover, await renew_offer(payer, cover, offer)))
+    context.show_record(await _offer_row(cover, await renew_offer(payer, cover, offer)))
 
 
 @app.command()
@@ -153,7 +150,6 @@ async def buy(
     execution: ExecutionArgument,
     amount: Annotated[str, typer.Argument(help="The ether to receive if the execution fails or is late.")],
     contract: ContractOption = None,
-    output: Output = Format.table,
 ) -> None:
     """Always fails: insurance can only be bought when an execution starts. Use `hourglass workflow execute --cover`."""
     parse_execution_id(execution)
@@ -165,10 +161,7 @@ async def buy(
 
 @app.command()
 async def claim(
-    context: AccountContext,
-    execution: ExecutionArgument,
-    contract: ContractOption = None,
-    output: Output = Format.table,
+    context: AccountContext, execution: ExecutionArgument, contract: ContractOption = None
 ) -> None:
     """Settle the insurance of an execution that has ended or is late, and withdraw any amount due to the account.
 
@@ -178,7 +171,7 @@ async def claim(
     payer = await context.payer()
     covers, execution_id = await _find_insurance_contracts(payer, contract), parse_execution_id(execution)
     await settle_execution(payer, covers, execution_id)
-    await _withdraw(payer, covers, None, output)
+    await _withdraw(payer, covers, None, context.output)
 
 
 @app.command()
@@ -192,7 +185,6 @@ async def withdraw(
             "Default: every vault that has been in use."
         ),
     ] = None,
-    output: Output = Format.table,
 ) -> None:
     """Close the account's offers, and withdraw unused deposits, premiums, and fee refunds of insured executions.
 
@@ -201,7 +193,7 @@ async def withdraw(
     payer = await context.payer()
     covers = await _find_insurance_contracts(payer, contract)
     await close_offers(payer, covers)
-    await _withdraw(payer, covers, vault, output)
+    await _withdraw(payer, covers, vault, context.output)
 
 
 async def _find_insurance_contract(payer: Payer, contract: str | None) -> EvmCover:

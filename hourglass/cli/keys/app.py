@@ -256,7 +256,6 @@ async def change(
     password_file: PasswordFile = None,
     no_password: NoPassword = False,
     yes: YesOption = False,
-    output: Output = Format.table,
 ) -> None:
     """Rotate an operator's BLS key in an operator set.
 
@@ -276,7 +275,7 @@ async def change(
         write_private_file(keystore, encrypt_keystore(key, KeystoreFormat.eip2335, password(confirm=True)))
     if not isinstance(key, SecretKey):
         raise unusable_key_error(f"{keystore} has no BLS key.")
-    await rotate_key(context, key, operator_set, operator, yes, output)
+    await rotate_key(context, key, operator_set, operator, yes, context.output)
 
 
 async def _register_with_agent_key(

@@ -271,7 +271,7 @@ async def _run(project: LocalProject, network: "LocalNetwork") -> None:
                     )
                 )
                 display_task = group.create_task(display.draw(live, network.operator_name))
-                await project.run_story_script(network)
+                await project.run_story_hook("play", network)
                 # The story reads the contracts directly, so it can end before their events are printed.
                 last_block = (await chain.head()).number
                 while printed[-1] < last_block and not events_task.done():

@@ -87,14 +87,10 @@ class LocalProject:
                 self.feeds[feed.name] = feed.address
         return feeds
 
-    async def run_story_script(self, network: "LocalNetwork") -> None:
-        """Run `play` from `story.py` once the network is ready. Raises ConfigError if the script fails."""
-        await self.run_story_hook("play", network)
-
     async def try_run_story_script(self, network: "LocalNetwork") -> None:
         """Run `play` from `story.py`, but print a failure instead of raising, so that the network keeps running."""
         try:
-            await self.run_story_script(network)
+            await self.run_story_hook("play", network)
         except HourglassError as error:
             self.say(f"[red]✗[/red] {escape(str(error))}")
 

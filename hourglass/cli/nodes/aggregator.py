@@ -32,7 +32,7 @@ from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.arguments import ConfigFile
 from hourglass.cli.common.context import SafeContext
-from hourglass.cli.common.output import Format, Output, YesOption
+from hourglass.cli.common.output import YesOption
 from hourglass.cli.common.signals import ShutdownRequest, print_ready, run_node
 from hourglass.cli.nodes.node_start import prepare_node
 from hourglass.extensions.delivery.contracts.client import open_deliveries
@@ -81,7 +81,6 @@ async def change_account(
         ),
     ] = None,
     yes: YesOption = False,
-    output: Output = Format.table,
 ) -> None:
     """Move an aggregator to a new account. Run this command twice.
 
@@ -94,7 +93,7 @@ async def change_account(
 
     new = load_account(KeyConfig(file=keystore, password_file=password_file)).address
     present = load_account(KeyConfig(file=former, password_file=former_password_file))
-    await change(context, present, new, yes, output)
+    await change(context, present, new, yes, context.output)
 
 
 async def _run(path: Path | None, stop: ShutdownRequest) -> None:

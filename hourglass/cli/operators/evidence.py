@@ -27,7 +27,7 @@ from hourglass.chain.tables.operator_sets import operator_set_state, require_tab
 from hourglass.cli.common.arguments import ConfigFile, parse_address_argument, parse_operator_set, read_file
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.exit_codes import Exit
-from hourglass.cli.common.output import Format, Output, YesOption, print_rows, require_consent, show_record
+from hourglass.cli.common.output import Format, Output, YesOption, require_consent, show_record
 from hourglass.cli.common.pending_check import CheckOption, IgnoreOption, parse_ignored, require_complete_view
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.operators.signers import signers
@@ -67,7 +67,6 @@ async def slashes(
     check: CheckOption = False,
     ignore: IgnoreOption = None,
     yes: YesOption = False,
-    output: Output = Format.table,
 ) -> None:
     """List an operator set's slashes and its slashing terms, and veto or execute slashes.
 
@@ -98,16 +97,16 @@ async def slashes(
     executed, changes = list(map(_executed_fields, record.slashes)), await _change_rows(slashed, record)
     if not (executed or changes or payouts or slashed.unreadable):
         slashed.require_terms()
-    if output is Format.json:
+    if context.output is Format.json:
         fields |= {"executed": executed, "slasher changes": changes}
-        show_record(output, fields | {"slashes": rows, "payouts": payouts, "rejected": rejections})
+        context.show_record(fields | {"slashes": rows, "payouts": payouts, "rejected": rejections})
     else:
-        show_record(output, fields)
-        print_rows(output, "Slashes" if rows else "There are no slashes." * (not executed), rows)
-        print_rows(output, "Executed by EigenLayer in the last 30 days" * bool(executed), executed)
-        print_rows(output, "Changes of slasher" * bool(changes), changes)
-        print_rows(output, "Payouts: run with --execute once they are due" * bool(payouts), payouts)
-        print_rows(output, "Rejected" * bool(rejections), rejections)
+        context.show_record(fields)
+        context.print_rows("Slashes" if rows else "There are no slashes." * (not executed), rows)
+        context.print_rows("Executed by EigenLayer in the last 30 days" * bool(executed), executed)
+        context.print_rows("Changes of slasher" * bool(changes), changes)
+        context.print_rows("Payouts: run with --execute once they are due" * bool(payouts), payouts)
+        context.print_rows("Rejected" * bool(rejections), rejections)
     if rejections:
         raise typer.Exit(Exit.FAILED)
     if check:
@@ -200,9 +199,7 @@ def verify(file: EvidenceFile, output: Output = Format.table) -> None:
 
 
 @app.command()
-async def submit(
-    context: AccountContext, file: EvidenceFile, judge: JudgeOption = None, output: Output = Format.table
-) -> None:
+async def submit(context: AccountContext, file: EvidenceFile, judge: JudgeOption = None) -> None:
     """Submit evidence to the EquivocationJudge contract, which verifies it and proposes a slash.
 
     Any account can submit evidence, and pays the gas. The command verifies the evidence locally first. After the veto
@@ -212,19 +209,15 @@ async def submit(
     evidence.check(default_backend())
     address, payer = _judge_address(context, judge), await context.payer()
     if (receipt := await submit_evidence(payer, address, evidence)) is None:
-        show_record(output, {"operator": str(evidence.operator), "judged": "before, for this very slot"})
+        context.show_record({"operator": str(evidence.operator), "judged": "before, for this very slot"})
         raise typer.Exit(Exit.FAILED)
     shown = {"operator": str(evidence.operator), "judged": "guilty"}
-    show_record(output, shown | {"transaction": "0x" + receipt.tx_hash.hex(), "gas used": receipt.gas_used})
+    context.show_record(shown | {"transaction": "0x" + receipt.tx_hash.hex(), "gas used": receipt.gas_used})
 
 
 @app.command()
 async def commit(
-    context: AccountContext,
-    config: ConfigFile = None,
-    judge: JudgeOption = None,
-    yes: YesOption = False,
-    output: Output = Format.table,
+    context: AccountContext, config: ConfigFile = None, judge: JudgeOption = None, yes: YesOption = False
 ) -> None:
     """Opt your operator in to slashing for conflicting results across rounds. This cannot be undone.
 
@@ -241,8 +234,8 @@ async def commit(
     operator = await _resolve_operator_address(settings)
     address, payer = _judge_address(context, judge), await context.payer()
     committed_at = await commit_operator(payer, address, operator, partial(require_consent, yes=yes))
-    show_record(
-        output, {"operator": str(operator), "committed": committed_at and format_timestamp(committed_at)}
+    context.show_record(
+        {"operator": str(operator), "committed": committed_at and format_timestamp(committed_at)}
     )
 
 
@@ -251,7 +244,6 @@ async def commitments(
     context: Context,
     operator_set: Annotated[str, typer.Argument(metavar="AVS/NUMBER", help="The operator set.")],
     judge: JudgeOption = None,
-    output: Output = Format.table,
 ) -> None:
     """List the operators in a set's latest operator table, and whether each can be slashed for cross-round conflicts.
 
@@ -277,7 +269,7 @@ async def commitments(
                 "slashable": is_covered_by_commitment(table.reference_timestamp, committed_at),
             }
         )
-    print_rows(output, "Commitments", rows)
+    context.print_rows("Commitments", rows)
     if not all(row["slashable"] for row in rows):
         raise typer.Exit(Exit.FAILED)
 

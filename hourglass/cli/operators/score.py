@@ -23,7 +23,7 @@ from hourglass.cli.common.completion import complete_operators
 from hourglass.cli.common.context import Context, find_versions
 from hourglass.cli.common.log_setup import set_up_lazy_logs
 from hourglass.cli.common.open_records import read_from_bus
-from hourglass.cli.common.output import Format, Output, print_rows, print_wrapped
+from hourglass.cli.common.output import Format, print_wrapped
 from hourglass.cli.common.progress import show_progress, update_progress
 from hourglass.cli.common.screen import print_note
 from hourglass.operations.network_config import NetworkConfig
@@ -96,7 +96,6 @@ async def score(
             "--each", help="List each attempt that counts against an operator, instead of the scores."
         ),
     ] = False,
-    output: Output = Format.table,
 ) -> None:
     """Show each operator's SLA tier per operator set, and how many of its responses were on time, late, wrong or
     missing.
@@ -126,7 +125,7 @@ async def score(
         for part in judged_attempt.participations
         if operator_address in (None, part.operator) and _matches_operator_set(part, operator_set)
     ]
-    if not participations and output is Format.table:
+    if not participations and context.output is Format.table:
         print_wrapped("No phase assigned to the selected operators ended in this period.")
         return
     if each:
@@ -136,7 +135,7 @@ async def score(
             for participation in counted
             if participation.standing.value != "in_time"
         ]
-        print_rows(output, f"{len(missed)} of {len(counted)} responses were not in time", missed)
+        context.print_rows(f"{len(missed)} of {len(counted)} responses were not in time", missed)
         return
     scores = sorted(
         compute_scores(participations),
@@ -145,13 +144,13 @@ async def score(
             network.names.get(str(operator_score.operator), ""),
         ),
     )
-    is_table = output is Format.table
+    is_table = context.output is Format.table
     rows = (
         format_score_table(scores, network.names)
         if is_table
         else [score_to_json(operator_score, network.names) for operator_score in scores]
     )
-    print_rows(output, f"{len(judged)} phase attempts", rows)
+    context.print_rows(f"{len(judged)} phase attempts", rows)
 
 
 async def _classify_participation(

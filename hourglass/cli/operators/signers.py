@@ -20,7 +20,7 @@ from hourglass.chain.reading.tick_blocks import TickBlock
 from hourglass.cli.common.arguments import parse_address_argument, parse_payload, read_file
 from hourglass.cli.common.context import AccountContext
 from hourglass.cli.common.exit_codes import Exit
-from hourglass.cli.common.output import Format, Output, YesOption, print_rows, require_consent, show_record
+from hourglass.cli.common.output import Format, YesOption, require_consent
 from hourglass.cli.operators.slashed_set import connect_slashed_set, slash_fields, stake_payer
 from hourglass.common.amounts import format_units
 from hourglass.common.timestamps import format_timestamp
@@ -100,7 +100,6 @@ async def signers(
         ),
     ] = False,
     yes: YesOption = False,
-    output: Output = Format.table,
 ) -> None:
     """Verify the certificate of a result, tick or report, and list its signers with the rulings against them.
 
@@ -114,9 +113,7 @@ async def signers(
     Exits with 1 if a pending ruling cites this certificate, but names an operator that did not sign it or a value
     for which nobody can be slashed.
     """
-    chain = source = await context.chain()
-    if on_chain is not None and on_chain != source.chain_id:
-        chain = (await context.connect_remote_deliveries(on_chain)).chain
+    source, chain = await context.chain(), await context.chain(on_chain)
     if feed and (workflow or creator or payload):
         raise invalid_config_error("--feed identifies the stream: omit --workflow, --creator and --input.")
     address = parse_address_argument(feed) if feed else None
@@ -171,13 +168,13 @@ async def signers(
         for operator in signed.signers
     ]
     unsupported = [slash_fields(slash, now) for slash in others]
-    if output is Format.json:
-        show_record(output, fields | {"signers": rows, "unsupported rulings": unsupported})
+    if context.output is Format.json:
+        context.show_record(fields | {"signers": rows, "unsupported rulings": unsupported})
     else:
-        show_record(output, fields)
-        print_rows(output, "Signers", rows)
+        context.show_record(fields)
+        context.print_rows("Signers", rows)
         if unsupported:
-            print_rows(output, "Pending rulings that this certificate does not support", unsupported)
+            context.print_rows("Pending rulings that this certificate does not support", unsupported)
     if any(claim.message_hash.hex() in slash.description.lower() for slash in others):
         raise typer.Exit(Exit.FAILED)
 
@@ -188,7 +185,7 @@ async def _build_search(
     source, reports = await context.chain(), context.network.chain.reports
 
     async def accepted_quorum(chain_id: int) -> tuple[OperatorSetId, BasisPoints]:
-        remote = (await context.connect_remote_deliveries(chain_id)).chain
+        remote = await context.chain(chain_id)
         avs, number, threshold = [
             (await remote.view(load_contract("RemoteDeliveries"), remote.state_machine, getter))[0]
             for getter in ("avs", "operatorSetId", "threshold")

@@ -7,7 +7,6 @@ import typer
 from hourglass.cli.common.arguments import CreatorOption, parse_address_argument
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.exit_codes import Exit
-from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.pending_check import CheckOption, require_complete_view
 from hourglass.cli.common.policy_fields import describe_policy
 from hourglass.cli.common.policy_options import ReleaseOption, parse_release, require_policy
@@ -54,14 +53,9 @@ async def show(
     creator: CreatorOption = None,
     on_chain: ChainOption = None,
     check: CheckOption = False,
-    output: Output = Format.table,
 ) -> None:
     """Show a policy's rules, its current and pending definitions, and the state of its guard."""
-    chain = (
-        await context.chain()
-        if on_chain is None
-        else (await context.connect_remote_deliveries(on_chain)).chain
-    )
+    chain = await context.chain(on_chain)
     policy = await require_policy(chain, address)
     fields = await await_with_progress("Reading the policy", describe_policy(policy))
     if workflow is not None:
@@ -72,7 +66,7 @@ async def show(
             "release": "" if release is None else "0x" + release.hex(),
             "trusted": await policy.read_one("isTrusted", registered.definition_hash),
         }
-    show_record(output, fields)
+    context.show_record(fields)
     if check:
         if fields["pending definition"]:
             raise typer.Exit(Exit.PENDING)
@@ -100,7 +94,6 @@ async def propose(
         ),
     ] = False,
     on_chain: ChainOption = None,
-    output: Output = Format.table,
 ) -> None:
     """Propose a definition to one policy, as its proposer or owner. It replaces any pending proposal.
 
@@ -125,7 +118,7 @@ async def propose(
         fields |= {"state": "pending", "admitted at": format_timestamp(proposed.admitted_at)}
     else:
         fields |= {"state": "admitted", "admitted at": ""}
-    show_record(output, fields)
+    context.show_record(fields)
 
 
 @app.command(name="allow-proposals")
@@ -136,7 +129,6 @@ async def allow_proposals(
         str, typer.Option(help="The account that may propose, or `none` to leave proposals to the owner.")
     ],
     on_chain: ChainOption = None,
-    output: Output = Format.table,
 ) -> None:
     """Set a policy's proposer and lift the block of a veto, as the policy's owner.
 
@@ -147,7 +139,7 @@ async def allow_proposals(
     payer = await context.payer(on_chain)
     policy = await require_policy(payer.chain, address)
     step = await set_proposer(payer, policy, account)
-    show_record(output, {"policy": str(policy.address), "proposer": str(account)} | step.fields())
+    context.show_record({"policy": str(policy.address), "proposer": str(account)} | step.fields())
 
 
 @app.command(name="allow-starter")
@@ -159,7 +151,6 @@ async def allow_starter(
     ],
     remove: Annotated[bool, typer.Option("--remove", help="Remove the starter instead.")] = False,
     on_chain: ChainOption = None,
-    output: Output = Format.table,
 ) -> None:
     """Let a policy's consumers accept a starter's executions, as the policy's owner.
 
@@ -173,7 +164,7 @@ async def allow_starter(
     else:
         step = await add_starter(payer, policy, account, await context.chain())
     fields = {"policy": str(policy.address), "starter": str(account), "allowed": not remove}
-    show_record(output, fields | step.fields())
+    context.show_record(fields | step.fields())
 
 
 async def _definition_to_propose(

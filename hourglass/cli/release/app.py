@@ -2,6 +2,7 @@
 
 import logging
 import sys
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -16,7 +17,7 @@ from hourglass.cli.common.arguments import (
 )
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.exit_codes import Exit
-from hourglass.cli.common.output import Format, Output, YesOption, require_consent, show_record
+from hourglass.cli.common.output import Format, Output, YesOption, require_consent
 from hourglass.cli.release.close import close
 from hourglass.operations.safe_mode import is_for_safe
 
@@ -26,38 +27,54 @@ if TYPE_CHECKING:
 app = typer.Typer()
 
 DIGEST_HELP = "The release's digest, or at least its first 8 hex digits."
-WaitOption = Annotated[
-    bool, typer.Option(help="Wait for a quorum. With --no-wait, register only if a quorum is already ready.")
-]
-TimeoutOption = Annotated[
-    float,
-    duration_option(
-        "--timeout",
-        help="The maximum time to wait for a quorum or a trust policy, such as 2d.",
-    ),
-]
-ForceOption = Annotated[
-    bool,
-    typer.Option(
-        "--force",
-        help="Register even if a scheduled stream would get gaps, a destination chain is unreachable, or no "
-        "quorum is ready. New executions time out until one is.",
-    ),
-]
-TriggerSourcesOption = Annotated[
-    list[str] | None,
-    typer.Option(
-        help="An address that may trigger conditional phases, or `none`. Repeatable. Default: the trigger sources "
-        "of each workflow's latest version."
-    ),
-]
-MaxFeeOption = Annotated[
-    str | None,
-    typer.Option(
-        help="The maximum fee of each registration and each restarted execution, in ether or in whole units of the fee "
-        "vault's token."
-    ),
-]
+
+
+@dataclass(frozen=True, slots=True)
+class SwitchArguments:
+    """The options with which `publish` and `rollback` switch the workflows to a release."""
+
+    wait: Annotated[
+        bool,
+        typer.Option(help="Wait for a quorum. With --no-wait, register only if a quorum is already ready."),
+    ] = True
+    timeout_s: Annotated[
+        float,
+        duration_option(
+            "--timeout",
+            help="The maximum time to wait for a quorum or a trust policy, such as 2d.",
+        ),
+    ] = 600.0
+    force: Annotated[
+        bool,
+        typer.Option(
+            "--force",
+            help="Register even if a scheduled stream would get gaps, a destination chain is unreachable, or no "
+            "quorum is ready. New executions time out until one is.",
+        ),
+    ] = False
+    skip_policies: SkipPoliciesOption = False
+    trigger_source: Annotated[
+        list[str] | None,
+        typer.Option(
+            help="An address that may trigger conditional phases, or `none`. Repeatable. Default: the trigger sources "
+            "of each workflow's latest version."
+        ),
+    ] = None
+    max_fee: Annotated[
+        str | None,
+        typer.Option(
+            help="The maximum fee of each registration and each restarted execution, in ether or in whole units of the "
+            "fee vault's token."
+        ),
+    ] = None
+
+    def parse(self) -> "SwitchOptions":
+        """Return the options of the operation. Raises ConfigError."""
+        from hourglass.operations.releases.switching import SwitchOptions
+
+        sources = (parse_address_argument(text) for text in self.trigger_source or () if text != "none")
+        wait, addresses = self.wait and not is_for_safe(), tuple(sources) if self.trigger_source else None
+        return SwitchOptions(wait, self.timeout_s, self.force, addresses, self.max_fee, self.skip_policies)
 
 
 @app.command()
@@ -145,17 +162,12 @@ async def publish(
             "that replaces executions whose operator table is rejected."
         ),
     ] = None,
-    wait: WaitOption = True,
-    timeout_s: TimeoutOption = 600.0,
-    force: ForceOption = False,
-    skip_policies: SkipPoliciesOption = False,
-    trigger_source: TriggerSourcesOption = None,
-    max_fee: MaxFeeOption = None,
+    *,
+    given: SwitchArguments,
     dry_run: Annotated[
         bool, typer.Option("--dry-run", help="Print the plan, and send and upload nothing.")
     ] = False,
     yes: YesOption = False,
-    output: Output = Format.table,
 ) -> None:
     """Publish the project's code to operators, and switch its workflows to it once a stake quorum is ready.
 
@@ -183,7 +195,7 @@ async def publish(
     from hourglass.operations.releases.publishing import publish_project
 
     folder = require_project()
-    options = _switch_options(wait, timeout_s, force, skip_policies, trigger_source, max_fee)
+    options = given.parse()
 
     def confirm(is_routine: bool) -> bool:
         require_consent("Publish, and apply this plan?", yes or (is_routine and not sys.stdin.isatty()))
@@ -200,7 +212,7 @@ async def publish(
         confirm=confirm,
         dry_run=dry_run,
     )
-    show_switch(switch, output)
+    show_switch(switch, context.output)
     raise typer.Exit(switch_exit_code(switch, options))
 
 
@@ -214,13 +226,8 @@ async def rollback(
         str | None,
         typer.Option(help="The project to roll back. Default: the only one, or the current folder's."),
     ] = None,
-    wait: WaitOption = True,
-    timeout_s: TimeoutOption = 600.0,
-    force: ForceOption = False,
-    skip_policies: SkipPoliciesOption = False,
-    trigger_source: TriggerSourcesOption = None,
-    max_fee: MaxFeeOption = None,
-    output: Output = Format.table,
+    *,
+    given: SwitchArguments,
 ) -> None:
     """Return to an earlier release, by registering its workflows and consumers again as new versions.
 
@@ -231,9 +238,9 @@ async def rollback(
     from hourglass.cli.release.switch_output import show_switch, switch_exit_code
     from hourglass.operations.releases.rollback import roll_back
 
-    options = _switch_options(wait, timeout_s, force, skip_policies, trigger_source, max_fee)
+    options = given.parse()
     switch = await roll_back(await context.payer(), digest, project, options)
-    show_switch(switch, output)
+    show_switch(switch, context.output)
     raise typer.Exit(switch_exit_code(switch, options))
 
 
@@ -245,22 +252,19 @@ async def status(
     context: Context,
     digest: Annotated[str | None, typer.Argument(help=f"{DIGEST_HELP} Default: all releases.")] = None,
     creator: CreatorOption = None,
-    output: Output = Format.table,
 ) -> None:
     """Show each release's versions, how much stake has it ready, and what the other operators are waiting for."""
     from hourglass.cli.release.status import load_history, show_status
 
-    await show_status(context, await load_history(context, creator), digest, output)
+    await show_status(context, await load_history(context, creator), digest, context.output)
 
 
 @app.command(name="list")
-async def list_releases(
-    context: Context, creator: CreatorOption = None, output: Output = Format.table
-) -> None:
+async def list_releases(context: Context, creator: CreatorOption = None) -> None:
     """List an account's announced releases and their versions, newest first. Reads only the chain."""
     from hourglass.cli.release.status import load_history, show_list
 
-    show_list(await load_history(context, creator), output)
+    show_list(await load_history(context, creator), context.output)
 
 
 @app.command()
@@ -271,7 +275,6 @@ async def withdraw(
     force: Annotated[
         bool, typer.Option("--force", help="Withdraw even if one of the release's versions is insured.")
     ] = False,
-    output: Output = Format.table,
 ) -> None:
     """Withdraw an announcement, so that operators stop serving the release. An account can have 64 announcements.
 
@@ -289,25 +292,4 @@ async def withdraw(
     receipt = await withdraw_release(
         payer, history, entry.digest, partial(require_consent, yes=yes), force=force
     )
-    show_record(output, {"withdrawn": f"0x{entry.digest.hex()}", "gas used": receipt.gas_used})
-
-
-def _switch_options(
-    wait: bool,
-    timeout_s: float,
-    force: bool,
-    skip_policies: bool,
-    trigger_sources: list[str] | None,
-    max_fee: str | None,
-) -> "SwitchOptions":
-    from hourglass.operations.releases.switching import SwitchOptions
-
-    addresses = tuple(parse_address_argument(text) for text in trigger_sources or () if text != "none")
-    return SwitchOptions(
-        wait and not is_for_safe(),
-        timeout_s,
-        force,
-        addresses if trigger_sources else None,
-        max_fee,
-        skip_policies,
-    )
+    context.show_record({"withdrawn": f"0x{entry.digest.hex()}", "gas used": receipt.gas_used})

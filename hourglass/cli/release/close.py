@@ -8,12 +8,10 @@ from hourglass.cli.common.context import AccountContext
 from hourglass.cli.common.exit_codes import Exit, exit_code
 from hourglass.cli.common.output import (
     Format,
-    Output,
     YesOption,
     print_error,
     print_wrapped,
     require_consent,
-    show_record,
 )
 from hourglass.common.timestamps import format_timestamp
 
@@ -32,7 +30,6 @@ async def close(
     ] = None,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Show the plan, and send nothing.")] = False,
     yes: YesOption = False,
-    output: Output = Format.table,
 ) -> None:
     """Stop a service on every chain, and return all its money.
 
@@ -54,8 +51,8 @@ async def close(
         dry_run=dry_run,
         confirm=lambda: require_consent("Close, and apply this plan?", yes),
     )
-    if output is Format.json:
-        show_record(output, _closing_fields(closing, dry_run))
+    if context.output is Format.json:
+        context.show_record(_closing_fields(closing, dry_run))
     else:
         chain_ids = [payer.chain.chain_id, *(other.chain_id for other in payer.network.chains)]
         _print_closing(closing, dry_run, chain_ids)

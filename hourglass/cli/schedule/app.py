@@ -14,7 +14,6 @@ from hourglass.cli.common.arguments import (
     require_latest_workflow,
 )
 from hourglass.cli.common.context import AccountContext, Context
-from hourglass.cli.common.output import Format, Output, print_rows, show_record
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.cli.common.schedule_rows import (
     schedule_details,
@@ -105,6 +104,12 @@ MaxGasPriceOption = Annotated[
 ]
 
 
+class NoteContext(AccountContext):
+    """A context without --output, for the commands that print only notes."""
+
+    options = {name: option for name, option in AccountContext.options.items() if name != "output"}  # noqa: RUF012
+
+
 @app.command()
 async def create(
     context: AccountContext,
@@ -160,7 +165,6 @@ async def create(
             "table is rejected."
         ),
     ] = None,
-    output: Output = Format.table,
 ) -> None:
     """Run the latest version of a workflow on a schedule, until its funds are used up.
 
@@ -194,7 +198,7 @@ async def create(
         schedule_creator = ScheduleCreator(account, context.address(creator), name, *terms)
     created = await schedule_creator.create(starts, again=again, renewal_deposit_wei=renewal_wei)
     note_daily_limits(account, created)
-    print_rows(output, "", [schedule_row(schedule.overview) for schedule in created])
+    context.print_rows("", [schedule_row(schedule.overview) for schedule in created])
 
 
 @app.command()
@@ -215,7 +219,6 @@ async def renewals(
         typer.Option(help="The maximum ether to spend per day (UTC). By default, it grows by each deposit."),
     ] = None,
     max_gas_price: MaxGasPriceOption = None,
-    output: Output = Format.table,
 ) -> None:
     """Show or fund the account that replaces your streams when a chain rejects their operator table.
 
@@ -228,7 +231,7 @@ async def renewals(
     Showing the account needs no key.
     """
     if not context.has_account and (deposit, per_day, max_gas_price) == (None, None, None):
-        show_record(output, _renewal_row(await _read_renewals_without_key(context, workflow)))
+        context.show_record(_renewal_row(await _read_renewals_without_key(context, workflow)))
         return
     payer = await context.payer()
     latest = None if workflow is None else await require_latest_workflow(payer.chain, payer.address, workflow)
@@ -253,7 +256,7 @@ async def renewals(
         if deposit is not None or account.sponsor is not None:
             await allow_in_policies(payer, latest, account.address)
         await warn_about_missing_cover(payer, latest)
-    show_record(output, _renewal_row(account))
+    context.show_record(_renewal_row(account))
 
 
 @app.command(name="list")
@@ -262,7 +265,6 @@ async def list_(
     all: Annotated[
         bool, typer.Option("--all", help="Include ended schedules and other accounts' schedules.")
     ] = False,
-    output: Output = Format.table,
 ) -> None:
     """List the account's schedules with their next occurrence and remaining deposit, and ended schedules' refunds.
 
@@ -287,7 +289,7 @@ async def list_(
         for overview in shown_schedules
     ]
     empty_message = "There is no schedule yet: create one with `hourglass schedule create`."
-    print_rows(output, "" if rows else empty_message, rows)
+    context.print_rows("" if rows else empty_message, rows)
     warn_about_low_deposits(shown_schedules, now)
     if owner is None:
         return
@@ -307,7 +309,7 @@ async def list_(
 
 
 @app.command(name="show")
-async def show_(context: AccountContext, address: ScheduleAddress, output: Output = Format.table) -> None:
+async def show_(context: AccountContext, address: ScheduleAddress) -> None:
     """Show a schedule's settings, next occurrence, recent executions, and missed occurrences with their reasons."""
     chain, config = await context.chain(), context.network.chain
     schedules, deliveries = await require_schedules(chain, config), await open_deliveries(chain, config)
@@ -319,11 +321,11 @@ async def show_(context: AccountContext, address: ScheduleAddress, output: Outpu
         timed = await schedules.view(found.stands.schedule, SHOWN_OCCURRENCES)
     leftovers = await find_ended_leftovers(context, [found.stands])
     coming = describe_leftovers(Leftovers(locks=leftovers.get(found.stands.schedule, Leftovers()).locks))
-    show_record(output, schedule_details(found, timed) | ({"refunds to come": coming} if coming else {}))
+    context.show_record(schedule_details(found, timed) | ({"refunds to come": coming} if coming else {}))
 
 
 @app.command()
-async def pause(context: AccountContext, address: ScheduleAddress, cancel: CancelOption = False) -> None:
+async def pause(context: NoteContext, address: ScheduleAddress, cancel: CancelOption = False) -> None:
     """Pause a schedule until it is resumed. Its running executions continue, unless you pass --cancel."""
     account = await open_schedule_account(await context.payer())
     await set_schedule_paused(account, parse_address_argument(address), True)
@@ -333,7 +335,7 @@ async def pause(context: AccountContext, address: ScheduleAddress, cancel: Cance
 
 
 @app.command()
-async def resume(context: AccountContext, address: ScheduleAddress) -> None:
+async def resume(context: NoteContext, address: ScheduleAddress) -> None:
     """Resume a paused schedule at its next occurrence. Occurrences during the pause are skipped."""
     account = await open_schedule_account(await context.payer())
     await set_schedule_paused(account, parse_address_argument(address), False)
@@ -341,16 +343,16 @@ async def resume(context: AccountContext, address: ScheduleAddress) -> None:
 
 
 @app.command(name="run-now")
-async def run_now(context: AccountContext, address: ScheduleAddress, output: Output = Format.table) -> None:
+async def run_now(context: AccountContext, address: ScheduleAddress) -> None:
     """Start an extra execution now. The account pays for gas, and the schedule's funds pay the fee."""
     account = await open_schedule_account(await context.payer())
     execution_id = await start_now(account, parse_address_argument(address))
-    show_record(output, {"execution": "0x" + execution_id.hex()})
+    context.show_record({"execution": "0x" + execution_id.hex()})
 
 
 @app.command()
 async def deposit(
-    context: AccountContext,
+    context: NoteContext,
     address: ScheduleAddress,
     amount: Annotated[str, typer.Argument(help="The amount in ether.")],
 ) -> None:
@@ -368,7 +370,7 @@ async def deposit(
 
 @app.command()
 async def limit(
-    context: AccountContext,
+    context: NoteContext,
     address: ScheduleAddress,
     per_day: PerDayOption = None,
     max_gas_price: MaxGasPriceOption = None,
@@ -389,7 +391,7 @@ async def limit(
 
 
 @app.command()
-async def trust(context: AccountContext, address: ScheduleAddress) -> None:
+async def trust(context: NoteContext, address: ScheduleAddress) -> None:
     """Let your consumer contracts accept executions started by another account's schedule.
 
     Only the workflow's creator can run this command.
@@ -400,7 +402,7 @@ async def trust(context: AccountContext, address: ScheduleAddress) -> None:
 
 
 @app.command()
-async def delete(context: AccountContext, address: ScheduleAddress, cancel: CancelOption = False) -> None:
+async def delete(context: NoteContext, address: ScheduleAddress, cancel: CancelOption = False) -> None:
     """End a schedule, and withdraw the rest of its deposit. Its running executions continue, unless you pass --cancel.
 
     Your balance in the fee vault stops sponsoring the schedule. The command lists the refunds that are still to come,

@@ -4,11 +4,12 @@ Each command imports its implementation lazily. Importing all of them up front w
 """
 
 import json
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 from enum import Enum
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any, ClassVar
 
 import typer
 
@@ -29,7 +30,7 @@ from hourglass.cli.common.arguments import (
 from hourglass.cli.common.completion import complete_workflows
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.exit_codes import Exit
-from hourglass.cli.common.network import NetworkOrNone, load_network, load_network_if_any
+from hourglass.cli.common.network import NetworkOption, NetworkOrNone, load_network, load_network_if_any
 from hourglass.cli.common.output import Format, Output, show_record
 from hourglass.cli.common.progress import await_with_progress, show_progress
 from hourglass.cli.common.screen import print_note
@@ -141,8 +142,15 @@ class GraphFormat(Enum):
     svg = "svg"
 
 
+class GraphContext(Context):
+    """A context without --output, because a drawing has its own formats."""
+
+    options: ClassVar[Mapping[str, Any]] = {"network": NetworkOption}
+
+
+@app.command()
 async def graph(
-    context: Context,
+    context: GraphContext,
     workflow: Annotated[
         str,
         typer.Argument(
@@ -188,9 +196,6 @@ async def _load_registered_definition(
     return workflow.definition.with_hash_only_phases(hash_only)
 
 
-app.command()(graph)
-
-
 @app.command()
 async def register(
     context: AccountContext,
@@ -215,7 +220,6 @@ async def register(
         duration_option("--timeout", help="The maximum time to wait for a trust policy's delay, such as 2d."),
     ] = 600.0,
     max_fee: MaxFeeOption = None,
-    output: Output = Format.table,
 ) -> None:
     """Register a workflow on-chain. A changed definition is registered as the workflow's next version.
 
@@ -285,9 +289,9 @@ async def register(
             policy_timeout_s=None if skip_policies else timeout_s,
         )
     except AdmissionPendingError as pending:
-        if output is Format.json:
+        if context.output is Format.json:
             proposals = [proposal.as_json() for proposal in pending.proposals]
-            show_record(output, {"workflow": definition.name, "registered": False, "proposals": proposals})
+            context.show_record({"workflow": definition.name, "registered": False, "proposals": proposals})
         print_note(resume_advice(pending.proposals))
         raise typer.Exit(Exit.FINE if is_for_safe() else Exit.TIMEOUT) from None
     with suppress(HourglassError):  # the workflow is already registered, so a failed check is not an error
@@ -309,7 +313,7 @@ async def register(
         "definition hash": "0x" + registration.definition_hash.hex(),
         "gas used": registration.gas_used,
     }
-    show_record(output, fields | ({"fee": registration.fee} if registration.fee else {}))
+    context.show_record(fields | ({"fee": registration.fee} if registration.fee else {}))
 
 
 @app.command()
@@ -327,7 +331,6 @@ async def execute(
     ] = None,
     wait: WaitOption = True,
     patience_s: WaitTimeoutOption = 600.0,
-    output: Output = Format.table,
 ) -> None:
     """Execute the latest version of a workflow, and wait for the execution to end.
 
@@ -347,7 +350,7 @@ async def execute(
     else:
         starting = start_execution(payer, name, payload, creator_address, max_fee)
         execution_id = await await_with_progress(f"Starting {name}", starting)
-    await follow_execution(payer.chain, execution_id, patience_s if wait else None, output)
+    await follow_execution(payer.chain, execution_id, patience_s if wait else None, context.output)
 
 
 @app.command()
@@ -356,7 +359,6 @@ async def retry(
     execution: ExecutionPrefix,
     wait: WaitOption = True,
     patience_s: WaitTimeoutOption = 600.0,
-    output: Output = Format.table,
 ) -> None:
     """Run a failed execution's event again with the latest version, and wait for the new execution to end.
 
@@ -370,7 +372,7 @@ async def retry(
     execution_id = await resolve_and_show(execution, context.network.chain)
     account = await open_schedule_account(await context.payer())
     started = await retry_event(account, execution_id)
-    await follow_execution(account.chain, started, patience_s if wait else None, output)
+    await follow_execution(account.chain, started, patience_s if wait else None, context.output)
 
 
 @app.command()
@@ -391,7 +393,6 @@ async def trigger(
             help="A file of approvals: the output of `workflow approve`, or one 0x… value per line."
         ),
     ] = None,
-    output: Output = Format.table,
 ) -> None:
     """Trigger a phase that is waiting for a trigger source.
 
@@ -402,7 +403,7 @@ async def trigger(
     from hourglass.cli.workflow.triggers import TriggerInput, trigger_phase
 
     given = TriggerInput(data, price, approvals)
-    show_record(output, await trigger_phase(context, parse_execution_id(execution), phase, given))
+    context.show_record(await trigger_phase(context, parse_execution_id(execution), phase, given))
 
 
 @app.command()
@@ -431,7 +432,6 @@ async def approve(
             "already have approved on-chain."
         ),
     ] = None,
-    output: Output = Format.table,
 ) -> None:
     """Sign an approval of a phase's current attempt for a MULTI_SIG condition, and print the signature.
 
@@ -445,7 +445,7 @@ async def approve(
         account = None if signer is None else parse_address_argument(signer)
         wallet = WalletSignature(parse_hex_option(signature or "0x", "--signature"), account)
     if not typed_data:
-        show_record(output, await approve_phase(context, parse_execution_id(execution), phase, send, wallet))
+        context.show_record(await approve_phase(context, parse_execution_id(execution), phase, send, wallet))
     elif wallet is not None or send:
         raise invalid_config_error(
             "--typed-data only prints what to sign: omit --signature, --signer and --send."
@@ -457,7 +457,7 @@ async def approve(
 
 
 @app.command()
-async def cancel(context: AccountContext, execution: ExecutionPrefix, output: Output = Format.table) -> None:
+async def cancel(context: AccountContext, execution: ExecutionPrefix) -> None:
     """Cancel a running execution that your account or one of your schedules started.
 
     A schedule still starts its next occurrence. To stop that too, use `hourglass schedule pause --cancel`.
@@ -469,7 +469,7 @@ async def cancel(context: AccountContext, execution: ExecutionPrefix, output: Ou
 
     execution_id = await resolve_and_show(execution, context.network.chain)
     gas = (await cancel_running(await context.payer(), execution_id)).gas_used
-    show_record(output, {"execution": "0x" + execution_id.hex(), "status": "CANCELLED", "gas used": gas})
+    context.show_record({"execution": "0x" + execution_id.hex(), "status": "CANCELLED", "gas used": gas})
 
 
 @app.command()
@@ -495,7 +495,6 @@ async def deliver(
             "Only the creator can.",
         ),
     ] = None,
-    output: Output = Format.table,
 ) -> None:
     """Deliver a phase's certified result to its consumer contract.
 
@@ -506,4 +505,4 @@ async def deliver(
     from hourglass.cli.workflow.deliver import deliver_result
 
     execution_id = await resolve_and_show(execution, context.network.chain)
-    show_record(output, await deliver_result(context, execution_id, phase, on_chain, gas_limit))
+    context.show_record(await deliver_result(context, execution_id, phase, on_chain, gas_limit))

@@ -20,7 +20,7 @@ class CachingBackend:
         self.g1_sum, self.g1_linear_combination = inner.g1_sum, inner.g1_linear_combination
         self.g2_sum, self.g2_linear_combination = inner.g2_sum, inner.g2_linear_combination
         self._in_subgroup = lru_cache(MAX_CACHE_ENTRIES)(inner.g2_in_subgroup)
-        self._paired: dict[tuple[tuple[G1Point, G2Point], ...], bool] = {}
+        self._is_one = lru_cache(MAX_CACHE_ENTRIES)(inner.pairing_is_one)
 
     def sign(self, digest: bytes, scalar: int) -> G1Point:
         """Sign a digest. Its curve point is cached, because all simulated operators sign the same digest."""
@@ -32,9 +32,4 @@ class CachingBackend:
 
     def pairing_is_one(self, pairs: Sequence[tuple[G1Point, G2Point]]) -> bool:
         """Return the cached result of the pairing check."""
-        key = tuple(pairs)
-        if key not in self._paired:
-            if len(self._paired) >= MAX_CACHE_ENTRIES:
-                self._paired.clear()
-            self._paired[key] = self.inner.pairing_is_one(key)
-        return self._paired[key]
+        return self._is_one(tuple(pairs))

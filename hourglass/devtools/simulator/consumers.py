@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 from hourglass.certificate.digests import workflow_id as derive_workflow_id
 from hourglass.chain.calls import Call, CallContract, RegisterWorkflow, StoreHashesOnly
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.extensions.delivery.contracts.consumers import build_set_consumer_call
 from hourglass.testing.fakes.chain.consumers import ConsumerReverted, MemoryConsumer, ReportedResult
 from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
@@ -63,3 +64,10 @@ def registration_calls(
         StoreHashesOnly(registered, definition.hash_only_phases),
         *(set_consumer_call(registered, *each) for each in definition.consumers.items()),
     ]
+
+
+def contract_call(
+    contract: str, to: Address, function: str, *arguments: object, value_wei: int = 0
+) -> CallContract:
+    """Build the call of a bundled contract's function."""
+    return CallContract(to, load_contract(contract).encode_call(function, *arguments), value_wei)

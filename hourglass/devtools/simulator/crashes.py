@@ -6,21 +6,21 @@ wrapped. Each wrapper checks that the node is alive before and after every opera
 
 import asyncio
 from collections import Counter
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Mapping
-from contextlib import AbstractContextManager, aclosing, asynccontextmanager
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
+from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass, field
 from enum import Enum
+from typing import Any
 
 from agent.journal.local_time import LocalTime
-from agent.journal.port import Deferrals, DeferralScope, JournalEntry
+from agent.journal.port import DeferralScope, JournalEntry
 from hourglass.bus.permissions import Access
 from hourglass.bus.port import Listeners, MetadataProvider, StreamSpec, SubjectFilter
-from hourglass.certificate.slots import ObservationSlot, Slot
 from hourglass.errors import SignerError
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.bus import MemoryBus, MemoryDelivery
 from hourglass.testing.fakes.journal import MemoryJournal
-from hourglass.workflow.identifiers import ChainTime, Digest, OperatorSetId
+from hourglass.workflow.identifiers import ChainTime, Digest
 from messages.types import Attestation, Observation
 
 
@@ -98,17 +98,12 @@ class NodeRun:
 class CrashableDelivery:
     """A received bus message whose acknowledgement can be interrupted by a crash."""
 
-    subject: str
-    data: bytes
-    redelivered: bool
-    traceparent: str | None
     _inner: MemoryDelivery
     _process: NodeRun
 
-    @property
-    def backlog_age_s(self) -> float:
-        """The message's age in seconds when the subscriber connected, or 0 if the message arrived later."""
-        return self._inner.backlog_age_s
+    def __getattr__(self, name: str) -> Any:
+        """Return a field of the message."""
+        return getattr(self._inner, name)
 
     async def ack(self) -> None:
         """Acknowledge the message, with crash points before and after."""
@@ -200,14 +195,7 @@ class CrashableBus:
             if self.is_withheld(delivery.data):
                 await delivery.ack()
                 continue
-            yield CrashableDelivery(
-                delivery.subject,
-                delivery.data,
-                delivery.redelivered,
-                delivery.traceparent,
-                delivery,
-                self.process,
-            )
+            yield CrashableDelivery(delivery, self.process)
 
 
 @dataclass(slots=True)
@@ -232,6 +220,16 @@ class Disk:
         self.restore_count += 1
 
 
+UNGUARDED_MEMBERS = frozenset(
+    {"watermark", "set_watermarks", "last_heartbeat", "read_heartbeat_clock", "transaction"}
+    | {"deferred_until", "read_deferrals"}
+)
+GUARDED_MEMBERS = frozenset(
+    {"attestations", "attestation", "observation", "may_contain", "is_pruned", "record_operator_sets"}
+)
+"""The journal's members that raise SignerError after a crash."""
+
+
 @dataclass(slots=True)
 class CrashableJournal:
     """A `SlotJournal` of a process that can crash."""
@@ -241,42 +239,19 @@ class CrashableJournal:
     on_signed: Callable[[Observation | Attestation], None] = lambda _: None
     """A callback that is invoked when a signature is written to the journal."""
 
-    @property
-    def watermark(self) -> ChainTime:
-        """The chain time before which the journal on disk may be incomplete."""
-        return self.disk.journal.watermark
-
-    @property
-    def last_heartbeat(self) -> ChainTime | None:
-        """The last heartbeat time recorded in the journal on disk."""
-        return self.disk.journal.last_heartbeat
-
-    @property
-    def set_watermarks(self) -> Mapping[OperatorSetId, ChainTime]:
-        """The operator sets' watermarks in the journal on disk."""
-        return self.disk.journal.set_watermarks
-
-    def deferred_until(self, scope: DeferralScope) -> ChainTime:
-        """Return the time before which nothing new is signed in the scope, or 0."""
-        return self.disk.journal.deferred_until(scope)
-
-    def read_deferrals(self) -> Deferrals:
-        """Return all deferrals, for an export."""
-        return self.disk.journal.read_deferrals()
+    def __getattr__(self, name: str) -> Any:
+        """Forward a member that has no crash point to the journal on disk."""
+        if name not in UNGUARDED_MEMBERS | GUARDED_MEMBERS:
+            raise AttributeError(
+                f"CrashableJournal has no {name}: give it crash points, or list it as forwarded"
+            )
+        return getattr(self._require_journal() if name in GUARDED_MEMBERS else self.disk.journal, name)
 
     def record_deferral(self, scope: DeferralScope, until: ChainTime) -> None:
         """Durably record the deferral unless the scope already has one."""
         self._before_write()
         self.disk.journal.record_deferral(scope, until)
         self._after_write()
-
-    def record_operator_sets(self, operator_sets: Collection[OperatorSetId], since: ChainTime) -> None:
-        """Record the operator sets that the journal protects. Raises SignerError after a crash."""
-        self._require_journal().record_operator_sets(operator_sets, since)
-
-    def read_heartbeat_clock(self) -> LocalTime | None:
-        """Return the local clock's time at the last heartbeat, or None if unknown."""
-        return self.disk.journal.read_heartbeat_clock()
 
     def record_heartbeat_time(
         self, alive: ChainTime, watermark: ChainTime, clock: LocalTime | None = None
@@ -285,26 +260,6 @@ class CrashableJournal:
         self._before_write()
         self.disk.journal.record_heartbeat_time(alive, watermark, clock)
         self._after_write()
-
-    def attestations(self, slot: ObservationSlot) -> tuple[Attestation, ...]:
-        """Return the slot's journaled attestations. Raises SignerError after a crash."""
-        return self._require_journal().attestations(slot)
-
-    def observation(self, slot: ObservationSlot) -> Observation | None:
-        """Return the slot's journaled observation, if any. Raises SignerError after a crash."""
-        return self._require_journal().observation(slot)
-
-    def attestation(self, slot: Slot) -> JournalEntry | None:
-        """Return the slot's journal entry, if any. Raises SignerError after a crash."""
-        return self._require_journal().attestation(slot)
-
-    def may_contain(self, slot: ObservationSlot | Slot) -> bool:
-        """Return True if the journal may hold a signature for the slot. Raises SignerError after a crash."""
-        return self._require_journal().may_contain(slot)
-
-    def is_pruned(self, slot: ObservationSlot | Slot) -> bool:
-        """Return True if the journal may have pruned the slot's signatures. Raises SignerError after a crash."""
-        return self._require_journal().is_pruned(slot)
 
     def record_attestation(self, digest: Digest, attestation: Attestation) -> JournalEntry:
         """Journal an attestation, with crash points before and after the write."""
@@ -321,10 +276,6 @@ class CrashableJournal:
         self.on_signed(kept)
         self._after_write()
         return kept
-
-    def transaction(self) -> AbstractContextManager[None]:
-        """Return a context manager that groups journal writes into one commit."""
-        return self.disk.journal.transaction()
 
     def _before_write(self) -> None:
         self.process.survives_crash_point(CrashPoint.BEFORE_WRITE)

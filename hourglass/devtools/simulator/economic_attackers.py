@@ -5,9 +5,8 @@ from dataclasses import dataclass, replace
 from random import Random
 
 from hourglass.chain.calls import Account, CallContract, ExecuteWorkflow
-from hourglass.chain.encoding.codec import load_contract
 from hourglass.common.keccak import keccak
-from hourglass.devtools.simulator.consumers import CRE_RECEIVER
+from hourglass.devtools.simulator.consumers import CRE_RECEIVER, contract_call
 from hourglass.devtools.simulator.schedules import (
     EMITTER,
     ETHER,
@@ -24,10 +23,10 @@ from hourglass.extensions.schedules.contracts.calls import (
     build_create_for_events_call,
 )
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
-from hourglass.testing.fakes.chain.cover_state import COVER, buyer_account_address
 from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
 from hourglass.testing.fakes.chain.fee_rules import quote_start
 from hourglass.testing.fakes.chain.ledger import Ledger
+from hourglass.testing.fakes.chain.rules import COVER, buyer_account_address
 from hourglass.testing.fakes.chain.schedule_state import SCHEDULES
 from hourglass.workflow.conditions.trigger_conditions import ChainEvent
 from hourglass.workflow.execution.state import ExecutionStatus
@@ -96,8 +95,8 @@ class EconomicAttackers:
                 if phase.completed is None or consumer is None or consumer.account != CRE_RECEIVER:
                     continue
                 arguments = execution_id, index, number, phase.completed.result
-                data = load_contract("Deliveries").encode_call("deliver", *arguments)
-                self.ledger.try_send(CallContract(DELIVERIES, data), self.services.third_party)
+                call = contract_call("Deliveries", DELIVERIES, "deliver", *arguments)
+                self.ledger.try_send(call, self.services.third_party)
 
     # ── Schedule owner ──
 
@@ -130,9 +129,7 @@ class EconomicAttackers:
                 ("setLimits", self.random.choice((limits, zero_limits)).as_tuple()),
             )
         )
-        self.ledger.try_send(
-            CallContract(target, load_contract("TimedSchedule").encode_call(function, *arguments)), self.owner
-        )
+        self.ledger.try_send(contract_call("TimedSchedule", target, function, *arguments), self.owner)
         self.ledger.try_send(CallContract(target, b"", self.random.choice((0, ETHER // 100))), self.owner)
 
     # ── Insurance buyer ──
@@ -150,9 +147,9 @@ class EconomicAttackers:
                 state.executions[execution_id].status is ExecutionStatus.RUNNING
                 and self.random.random() < 0.2
             ):
-                data = load_contract("CoverAccount").encode_call("cancel", execution_id)
+                account = buyer_account_address(self.insured.address)
                 self.ledger.try_send(
-                    CallContract(buyer_account_address(self.insured.address), data), self.insured
+                    contract_call("CoverAccount", account, "cancel", execution_id), self.insured
                 )
         self._call_insurance(self.insured, "withdraw")
         self._call_insurance(self.underwriter, "reduce", 0, MAX_INSURED_WEI)
@@ -165,5 +162,5 @@ class EconomicAttackers:
         return quote_start(state, state.workflows[workflow].definition)
 
     def _call_insurance(self, sender: Account, function: str, *arguments: object, value_wei: int = 0) -> None:
-        data = load_contract("ExecutionCover").encode_call(function, *arguments)
-        self.ledger.try_send(CallContract(COVER, data, value_wei), sender)
+        call = contract_call("ExecutionCover", COVER, function, *arguments, value_wei=value_wei)
+        self.ledger.try_send(call, sender)

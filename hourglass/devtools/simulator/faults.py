@@ -7,6 +7,8 @@ from hourglass.devtools.simulator.crashes import CrashPoint
 from hourglass.devtools.simulator.network import BLOCK_S, SimulatedNetwork
 from hourglass.devtools.simulator.node import RESTART_S, SimulatedNode
 from hourglass.devtools.simulator.plan import (
+    ECONOMIC_ATTACKS,
+    PERMANENT_FAULTS,
     REORG_DEPTHS,
     FaultKind,
     InjectedFault,
@@ -45,6 +47,12 @@ async def inject_fault(world: SimulatedNetwork, fault: InjectedFault) -> None:
     node = world.nodes[fault.target % len(world.nodes)]
     agent = world.agents[fault.target % len(world.agents)]
     hub, ledger = world.hub, world.ledger
+
+    async def set_during_fault(target: object, attribute: str, faulty: object, normal: object) -> None:
+        setattr(target, attribute, faulty)
+        await asyncio.sleep(fault.lasts_s)
+        setattr(target, attribute, normal)
+
     match fault.kind:
         case FaultKind.AGENT_KILLED:
             agent.kill(fault.lasts_s)
@@ -60,9 +68,7 @@ async def inject_fault(world: SimulatedNetwork, fault: InjectedFault) -> None:
         case FaultKind.CRASH_LOOP:
             await _crash_loop(world, fault.lasts_s)
         case FaultKind.BUS_DOWN:
-            hub.up = False
-            await asyncio.sleep(fault.lasts_s)
-            hub.up = True
+            await set_during_fault(hub, "up", False, True)
         case FaultKind.BUS_EMPTIED:
             hub.wipe()
         case FaultKind.STREAM_DELETED:
@@ -82,21 +88,13 @@ async def inject_fault(world: SimulatedNetwork, fault: InjectedFault) -> None:
             await asyncio.sleep(fault.lasts_s)
             hub.faults = replace(hub.faults, duplicate=0.0)
         case FaultKind.MESSAGES_DELAYED:
-            node.link.delay_s = DELAY_S
-            await asyncio.sleep(fault.lasts_s)
-            node.link.delay_s = (0.0, 0.0)
+            await set_during_fault(node.link, "delay_s", DELAY_S, (0.0, 0.0))
         case FaultKind.CANNOT_SEND:
-            node.link.can_send = False
-            await asyncio.sleep(fault.lasts_s)
-            node.link.can_send = True
+            await set_during_fault(node.link, "can_send", False, True)
         case FaultKind.CANNOT_HEAR:
-            node.link.can_receive = False
-            await asyncio.sleep(fault.lasts_s)
-            node.link.can_receive = True
+            await set_during_fault(node.link, "can_receive", False, True)
         case FaultKind.BUS_DISK_FULL:
-            hub.full = True
-            await asyncio.sleep(fault.lasts_s)
-            hub.full = False
+            await set_during_fault(hub, "full", True, False)
         case FaultKind.JOURNAL_RESTORED:
             agent.kill(fault.lasts_s)
             agent.disk.restore(asyncio.get_running_loop().time() - STALE_JOURNAL_AGE_S)
@@ -109,21 +107,13 @@ async def inject_fault(world: SimulatedNetwork, fault: InjectedFault) -> None:
                 victim.disk.restore(float("-inf"))
             await _make_handlers_nondeterministic(world, MAX_OUTAGE_S + fault.lasts_s)
         case FaultKind.JOURNAL_DISK_FULL:
-            agent.disk.full = True
-            await asyncio.sleep(fault.lasts_s)
-            agent.disk.full = False
+            await set_during_fault(agent.disk, "full", True, False)
         case FaultKind.ENDPOINT_FAILS:
-            node.endpoint_faults.failure_rate = fault.force
-            await asyncio.sleep(fault.lasts_s)
-            node.endpoint_faults.failure_rate = 0.0
+            await set_during_fault(node.endpoint_faults, "failure_rate", fault.force, 0.0)
         case FaultKind.ENDPOINT_STALLS:
-            node.endpoint_faults.stalls = True
-            await asyncio.sleep(fault.lasts_s)
-            node.endpoint_faults.stalls = False
+            await set_during_fault(node.endpoint_faults, "stalls", True, False)
         case FaultKind.ENDPOINT_LAGS:
-            node.endpoint_faults.lag = 1 + int(MAX_LAG_BLOCKS * fault.force)
-            await asyncio.sleep(fault.lasts_s)
-            node.endpoint_faults.lag = 0
+            await set_during_fault(node.endpoint_faults, "lag", 1 + int(MAX_LAG_BLOCKS * fault.force), 0)
         case FaultKind.REORG:
             _reorg(world, fault)
         case FaultKind.PROGRESS_UNDONE:
@@ -135,9 +125,7 @@ async def inject_fault(world: SimulatedNetwork, fault: InjectedFault) -> None:
             ledger.publish_table(chosen, latest.operators, latest.max_staleness_s)
             world.on_chain_changed("table")
         case FaultKind.TRANSACTIONS_DROPPED:
-            ledger.drop_transactions = True
-            await asyncio.sleep(fault.lasts_s)
-            ledger.drop_transactions = False
+            await set_during_fault(ledger, "drop_transactions", True, False)
         case FaultKind.FEES_SPIKE:
             # Fee spikes may overlap. Multiplying and dividing restores the normal fee when the last spike ends.
             ledger.base_fee_wei *= FEE_SPIKE_FACTOR
@@ -154,42 +142,35 @@ async def inject_fault(world: SimulatedNetwork, fault: InjectedFault) -> None:
             await asyncio.sleep(fault.lasts_s)
             world.consumers.restore()
         case FaultKind.SLOW_HANDLER:
-            node.handler_delay_s = MAX_HANDLER_DELAY_S * fault.force
-            await asyncio.sleep(fault.lasts_s)
-            node.handler_delay_s = 0.0
+            await set_during_fault(node, "handler_delay_s", MAX_HANDLER_DELAY_S * fault.force, 0.0)
         case FaultKind.CLOCK_WRONG:
-            node.clock_ahead_s = CLOCK_SKEWS_S[int(fault.force * len(CLOCK_SKEWS_S)) % len(CLOCK_SKEWS_S)]
-            await asyncio.sleep(fault.lasts_s)
-            node.clock_ahead_s = 0.0
+            await set_during_fault(
+                node,
+                "clock_ahead_s",
+                CLOCK_SKEWS_S[int(fault.force * len(CLOCK_SKEWS_S)) % len(CLOCK_SKEWS_S)],
+                0.0,
+            )
         case FaultKind.HANDLER_WAVERS:
             await _make_handlers_nondeterministic(world, fault.lasts_s)
         case FaultKind.BURST:
             async with asyncio.TaskGroup() as group:
                 for _ in range(2 * RATED_CONCURRENCY):
                     group.create_task(world.execute())
-        case FaultKind.FALSE_START:
-            if world.services is not None:
-                world.services.start_for_fake_event(fault.force)
-        case FaultKind.EARLY_START:
-            if world.opponents is not None:
-                await world.opponents.start_before_event(fault.force)
-        case FaultKind.STRANGERS_RESULTS:
-            if world.opponents is not None:
-                world.opponents.deliver_out_of_order(world.workflows[fault.target % len(world.workflows)])
-        case FaultKind.OWNER_CHEATS:
-            if world.opponents is not None:
-                world.opponents.evade_reimbursement()
-        case FaultKind.INSURED_CHEATS:
-            if world.opponents is not None:
-                world.opponents.attempt_insurance_fraud()
-        case (
-            FaultKind.OPERATOR_LIES
-            | FaultKind.AGGREGATOR_LIES
-            | FaultKind.SCHEDULES
-            | FaultKind.WORKLOADS
-            | FaultKind.TICK_RACES
-        ):
-            pass  # these are never scheduled
+        case FaultKind.FALSE_START if world.services is not None:
+            world.services.start_for_fake_event(fault.force)
+        case FaultKind.EARLY_START if world.opponents is not None:
+            await world.opponents.start_before_event(fault.force)
+        case FaultKind.STRANGERS_RESULTS if world.opponents is not None:
+            world.opponents.deliver_out_of_order(world.workflows[fault.target % len(world.workflows)])
+        case FaultKind.OWNER_CHEATS if world.opponents is not None:
+            world.opponents.evade_reimbursement()
+        case FaultKind.INSURED_CHEATS if world.opponents is not None:
+            world.opponents.attempt_insurance_fraud()
+        case kind:
+            # Permanent faults are never scheduled, and the attacks on schedules need schedules.
+            assert kind in {*PERMANENT_FAULTS, *ECONOMIC_ATTACKS, FaultKind.FALSE_START}, (
+                f"{kind} has no effect"
+            )
 
 
 def clear_faults(world: SimulatedNetwork) -> None:

@@ -79,7 +79,6 @@ from hourglass.devtools.simulator.schedules import (
     Keeper,
     SimulatedSchedules,
 )
-from hourglass.devtools.simulator.watches import STARTS_FOR_S, WATCH_PROBABILITY, Watch
 from hourglass.devtools.simulator.workflows import (
     BN254_SET,
     ECDSA_SET,
@@ -89,7 +88,7 @@ from hourglass.devtools.simulator.workflows import (
     main_workflows,
     scheduled_workflow,
 )
-from hourglass.devtools.simulator.workloads import Workloads
+from hourglass.devtools.simulator.workloads import STARTS_FOR_S, WATCH_PROBABILITY, Watch, Workloads
 from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.fakes.chain.fee_rules import quote_start

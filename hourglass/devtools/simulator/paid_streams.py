@@ -20,10 +20,10 @@ from hourglass.chain.calls import (
     ExecuteWorkflow,
     RegisterWorkflow,
 )
-from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.terms import Terms
 from hourglass.chain.fees.vault import FeeSchedule
 from hourglass.chain.tables.acceptance import TableCheck, TableId
+from hourglass.devtools.simulator.consumers import contract_call
 from hourglass.devtools.simulator.oracle.money import MoneyOracle
 from hourglass.devtools.simulator.schedules import ETHER, GWEI
 from hourglass.devtools.simulator.workflows import BN254_SET, ECDSA_SET, paid_workflow
@@ -140,13 +140,13 @@ class PaidStreams:
         limits = SpendingLimits(ETHER if script.is_at_cost else script.per_day_wei, 100 * GWEI)
         calls: list[Call] = [
             RegisterWorkflow(self._definition),
-            _build_call("StreamFeeVault", VAULT, "setSchedule", SCHEDULE.as_struct()),
-            _build_call("StreamMeter", METER, *RATE.as_call(None)),
+            contract_call("StreamFeeVault", VAULT, "setSchedule", SCHEDULE.as_struct()),
+            contract_call("StreamMeter", METER, *RATE.as_call(None)),
             self._build_vault_choice(AT_COST_VAULT if script.is_at_cost and not script.has_swap else VAULT),
-            _build_call(
+            contract_call(
                 "Renewals", RENEWALS, "create", limits.as_tuple(), value_wei=0 if script.is_at_cost else ETHER
             ),
-            _build_call("Deliveries", DELIVERIES, "setStarter", account, True),
+            contract_call("Deliveries", DELIVERIES, "setStarter", account, True),
         ]
         if script.is_at_cost:
             # A tight budget covers the first stream, and at most one renewal.
@@ -156,9 +156,9 @@ class PaidStreams:
                 else script.per_day_wei + TERMS.quote(self._definition) // 2
             )
             calls += [
-                _build_call("AtCostVault", AT_COST_VAULT, "setTerms", TERMS.as_struct()),
-                _build_call("AtCostVault", AT_COST_VAULT, "setBudget", budget, value_wei=AMPLE_WEI),
-                _build_call("AtCostVault", AT_COST_VAULT, "sponsor", [account, DELIVERIES]),
+                contract_call("AtCostVault", AT_COST_VAULT, "setTerms", TERMS.as_struct()),
+                contract_call("AtCostVault", AT_COST_VAULT, "setBudget", budget, value_wei=AMPLE_WEI),
+                contract_call("AtCostVault", AT_COST_VAULT, "sponsor", [account, DELIVERIES]),
             ]
         for call in calls:
             self.ledger.send(call, self.creator)
@@ -167,7 +167,7 @@ class PaidStreams:
         """Let the creator's balance pay for its schedules, in a new block. A tight budget would stop them."""
         if self.script.is_at_cost and self._has_ample_budget:
             schedules = list(self.ledger.latest_block.state.schedules)
-            self.ledger.send(_build_call("AtCostVault", AT_COST_VAULT, "sponsor", schedules), self.creator)
+            self.ledger.send(contract_call("AtCostVault", AT_COST_VAULT, "sponsor", schedules), self.creator)
             self.ledger.mine()
 
     def table_checks(self, chain: MemoryChain) -> Mapping[ChainId, TableCheck]:
@@ -240,7 +240,7 @@ class PaidStreams:
         self.ledger.try_send(self._meter.build_close_call(execution), self.third_party)
 
     def _build_vault_choice(self, vault: Address) -> CallContract:
-        return _build_call("WorkflowStateMachine", self.ledger.home.state_machine, "setFeeVault", vault)
+        return contract_call("WorkflowStateMachine", self.ledger.home.state_machine, "setFeeVault", vault)
 
     @property
     def _has_ample_budget(self) -> bool:
@@ -253,9 +253,3 @@ class PaidStreams:
     @property
     def _meter(self) -> MemoryMeter:
         return MemoryMeter(MemoryChain(self.ledger))
-
-
-def _build_call(
-    contract: str, to: Address, function: str, *arguments: object, value_wei: int = 0
-) -> CallContract:
-    return CallContract(to, load_contract(contract).encode_call(function, *arguments), value_wei)

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from itertools import product
 from random import Random
 from time import process_time
-from typing import Any
+from typing import Any, cast
 
 import structlog
 
@@ -19,8 +19,8 @@ from hourglass.devtools.simulator.destination_chain import SimulatedDestinationC
 from hourglass.devtools.simulator.faults import clear_faults, inject_fault
 from hourglass.devtools.simulator.invariants import EventCounts
 from hourglass.devtools.simulator.network import ADMIN, BLOCK_S, SimulatedNetwork
+from hourglass.devtools.simulator.oracle.vault import COUNTING_S
 from hourglass.devtools.simulator.paid_streams import PaidStreams
-from hourglass.devtools.simulator.payouts import run_payouts
 from hourglass.devtools.simulator.plan import (
     PERMANENT_FAULTS,
     FaultKind,
@@ -38,7 +38,7 @@ from hourglass.devtools.simulator.workflows import (
     monitor_workflow,
     racing_stream_workflows,
 )
-from hourglass.testing.virtual_time import DeadlockError, run_simulated
+from hourglass.testing.virtual_time import DeadlockError, VirtualTimeLoop, run_simulated
 from hourglass.workflow.identifiers import ExecutionId, WorkflowId
 
 MIN_FAULT_PERIOD_S = 36.0
@@ -72,6 +72,12 @@ BUS_LATENCIES_S = (0.001, 0.02, 0.06)
 NO_ALARM_PROBABILITY = 0.1
 MONITORS = 2
 """The number of monitors in a simulation. Each alarm gives the adversary only one tick in which to suppress it."""
+
+HOUR_S, DAY_S = 3_600, 86_400
+PAYOUT_WAIT_S, CORRECTION_WAIT_S = 7 * DAY_S, 3 * DAY_S
+REACTION_S = 120
+"""The time limit for the aggregators to send what is due."""
+RESTART_PROBABILITY = 0.5
 
 
 @dataclass(frozen=True, slots=True)
@@ -412,3 +418,35 @@ async def _register(world: SimulatedNetwork, *works: CompiledWorkflow) -> list[W
     await asyncio.sleep(2 * BLOCK_S)
     ids = {known.definition_hash: key for key, known in world.ledger.latest_block.state.workflows.items()}
     return [ids[work.definition_hash] for work in works]
+
+
+async def run_payouts(world: SimulatedNetwork) -> None:
+    """Skip to the at-cost vault's payouts and past their corrections, and check the pay. Operators send nothing."""
+    vault, random = world.checker.vault, seeded_random(world.seed, "payouts")
+    for agent in world.agents:
+        await agent.stop()
+    if vault.absentees:
+        await asyncio.sleep(COUNTING_S)
+    for aggregator in world.aggregators:
+        if random.random() < RESTART_PROBABILITY:
+            aggregator.kill(0)
+    await _skip(PAYOUT_WAIT_S)
+    await _wait_for_aggregators(vault.unpaid_pools)
+    # An idle aggregator searches for the others' reports once an hour.
+    for seconds in (HOUR_S, CORRECTION_WAIT_S):
+        if vault.open_reports():
+            await _skip(seconds)
+            await _wait_for_aggregators(vault.open_reports)
+    world.checker.check_payouts()
+
+
+async def _wait_for_aggregators(is_pending: Callable[[], object]) -> None:
+    for _ in range(int(REACTION_S / BLOCK_S)):
+        if not is_pending():
+            return
+        await asyncio.sleep(BLOCK_S)
+
+
+async def _skip(seconds: int) -> None:
+    cast("VirtualTimeLoop", asyncio.get_running_loop()).skip(seconds, grace_s=BLOCK_S)
+    await asyncio.sleep(2 * BLOCK_S)

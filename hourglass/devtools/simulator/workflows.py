@@ -210,10 +210,7 @@ def watch_workflow() -> CompiledWorkflow:
 def event_triggered_workflow() -> CompiledWorkflow:
     """Return the workflow that an event triggers. Its second phase can be signed speculatively."""
     workflow = Workflow("reaction")
-
-    @workflow.coordination(reduce=stake_weighted_median, **ON_BN254)
-    async def agree(ctx: Context) -> int:
-        return noisy_observation(ctx.operator, ctx.payload)
+    agree = workflow.coordination(name="agree", reduce=stake_weighted_median, **ON_BN254)(_observe)
 
     @workflow.immediate(after=[agree], **ON_BN254)
     async def act(ctx: Context) -> int:
@@ -240,15 +237,8 @@ def upstream_workflow() -> CompiledWorkflow:
 def downstream_workflow() -> CompiledWorkflow:
     """Return the workflow that starts after each result of `upstream_workflow`."""
     workflow = Workflow("follower")
-
-    @workflow.immediate(**ON_ECDSA)
-    async def first(ctx: Context) -> int:
-        return true_value(ctx.payload)
-
-    @workflow.coordination(after=[first], reduce=stake_weighted_median, **ON_BN254)
-    async def agree(ctx: Context) -> int:
-        return noisy_observation(ctx.operator, ctx.payload)
-
+    first = workflow.immediate(name="first", **ON_ECDSA)(_measure)
+    workflow.coordination(name="agree", after=[first], reduce=stake_weighted_median, **ON_BN254)(_observe)
     workflow.after(upstream_workflow().workflow, upstream_workflow().definition.phases[0].name)
     return _compile(workflow)
 
@@ -281,38 +271,29 @@ def _compile(workflow: Workflow) -> CompiledWorkflow:
 
 def _plain_stream(name: str, operator_set: int, timeout_s: int, interval_s: int) -> CompiledWorkflow:
     workflow = Workflow(name, operator_set=operator_set, threshold="66.67%")
-
-    @workflow.continuous(timeout=timeout_s, interval=interval_s, keep="latest")
-    async def stream(ctx: Context) -> int:
-        return noisy_observation(ctx.operator, ctx.payload)
-
+    workflow.continuous(name="stream", timeout=timeout_s, interval=interval_s, keep="latest")(_observe)
     return _compile(workflow)
 
 
 def _single_phase_workflow(workflow: Workflow) -> Workflow:
-    @workflow.immediate(**ON_BN254)
-    async def measure(ctx: Context) -> int:
-        return true_value(ctx.payload)
-
+    workflow.immediate(name="measure", **ON_BN254)(_measure)
     return workflow
 
 
 def _all_phase_types_workflow() -> Workflow:
     workflow = Workflow("five types")
-
-    @workflow.immediate(attempts=2, **ON_BN254)
-    async def measure(ctx: Context) -> int:
-        return true_value(ctx.payload)
-
-    @workflow.continuous(interval=INTERVAL_S, updates=TICKS, attempts=2, stored="hash", **ON_BN254)
-    async def follow(ctx: Context) -> int:
-        return noisy_observation(ctx.operator, ctx.payload)
-
-    @workflow.coordination(
-        after=[measure], reduce=stake_weighted_median, attempts=2, deliver_to=ACCEPTING_CONSUMER, **ON_BN254
-    )
-    async def agree(ctx: Context) -> int:
-        return noisy_observation(ctx.operator, ctx.payload)
+    measure = workflow.immediate(name="measure", attempts=2, **ON_BN254)(_measure)
+    follow = workflow.continuous(
+        name="follow", interval=INTERVAL_S, updates=TICKS, attempts=2, stored="hash", **ON_BN254
+    )(_observe)
+    agree = workflow.coordination(
+        name="agree",
+        after=[measure],
+        reduce=stake_weighted_median,
+        attempts=2,
+        deliver_to=ACCEPTING_CONSUMER,
+        **ON_BN254,
+    )(_observe)
 
     @workflow.conditional(
         after=[agree], when=price_above(BASE - 1), attempts=2, deliver_to=REVERTING_CONSUMER, **ON_BN254
@@ -330,10 +311,9 @@ def _all_phase_types_workflow() -> Workflow:
 
 def _agree_then_act_workflow() -> Workflow:
     workflow = Workflow("agree then act")
-
-    @workflow.coordination(reduce=stake_weighted_median, attempts=2, **ON_BN254)
-    async def agree(ctx: Context) -> int:
-        return noisy_observation(ctx.operator, ctx.payload)
+    agree = workflow.coordination(name="agree", reduce=stake_weighted_median, attempts=2, **ON_BN254)(
+        _observe
+    )
 
     @workflow.immediate(after=[agree], deliver_to=CRE_RECEIVER, **ON_BN254)
     async def act(ctx: Context) -> int:
@@ -344,10 +324,7 @@ def _agree_then_act_workflow() -> Workflow:
 
 def _two_curve_workflow() -> Workflow:
     workflow = Workflow("two curves")
-
-    @workflow.immediate(attempts=3, deliver_to=REVERTING_CONSUMER, **ON_ECDSA)
-    async def first(ctx: Context) -> int:
-        return true_value(ctx.payload)
+    first = workflow.immediate(name="first", attempts=3, deliver_to=REVERTING_CONSUMER, **ON_ECDSA)(_measure)
 
     @workflow.immediate(after=[first], attempts=3, **ON_BN254)
     async def second(ctx: Context) -> int:
@@ -358,13 +335,20 @@ def _two_curve_workflow() -> Workflow:
 
 def _update_then_validate_workflow() -> Workflow:
     workflow = Workflow("update then validate")
-
-    @workflow.immediate(attempts=2, deliver_to=ACCEPTING_CONSUMER, **ON_BN254)
-    async def update(ctx: Context) -> int:
-        return true_value(ctx.payload)
+    update = workflow.immediate(name="update", attempts=2, deliver_to=ACCEPTING_CONSUMER, **ON_BN254)(
+        _measure
+    )
 
     @workflow.conditional(after=[update], when=delivered(update), attempts=3, **ON_BN254)
     async def validate(ctx: Context) -> int:
         return ctx.result(update) + 1
 
     return workflow
+
+
+async def _measure(ctx: Context) -> int:
+    return true_value(ctx.payload)
+
+
+async def _observe(ctx: Context) -> int:
+    return noisy_observation(ctx.operator, ctx.payload)

@@ -2,7 +2,8 @@
 
 from collections.abc import Collection, Iterable
 from contextlib import AbstractContextManager, nullcontext
-from dataclasses import dataclass, field
+from copy import copy
+from dataclasses import dataclass, field, fields
 
 from agent.journal.local_time import LocalTime
 from agent.journal.operator_sets import plan_set_watermarks
@@ -29,17 +30,8 @@ class MemoryJournal:
     def copy(self) -> "MemoryJournal":
         """Return an independent snapshot of the journal, to simulate a backup."""
         attestations = {slot: dict(rounds) for slot, rounds in self._attestations.items()}
-        return MemoryJournal(
-            attestations,
-            dict(self._observations),
-            self.watermark,
-            self.last_heartbeat,
-            self._past,
-            dict(self._latest_ticks),
-            dict(self.set_watermarks),
-            dict(self._deferrals),
-            self._heartbeat_clock,
-        )
+        copies = {each.name: copy(getattr(self, each.name)) for each in fields(self)}
+        return MemoryJournal(**copies | {"_attestations": attestations})
 
     def may_contain(self, slot: ObservationSlot | Slot) -> bool:
         """Return True if the journal may hold an attestation or an observation for the slot."""

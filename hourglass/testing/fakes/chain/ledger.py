@@ -7,7 +7,6 @@ reorgs.
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from functools import partial
 from typing import Any
 
 from hourglass.certificate.certification import AnyTable, decode_certificate
@@ -276,17 +275,7 @@ class Ledger:
     ) -> CallExecutor:
         """Simulate a call as `simulate` does, and return all its effects."""
         state = self._pending_state() if after_pool and at is self.latest_block else at.state
-        executor = CallExecutor(
-            self.home,
-            state,
-            at.header,
-            sender,
-            code=self.code,
-            gas_price_wei=gas_price_wei,
-            base_fee_wei=self.base_fee_wei,
-            contracts=self.contracts,
-            block_hash=self._hash_of,
-        )
+        executor = self._executor(state, at.header, sender, gas_price_wei)
         executor.perform(call)
         return executor
 
@@ -414,25 +403,28 @@ class Ledger:
         self, transaction: PooledTransaction, header: Block, state: ContractState
     ) -> tuple[CallExecutor, bool]:
         """Execute a transaction, and return its changes and whether it succeeded."""
-        new_executor = partial(
-            CallExecutor,
-            self.home,
-            state,
-            header,
-            transaction.sender,
-            gas=transaction.plan.gas_limit,
-            code=self.code,
-            contracts=self.contracts,
-            gas_price_wei=self._refunded_price(transaction.plan),
-            base_fee_wei=self.base_fee_wei,
-            block_hash=self._hash_of,
-        )
-        executor = new_executor()
+        context = state, header, transaction.sender, self._refunded_price(transaction.plan)
+        executor = replace(self._executor(*context), gas=transaction.plan.gas_limit)
         try:
             executor.perform(transaction.call)
         except RevertedError:
-            return new_executor(), False
+            return self._executor(*context), False
         return executor, True
+
+    def _executor(
+        self, state: ContractState, header: Block, sender: Address, gas_price_wei: int
+    ) -> CallExecutor:
+        return CallExecutor(
+            self.home,
+            state,
+            header,
+            sender,
+            code=self.code,
+            contracts=self.contracts,
+            gas_price_wei=gas_price_wei,
+            base_fee_wei=self.base_fee_wei,
+            block_hash=self._hash_of,
+        )
 
     def _hash_of(self, number: int) -> bytes | None:
         block = self.get_block(number)

@@ -3,9 +3,9 @@
 A fake event schedule pays the fee whoever starts it, whereas the real one makes a third party pay.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import Any, ClassVar, Generic, TypeVar
 
 from hourglass.certificate.digests import workflow_id
 from hourglass.chain.calls import CallContract, CancelExecution, CheckPhaseTimeout, ExecuteWorkflow
@@ -22,13 +22,13 @@ from hourglass.testing.fakes.chain.schedule_state import (
     SCHEDULES,
     EventScheduleState,
     EventStartRecord,
+    StoredDepositor,
     StoredSchedule,
     TimedScheduleState,
 )
 from hourglass.testing.fakes.chain.transitions import CallState
 from hourglass.workflow.encoding.log_filters import matches_topics
 from hourglass.workflow.encoding.topics import from_stored_filter
-from hourglass.workflow.execution.events import WorkflowExecutionStarted
 from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
@@ -53,10 +53,16 @@ MAX_LOG_TOPICS = 4
 UINT256_MAX = 2**256 - 1
 
 
-@dataclass(slots=True)
-class ScheduleCall:
-    """One call of `Schedules` or of a schedule."""
+Record = TypeVar("Record", bound=StoredDepositor)
 
+
+@dataclass(slots=True)
+class DepositorCall(Generic[Record]):
+    """One call of a contract that pays for starts from its deposit or its sponsor's balance, within a daily limit."""
+
+    records: ClassVar[str]
+    """The field of `ContractState` that holds the contracts of this kind."""
+    reimbursed_gas: ClassVar[int]
     progress: CallState
     """The state changes of the current transaction."""
     perform: Callable[[Address, ExecuteWorkflow | CancelExecution | CheckPhaseTimeout], None]
@@ -64,15 +70,69 @@ class ScheduleCall:
     address: Address
     """The called contract."""
 
+    @property
+    def _record(self) -> Record:
+        record: Record = getattr(self.progress.state, self.records)[self.address]
+        return record
+
+    def _store(self, record: Record) -> None:
+        changes: dict[str, Any] = {
+            self.records: {**getattr(self.progress.state, self.records), self.address: record}
+        }
+        self.progress.state = replace(self.progress.state, **changes)
+
+    def _update(self, **changes: Any) -> None:
+        self._store(replace(self._record, **changes))
+
+    def _start_latest(self, creator: Address, name: str, payload: bytes) -> tuple[ExecutionId, int]:
+        """Start an execution of a workflow's latest version. Return its ID and its fee."""
+        state, home = self.progress.state, self.progress.home
+        if (version := state.versions.get((creator, name))) is None:
+            raise revert_error("NoWorkflow", str(creator).lower(), name)
+        latest = workflow_id(home.chain_id, home.state_machine, creator, name, version)
+        fee = prepare_fee(self.progress, self._record.owner, self.address, state.workflows[latest].definition)
+        self._pay(fee)
+        self.perform(self.address, ExecuteWorkflow(latest, payload, fee))
+        return list(self.progress.state.executions)[-1], fee
+
+    def _settle(self, fee: int) -> int:
+        """Refund the caller's gas. Count the gas and the fee against the daily limit, and return their sum."""
+        record = self._record
+        gas_wei = start_cost(self.progress, self.reimbursed_gas, record.limits.max_gas_price_wei)
+        self._spend(fee + gas_wei)
+        if self.progress.state.at_cost.sponsors(record.owner, self.address):
+            Balances(self.progress).pay(record.owner, self.address, gas_wei | 1)
+        else:
+            self._pay(gas_wei)
+        return fee + gas_wei
+
+    def _spend(self, amount: int) -> None:
+        record, today = self._record, self.progress.now // DAY_S
+        total_today = amount + (record.spent_wei if record.spent_on == today else 0)
+        if total_today > record.limits.per_day_wei:
+            raise revert_error("DailyLimitReached", record.limits.per_day_wei, total_today)
+        if record.spent_on != today:
+            self._update(spent_before=(record.spent_on, record.spent_wei))
+        self._update(spent_on=today, spent_wei=total_today)
+
+    def _pay(self, amount: int) -> None:
+        self._update(balance_wei=debit_balance(self.progress, self.address, self._record.balance_wei, amount))
+
+
+class ScheduleCall(DepositorCall[StoredSchedule]):
+    """One call of `Schedules` or of a schedule."""
+
+    records, reimbursed_gas = "schedules", REIMBURSED_GAS
+
     def execute(self, call: CallContract) -> None:
         """Execute the call. Raises RevertedError where the real contract would revert."""
         if self.address == SCHEDULES:
             self._create(call)
             return
-        self._update_schedule(balance_wei=self._schedule.balance_wei + call.value_wei)
+        self._update(balance_wei=self._record.balance_wei + call.value_wei)
         if not call.data:
             return
-        contract = "TimedSchedule" if isinstance(self._schedule.kind, TimedScheduleState) else "EventSchedule"
+        contract = "TimedSchedule" if isinstance(self._record.kind, TimedScheduleState) else "EventSchedule"
         try:
             function, arguments = load_contract(contract).decode_call(call.data)
         except ValueError as error:
@@ -106,18 +166,21 @@ class ScheduleCall:
             kind = EventScheduleState(terms[2], tuple(terms[3]), BlockNumber(0), *at_least)
         owner = self.progress.sender
         new_address = _derive_schedule_address(owner, terms, 0)
-        if new_address in self._schedules:
-            new_address = _derive_schedule_address(owner, terms, len(self._schedules))
+        if new_address in self.progress.state.schedules:
+            new_address = _derive_schedule_address(owner, terms, len(self.progress.state.schedules))
         self.address = new_address
         self.progress.log(
             "Schedules", SCHEDULES, "ScheduleCreated", schedule=str(new_address), owner=str(owner)
         )
-        record = StoredSchedule(owner, creator, workflow, kind, SpendingLimits(*limits), call.value_wei)
-        self.progress.state = replace(self.progress.state, schedules={**self._schedules, new_address: record})
+        self._store(
+            StoredSchedule(
+                owner, SpendingLimits(*limits), call.value_wei, creator=creator, workflow=workflow, kind=kind
+            )
+        )
         self._reset_to_next_occurrence()
 
     def _execute_owner_call(self, function: str, arguments: tuple[Any, ...]) -> None:
-        record = self._schedule
+        record = self._record
         if self.progress.sender != record.owner:
             raise revert_error("NotTheOwner", str(record.owner).lower(), str(self.progress.sender).lower())
         match function, arguments:
@@ -127,34 +190,34 @@ class ScheduleCall:
             case "setPaused", (is_paused,):
                 if record.is_paused and not is_paused:
                     self._reset_to_next_occurrence()
-                self._update_schedule(is_paused=is_paused)
+                self._update(is_paused=is_paused)
             case "setLimits", (limits,):
-                self._update_schedule(limits=SpendingLimits(*limits))
+                self._update(limits=SpendingLimits(*limits))
             case "cancel", (execution_id,):
                 self.perform(self.address, CancelExecution(ExecutionId(execution_id)))
             case "withdraw", (amount,):
                 withdrawn_wei = record.balance_wei if amount == UINT256_MAX else amount
                 if withdrawn_wei > record.balance_wei:
                     raise revert_error("EtherRefused", str(record.owner).lower())
-                self._update_schedule(balance_wei=record.balance_wei - withdrawn_wei)
+                self._update(balance_wei=record.balance_wei - withdrawn_wei)
             case _:
                 raise ValueError(f"the in-memory fake of a schedule does not implement {function}")
 
     def _reset_to_next_occurrence(self) -> None:
         """Activate the schedule from the current block on. Earlier occurrences and events are ignored."""
-        match self._schedule.kind:
+        match self._record.kind:
             case TimedScheduleState() as times:
                 next_at = next_occurrence_after(times.schedule, self.progress.now - 1)
                 if next_at is None:
                     raise revert_error("NeverDue")
-                self._update_schedule(kind=replace(times, next_at=next_at))
+                self._update(kind=replace(times, next_at=next_at))
             case EventScheduleState() as events:
-                self._update_schedule(kind=replace(events, since=self.progress.block.number))
+                self._update(kind=replace(events, since=self.progress.block.number))
 
     # ── Timed schedules ───────────────────────────────────────────────────────────────────────────────
 
     def _start_due_occurrence(self) -> None:
-        record, now = self._schedule, self.progress.now
+        record, now = self._record, self.progress.now
         assert isinstance(record.kind, TimedScheduleState)
         if record.is_paused:
             raise revert_error("Paused")
@@ -164,7 +227,7 @@ class ScheduleCall:
         first, terms = record.kind.next_at, record.kind.schedule
         if first is not None and found.at > first:
             self.progress.log("TimedSchedule", self.address, "Missed", first=first, before=found.at)
-        self._update_schedule(kind=replace(record.kind, next_at=next_occurrence_after(terms, found.at)))
+        self._update(kind=replace(record.kind, next_at=next_occurrence_after(terms, found.at)))
         before = record.last_execution
         if (
             terms.overlap is not Overlap.START
@@ -179,13 +242,13 @@ class ScheduleCall:
             self._settle(0)
             return
         if record.limits.runs != UNLIMITED_RUNS:
-            self._update_schedule(limits=replace(record.limits, runs=record.limits.runs - 1))
+            self._update(limits=replace(record.limits, runs=record.limits.runs - 1))
         execution_id, fee = self._start_execution(terms.payload)
         self._log_started(found.at, execution_id, self._settle(fee))
 
     def _renew(self, original: ExecutionId) -> None:
         """Cancel the latest execution while it is only watching, and start another under a newer table."""
-        record = self._schedule
+        record = self._record
         assert isinstance(record.kind, TimedScheduleState)
         if not self._is_owner_or_aggregator:
             raise revert_error("RenewalNotAllowed", self.progress.sender)
@@ -241,7 +304,7 @@ class ScheduleCall:
         if self._is_running_after_timeouts(execution_id):
             raise revert_error("NothingToRestart", execution_id)
         status = self.progress.execution(execution_id).status
-        if status is ExecutionStatus.CANCELLED and self.progress.sender != self._schedule.owner:
+        if status is ExecutionStatus.CANCELLED and self.progress.sender != self._record.owner:
             raise revert_error("NothingToRestart", execution_id)
         if not self._is_owner_or_aggregator:
             if status is not ExecutionStatus.FAILED:
@@ -257,8 +320,8 @@ class ScheduleCall:
         if not self._is_running_after_timeouts(execution_id):
             raise revert_error("NothingToRestart", execution_id)
         sender = self.progress.sender
-        if sender != self._schedule.owner:
-            is_trusted = latest.starter in (self._schedule.owner, *self.progress.state.aggregators)
+        if sender != self._record.owner:
+            is_trusted = latest.starter in (self._record.owner, *self.progress.state.aggregators)
             is_protected = is_trusted and self._has_progress_to_lose(execution_id)
             if is_protected or sender in latest.replaced_by or not self._is_owner_or_aggregator:
                 raise revert_error("ReplacementNotAllowed", str(sender).lower())
@@ -291,7 +354,7 @@ class ScheduleCall:
         """Start an execution for an event. The caller's gas is reimbursed if the caller is the schedule's owner or an
         allowlisted aggregator.
         """
-        record, sender, event = self._schedule, self.progress.sender, decode_event_payload(payload)
+        record, sender, event = self._record, self.progress.sender, decode_event_payload(payload)
         assert event is not None
         if record.is_paused or record.limits.runs == 0:
             raise revert_error("Paused")
@@ -300,7 +363,7 @@ class ScheduleCall:
             latest = EventStartRecord(sender, execution_id, self.progress.now)
         else:
             latest = replace(previous, starter=sender, execution=execution_id)
-        self._update_schedule(
+        self._update(
             kind=replace(
                 self._event_schedule_state, begun={**self._event_schedule_state.begun, payload: latest}
             )
@@ -311,11 +374,11 @@ class ScheduleCall:
 
     @property
     def _is_owner_or_aggregator(self) -> bool:
-        return self.progress.sender in (self._schedule.owner, *self.progress.state.aggregators)
+        return self.progress.sender in (self._record.owner, *self.progress.state.aggregators)
 
     @property
     def _event_schedule_state(self) -> EventScheduleState:
-        kind = self._schedule.kind
+        kind = self._record.kind
         assert isinstance(kind, EventScheduleState)
         return kind
 
@@ -323,58 +386,11 @@ class ScheduleCall:
 
     def _start_execution(self, payload: bytes) -> tuple[ExecutionId, int]:
         """Start an execution of the latest version of the schedule's workflow. Return its ID and its fee."""
-        record, settings = self._schedule, self.progress.home
-        version = self.progress.state.versions.get((record.creator, record.workflow), 0)
-        if version == 0:
-            raise revert_error("NoWorkflow", str(record.creator).lower(), record.workflow)
-        newest = workflow_id(
-            settings.chain_id, settings.state_machine, record.creator, record.workflow, version
-        )
-        definition = self.progress.state.workflows[newest].definition
-        fee = prepare_fee(self.progress, record.owner, self.address, definition)
-        self._pay(fee)
-        self.perform(self.address, ExecuteWorkflow(newest, payload, fee))
-        started = next(
-            event for event in reversed(self.progress.events) if isinstance(event, WorkflowExecutionStarted)
-        )
+        record = self._record
+        started, fee = self._start_latest(record.creator, record.workflow, payload)
         if isinstance(record.kind, TimedScheduleState) and record.kind.schedule.overlap is not Overlap.START:
-            self._update_schedule(last_execution=started.execution_id)
-        return started.execution_id, fee
-
-    def _settle(self, fee: int) -> int:
-        """Refund the caller's gas. Count the gas and the fee against the daily limit, and return their sum."""
-        gas_wei = start_cost(self.progress, REIMBURSED_GAS, self._schedule.limits.max_gas_price_wei)
-        self._spend(fee + gas_wei)
-        if self.progress.state.at_cost.sponsors(self._schedule.owner, self.address):
-            Balances(self.progress).pay(self._schedule.owner, self.address, gas_wei | 1)
-        else:
-            self._pay(gas_wei)
-        return fee + gas_wei
-
-    def _pay(self, amount: int) -> None:
-        balance_wei = debit_balance(self.progress, self.address, self._schedule.balance_wei, amount)
-        self._update_schedule(balance_wei=balance_wei)
-
-    def _spend(self, amount: int) -> None:
-        record, today = self._schedule, self.progress.now // DAY_S
-        total_today = amount + (record.spent_wei if record.spent_on == today else 0)
-        if total_today > record.limits.per_day_wei:
-            raise revert_error("DailyLimitReached", record.limits.per_day_wei, total_today)
-        if record.spent_on != today:
-            self._update_schedule(spent_before=(record.spent_on, record.spent_wei))
-        self._update_schedule(spent_on=today, spent_wei=total_today)
-
-    @property
-    def _schedules(self) -> Mapping[Address, StoredSchedule]:
-        return self.progress.state.schedules
-
-    @property
-    def _schedule(self) -> StoredSchedule:
-        return self._schedules[self.address]
-
-    def _update_schedule(self, **changes: Any) -> None:
-        schedules = {**self._schedules, self.address: replace(self._schedule, **changes)}
-        self.progress.state = replace(self.progress.state, schedules=schedules)
+            self._update(last_execution=started)
+        return started, fee
 
     def _log_started(self, occurrence: int, execution_id: ExecutionId, spent: int) -> None:
         starter = str(self.progress.sender)

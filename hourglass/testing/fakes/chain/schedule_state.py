@@ -61,13 +61,10 @@ class EventScheduleState:
 
 
 @dataclass(frozen=True, slots=True)
-class StoredSchedule:
-    """The stored state of one schedule, including its deposit and spending."""
+class StoredDepositor:
+    """The deposit and the spending of a contract that starts executions for its owner."""
 
     owner: Address
-    creator: Address
-    workflow: str
-    kind: TimedScheduleState | EventScheduleState
     limits: SpendingLimits
     balance_wei: int
     is_paused: bool = False
@@ -77,21 +74,23 @@ class StoredSchedule:
     """The amount spent on the day `spent_on`, in wei."""
     spent_before: tuple[int, int] = (0, 0)
     """The previous day with spending, and its amount in wei."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StoredSchedule(StoredDepositor):
+    """The stored state of one schedule."""
+
+    creator: Address
+    workflow: str
+    kind: TimedScheduleState | EventScheduleState
     last_execution: ExecutionId | None = None
     """The latest execution, tracked only if executions must not overlap."""
 
 
 @dataclass(frozen=True, slots=True)
-class StoredRenewalAccount:
+class StoredRenewalAccount(StoredDepositor):
     """The stored state of one creator's renewal account."""
 
-    owner: Address
-    limits: SpendingLimits
-    balance_wei: int
-    is_paused: bool = False
-    spent_on: int = 0
-    """The day on which the amount in `spent_wei` was spent, counted from the Unix epoch."""
-    spent_wei: int = 0
     renewed_under: Mapping[tuple[str, bytes, OperatorSetId], int] = field(default_factory=dict)
     """The reference timestamp of each stream's latest renewal, by workflow name, payload and operator set."""
 

@@ -7,7 +7,7 @@ renderers escape them.
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from hourglass.workflow.conditions.trigger_description import describe_condition
+from hourglass.workflow.conditions.trigger_conditions import describe_condition
 from hourglass.workflow.conditions.trigger_encoding import decode
 from hourglass.workflow.definition import FailurePolicy, PhaseDefinition, TriggerMode, WorkflowDefinition
 from hourglass.workflow.identifiers import Address, PhaseIndex

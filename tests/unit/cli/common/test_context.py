@@ -39,8 +39,8 @@ def connections(monkeypatch: pytest.MonkeyPatch) -> list[str]:
 
 
 def test_a_command_has_the_options_of_its_context_and_output_last(network: Path) -> None:
-    async def pause(context: AccountContext, schedule: str, output: str = "table") -> tuple[object, ...]:
-        return context.explicit_file, context.network.chain.chain_id, schedule, output
+    async def pause(context: AccountContext, schedule: str) -> tuple[object, ...]:
+        return context.explicit_file, context.network.chain.chain_id, schedule, context.output
 
     run = wrap_command(pause)
     account = ["key", "password_file", "safe", "safe_dir"]
