@@ -1,5 +1,8 @@
 """Constructors for errors in user input. The CLI prints each error with its remedy and exits with code 2."""
 
+from collections.abc import Iterator
+from contextlib import contextmanager
+
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 
@@ -17,3 +20,12 @@ def unknown_name_error(detail: str) -> ConfigError:
 def unusable_key_error(detail: str) -> ConfigError:
     """Return an error for an unusable key or password."""
     return ConfigError(Reason.KEY_UNUSABLE, detail)
+
+
+@contextmanager
+def file_errors(subject: object) -> Iterator[None]:
+    """Convert an OSError to a ConfigError(INVALID_CONFIG) that gives the system's explanation after `subject`."""
+    try:
+        yield
+    except OSError as error:
+        raise invalid_config_error(f"{subject}: {error.strerror}.") from error

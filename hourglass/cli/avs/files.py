@@ -1,4 +1,4 @@
-"""Reads the AVS file, its record and invitations."""
+"""Reads the AVS file and its record."""
 
 from pathlib import Path
 from typing import Annotated
@@ -6,7 +6,6 @@ from typing import Annotated
 import typer
 
 from hourglass.avs.config import AvsConfig
-from hourglass.avs.membership.invitation import Invitation
 from hourglass.avs.record import Record, record_path
 from hourglass.settings.loading import explain_misread_numbers, load_settings, read_raw_settings
 from hourglass.settings.usage_errors import invalid_config_error
@@ -26,8 +25,3 @@ def load_avs(path: Path) -> tuple[AvsConfig, Record]:
 def describe_misread_numbers(path: Path) -> list[str]:
     """Return a warning for each number like 0500 or 48:00. An AVS may already run with it, so it is no error."""
     return explain_misread_numbers(read_raw_settings(path))
-
-
-def load_invitation(path: Path) -> Invitation:
-    """Load an invitation. Raises ConfigError(INVALID_CONFIG)."""
-    return load_settings(path, Invitation)

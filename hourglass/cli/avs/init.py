@@ -15,7 +15,7 @@ from hourglass.avs.networks import CHAIN_IDS
 from hourglass.cli.avs.files import DEFAULT_AVS_FILE, AvsFile
 from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.screen import print_note
-from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.settings.usage_errors import file_errors
 from hourglass.workflow.identifiers import ZERO_ADDRESS
 
 PLACEHOLDER = str(ZERO_ADDRESS)
@@ -174,11 +174,8 @@ def init(
 ) -> None:
     """Write an AVS file to fill in."""
     owner, guardian = (str(parse_address_argument(address)) for address in (owner, guardian))
-    try:
-        with file.open("x", encoding="utf-8") as opened:
-            opened.write(replace(PRESETS[networks], owner=owner, guardian=guardian).text())
-    except OSError as error:
-        raise invalid_config_error(f"{file} cannot be created: {error.strerror}.") from error
+    with file_errors(f"{file} cannot be created"), file.open("x", encoding="utf-8") as opened:
+        opened.write(replace(PRESETS[networks], owner=owner, guardian=guardian).text())
     print_note(
         f"Wrote {file}. → Replace the zero addresses and the example URLs, then run `hourglass avs plan`."
     )

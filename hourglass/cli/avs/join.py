@@ -13,12 +13,12 @@ from typer._click.globals import get_current_context
 from hourglass.avs.config import OperatorSetConfig
 from hourglass.avs.membership.invitation import Invitation
 from hourglass.avs.membership.roles import Role
-from hourglass.cli.avs.files import load_invitation
 from hourglass.cli.common.arguments import KeyPassword, parse_address_argument
 from hourglass.cli.common.context import SafeContext, SafeFolderOption, SafeOption
 from hourglass.cli.common.output import Format, Output, YesOption, print_wrapped, show_record
 from hourglass.cli.common.progress import await_with_progress
 from hourglass.operations.safe_mode import is_for_safe
+from hourglass.settings.loading import load_settings
 from hourglass.settings.usage_errors import invalid_config_error
 
 MAX_INVITATION_BYTES = 2**20
@@ -127,7 +127,7 @@ async def join(
     )
     if file.is_file() and file.stat().st_size > MAX_INVITATION_BYTES:
         raise invalid_config_error(f"{file} is larger than 1 MiB, which no invitation is.")
-    invitation = load_invitation(file)
+    invitation = load_settings(file, Invitation)
     check_invitation(invitation)
     given = Given(rpc_url, stake_rpc_url, key, password_file)
     if role is not Role.operator:

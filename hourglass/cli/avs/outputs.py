@@ -20,7 +20,7 @@ from hourglass.bus.topology import PORT
 from hourglass.cli.bus.saved_options import load_options, save_options
 from hourglass.errors import ConfigError
 from hourglass.settings.loading import read_raw_settings
-from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.settings.usage_errors import file_errors, invalid_config_error
 from hourglass.workflow.identifiers import ZERO_ADDRESS
 
 INVITATION_HEADER = "# An invitation to take part in this AVS. It contains no secrets.\n"
@@ -99,10 +99,8 @@ def prepare_bus_folder(config: AvsConfig, record: Record) -> None:
             f"administrator, or create a new bus with `hourglass bus init {folder}`."
         )
     options = load_options(folder, _bus_options(config, config.bus.url))
-    try:
+    with file_errors(f"`bus.folder`, {folder}"):
         ServerFiles.open(folder, options.build_topology(), datetime.now(UTC))
-    except OSError as error:
-        raise invalid_config_error(f"`bus.folder`, {folder}: {error.strerror}.") from error
     save_options(folder, options)
 
 

@@ -34,7 +34,7 @@ from hourglass.cli.common.node_network import ACCOUNT_FILE
 from hourglass.secrets.files import read_plaintext_secret
 from hourglass.settings.loading import check_settings, load_settings, read_raw_settings
 from hourglass.settings.raw_settings import RawSettings
-from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.settings.usage_errors import file_errors, invalid_config_error
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.review.timing_warnings import MIN_CONFIRMATIONS
 
@@ -118,11 +118,9 @@ class OperatorFolder:
         exists = self.settings_file.exists()
         if exists and values == read_raw_settings(self.settings_file).values:
             return
-        try:
+        with file_errors(self.path):
             self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
             (self.path / "state").mkdir(mode=0o700, exist_ok=True)
-        except OSError as error:
-            raise invalid_config_error(f"{self.path}: {error.strerror}.") from error
         joined = self.joined_sets()
         for entry in config.operator_sets:
             if entry.avs == self.invitation.avs and entry.number not in joined:
@@ -275,10 +273,8 @@ class PartyFolder:
 
     def save(self, values: dict[str, Any]) -> None:
         """Write the settings, and the files that they name. Never replaces a key. Raises ConfigError."""
-        try:
+        with file_errors(self.path):
             self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
-        except OSError as error:
-            raise invalid_config_error(f"{self.path}: {error.strerror}.") from error
         before = self.read()
         if self.uses_bus and values["bus"] != before.get("bus"):
             save_bus_files(self.path, self.invitation)

@@ -29,7 +29,7 @@ from hourglass.bus.server_files import (
 )
 from hourglass.bus.server_settings import AUTHORITY
 from hourglass.bus.topology import MONITOR_PORT, Server, Topology
-from hourglass.cli.bus.members import NamedMembers, find_members
+from hourglass.cli.bus.members import find_members
 from hourglass.cli.bus.saved_options import BusOptions, load_options, save_options
 from hourglass.cli.common.arguments import parse_address_argument
 from hourglass.cli.common.context import Context
@@ -330,20 +330,15 @@ async def init(
     if not options.operator_sets:
         raise invalid_config_error(f"{folder} has no operator set yet: name it with --operator-set.")
     topology = options.build_topology()
-    wanted = NamedMembers(
-        options.operator_sets,
-        tuple(operators or ()),
-        tuple(aggregators or ()),
-        options.observers,
-        tuple(public_keys or ()),
-        options.authors,
-        options.bucket_mib * MIB,
-        options.observer_creators,
-        options.stream_admins,
-        options.revoked,
-    )
     with show_progress("Reading the operator sets from the chain"):
-        members = await find_members(wanted, context.chain, is_new_bus=not has_operators(folder))
+        members = await find_members(
+            options,
+            context.chain,
+            operators=operators or (),
+            named_aggregators=aggregators or (),
+            public_keys=public_keys or (),
+            is_new_bus=not has_operators(folder),
+        )
     # Validate only the options given in this run: saved options may name an operator that has since left.
     leaf_nodes = {assignment.partition("=")[0] for assignment in behind or () if assignment}
     if unknown_nodes := sorted(leaf_nodes - {member.name for member in members}):

@@ -2,16 +2,15 @@
 
 import re
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, field
 
 from hourglass.avs.membership.open_attempts import OpenAttempt, find_open_attempts
-from hourglass.bus.buckets import DEFAULT_BUCKET_BYTES
+from hourglass.bus.buckets import MIB
 from hourglass.bus.node_keys import check_public_key
 from hourglass.bus.secured_bus import BusMember
 from hourglass.chain.client import EvmChain
 from hourglass.chain.tables.acceptance import TableId
 from hourglass.chain.tables.operator_sets import operator_set_state, require_table
-from hourglass.cli.bus.saved_options import ALL_AGGREGATORS, FIRST_AGGREGATOR, NO_AGGREGATOR
+from hourglass.cli.bus.saved_options import ALL_AGGREGATORS, FIRST_AGGREGATOR, NO_AGGREGATOR, BusOptions
 from hourglass.cli.common.arguments import parse_address_argument, parse_operator_set
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import TerminalProgress
@@ -37,24 +36,14 @@ MAX_LISTED_EXECUTIONS = 20
 OperatorSets = tuple[OperatorSetId, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class NamedMembers:
-    """The bus members given on the command line."""
-
-    operator_sets: tuple[str, ...]
-    operators: tuple[str, ...]
-    aggregators: tuple[str, ...]
-    observers: tuple[str, ...]
-    public_keys: tuple[str, ...]
-    authors: tuple[str, ...] = ()
-    bucket_bytes: int = DEFAULT_BUCKET_BYTES
-    observer_creators: Mapping[str, str] = field(default_factory=dict)
-    stream_admins: tuple[str, ...] = (FIRST_AGGREGATOR,)
-    revoked: tuple[str, ...] = ()
-
-
 async def find_members(
-    named: NamedMembers, connect: Callable[[], Awaitable[EvmChain]], *, is_new_bus: bool = False
+    options: BusOptions,
+    connect: Callable[[], Awaitable[EvmChain]],
+    *,
+    operators: Sequence[str] = (),
+    named_aggregators: Sequence[str] = (),
+    public_keys: Sequence[str] = (),
+    is_new_bus: bool = False,
 ) -> tuple[BusMember, ...]:
     """Return all members of the bus. Raises ChainError or ConfigError.
 
@@ -63,19 +52,19 @@ async def find_members(
     bus has no operator that could be locked out.
     """
     default_avs = ""
-    if not (named.operators and named.aggregators and all("/" in text for text in named.operator_sets)):
+    if not (operators and named_aggregators and all("/" in text for text in options.operator_sets)):
         chain = await connect()
         (default_avs,) = map(str, await chain.view(chain.machine, chain.state_machine, "avs"))
-    sets = tuple(parse_operator_set(text, default_avs) for text in named.operator_sets)
-    revoked = frozenset(map(parse_address_argument, named.revoked))
-    sets_by_operator = {
-        parse_address_argument(text): sets for text in named.operators
-    } or await read_operators(await connect(), sets, revoked, is_new_bus)
+    sets = tuple(parse_operator_set(text, default_avs) for text in options.operator_sets)
+    revoked = frozenset(map(parse_address_argument, options.revoked))
+    sets_by_operator = {parse_address_argument(text): sets for text in operators} or await read_operators(
+        await connect(), sets, revoked, is_new_bus
+    )
     # Only a note, because a saved operator leaves the tables sooner or later.
     for absent in sorted(revoked - sets_by_operator.keys()):
         print_note(f"! --revoke {absent} is not one of the bus's operators, and has no effect.")
     aggregators = (
-        tuple(map(parse_address_argument, named.aggregators)) or await (await connect()).aggregators()
+        tuple(map(parse_address_argument, named_aggregators)) or await (await connect()).aggregators()
     )
     if not aggregators:
         raise invalid_config_error(
@@ -90,17 +79,18 @@ async def find_members(
     }
     plans |= {
         aggregator_consumer_name(aggregator): aggregator_access(aggregator, sets, rights)
-        for aggregator, rights in _assign_stream_rights(aggregators, named.stream_admins).items()
+        for aggregator, rights in _assign_stream_rights(aggregators, options.stream_admins).items()
     }
-    creators = {name: parse_address_argument(text) for name, text in named.observer_creators.items()}
+    creators = {name: parse_address_argument(text) for name, text in options.observer_creators.items()}
     plans |= {
         f"observer-{_validate_observer_name(name)}": observer_access(creators.get(name))
-        for name in named.observers
+        for name in options.observers
     }
-    for creator in map(parse_address_argument, named.authors):
-        plans[author_name(creator)] = author_access(creator, named.bucket_bytes)
-        plans[bucket_admin_name(creator)] = bucket_admin_access(creator, named.bucket_bytes)
-    keys = dict(map(_parse_public_key, named.public_keys))
+    bucket_bytes = options.bucket_mib * MIB
+    for creator in map(parse_address_argument, options.authors):
+        plans[author_name(creator)] = author_access(creator, bucket_bytes)
+        plans[bucket_admin_name(creator)] = bucket_admin_access(creator, bucket_bytes)
+    keys = dict(map(_parse_public_key, public_keys))
     for operator in revoked:
         if any(name.startswith(agent_consumer_name(operator)) for name in keys):
             raise invalid_config_error(

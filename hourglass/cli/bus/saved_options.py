@@ -14,7 +14,7 @@ from hourglass.bus.secured_bus import NODES
 from hourglass.bus.server_files import write_atomically
 from hourglass.bus.topology import ALL_INTERFACES, MONITOR_PORT, PORT, Leaf, Server, Topology
 from hourglass.settings.types import StrictModel
-from hourglass.settings.usage_errors import invalid_config_error, unknown_name_error
+from hourglass.settings.usage_errors import file_errors, invalid_config_error, unknown_name_error
 
 FILE = "init.yaml"
 LOOPBACK, LISTEN_AUTO = "127.0.0.1", "by host"
@@ -115,10 +115,8 @@ def load_options(folder: Path, given: Mapping[str, Any]) -> BusOptions:
 
 def save_options(folder: Path, choices: BusOptions) -> None:
     """Save the options for the next run. Raises ConfigError if the write fails, leaving the previous file intact."""
-    try:
+    with file_errors(folder / FILE):
         write_atomically(folder / FILE, yaml.safe_dump(choices.model_dump(mode="json"), sort_keys=False))
-    except OSError as error:
-        raise invalid_config_error(f"{folder / FILE}: {error.strerror}.") from error
 
 
 def _drop_empty_values(value: Any) -> Any:

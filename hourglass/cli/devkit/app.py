@@ -24,7 +24,6 @@ from hourglass.cli.devkit.context import (
     TASK_MAILBOX,
     DevkitContext,
     ProjectSettings,
-    load_devkit_settings,
     load_settings_by_name,
     read_context,
     read_l2_chain_id,
@@ -93,27 +92,27 @@ def template(
 def deploy_l1(context: ContextJson) -> None:
     """Deploy the AVS's registrar on L1, and run the project's L1 script."""
     devkit_context = read_context(context)
-    _print_json(asyncio.run(deployment.deploy_l1(devkit_context, load_devkit_settings(devkit_context))))
+    _print_json(asyncio.run(deployment.deploy_l1(devkit_context, load_settings_by_name(devkit_context.name))))
 
 
 @app.command(name="deploy-l2")
 def deploy_l2(context: ContextJson) -> None:
     """Deploy the contracts on L2 with the context's certificate verifiers, and run the project's L2 script."""
     devkit_context = read_context(context)
-    _print_json(asyncio.run(deployment.deploy_l2(devkit_context, load_devkit_settings(devkit_context))))
+    _print_json(asyncio.run(deployment.deploy_l2(devkit_context, load_settings_by_name(devkit_context.name))))
 
 
 @app.command(name="operator-sets")
 def operator_sets(context: ContextJson) -> None:
     """Print the operator sets that DevKit must create."""
-    _print_json(sets_of(load_devkit_settings(read_context(context))))
+    _print_json(sets_of(load_settings_by_name(read_context(context).name)))
 
 
 @app.command(name="operator-registrations")
 def operator_registrations(context: ContextJson) -> None:
     """Print each operator's operator set registrations, including its socket address."""
     devkit_context = read_context(context)
-    _print_json(registrations_of(devkit_context, load_devkit_settings(devkit_context)))
+    _print_json(registrations_of(devkit_context, load_settings_by_name(devkit_context.name)))
 
 
 @app.command()
@@ -140,7 +139,7 @@ def call(
 ) -> None:
     """Handle `devkit avs call`: run a workflow command or create a TaskMailbox task."""
     request, devkit_context = parse_call(parameters), read_context(context)
-    project = load_devkit_settings(devkit_context)
+    project = load_settings_by_name(devkit_context.name)
     if isinstance(request, CommandCall):
         network = write_network(devkit_context, project)
         sys.stdout.flush()

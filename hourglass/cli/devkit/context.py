@@ -298,11 +298,6 @@ def read_context(text: str) -> DevkitContext:
         ) from error
 
 
-def load_devkit_settings(context: DevkitContext) -> ProjectSettings:
-    """Load the project's settings for this context. Raises ConfigError(INVALID_CONFIG) if a setting is invalid."""
-    return load_settings_by_name(context.name)
-
-
 def load_settings_by_name(context: str) -> ProjectSettings:
     """Load the project's settings for the context with this name.
 

@@ -21,7 +21,7 @@ from hourglass.cli.devkit.context import (
     DevkitContext,
     DevkitOperator,
     ProjectSettings,
-    load_devkit_settings,
+    load_settings_by_name,
     read_context,
 )
 from hourglass.cli.devkit.deployment import CONTEXT_ENTRIES, RUN_FOLDER, chain_settings, write_network
@@ -267,7 +267,7 @@ async def supervise() -> None:
     loop, reader = asyncio.get_running_loop(), asyncio.StreamReader(limit=2**24)
     await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(reader), sys.stdin)
     context = read_context((await reader.readline()).decode("utf-8"))
-    nodes_task = asyncio.create_task(run(context, load_devkit_settings(context)))
+    nodes_task = asyncio.create_task(run(context, load_settings_by_name(context.name)))
     stdin_closed = asyncio.create_task(reader.read())
     await asyncio.wait((nodes_task, stdin_closed), return_when=asyncio.FIRST_COMPLETED)
     stdin_closed.cancel()

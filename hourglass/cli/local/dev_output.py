@@ -4,12 +4,13 @@ from collections.abc import Mapping
 from contextlib import suppress
 from datetime import datetime
 from shlex import quote
-from types import CodeType, FunctionType
+from types import FunctionType
 from typing import TYPE_CHECKING
 
 from hourglass.cli.common.screen import err, out, parse_markup
 from hourglass.cli.local.plan import DEFAULT_WORKFLOW
 from hourglass.workflow.authoring.workflow import Workflow
+from hourglass.workflow.review.definition_warnings import code_names
 
 if TYPE_CHECKING:
     from hourglass.localnet.local_network import LocalNetwork
@@ -122,7 +123,7 @@ def reads_payload(workflow: Workflow) -> bool:
         if not isinstance(function, FunctionType) or function in seen:
             continue
         seen.add(function)
-        names = _names_in(function.__code__)
+        names = code_names(function.__code__)
         if names & PAYLOAD_NAMES:
             return True
         found = [*map(function.__globals__.get, names)]
@@ -131,11 +132,6 @@ def reads_payload(workflow: Workflow) -> bool:
                 found.append(cell.cell_contents)
         waiting += [value for value in found if not _is_ours(value)]
     return False
-
-
-def _names_in(code: CodeType) -> set[str]:
-    inner = (_names_in(constant) for constant in code.co_consts if isinstance(constant, CodeType))
-    return set(code.co_names).union(*inner)
 
 
 def _is_ours(value: object) -> bool:

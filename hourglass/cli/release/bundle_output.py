@@ -16,7 +16,7 @@ from hourglass.releases.bundle import Bundle, open_bundle, parse_digest
 from hourglass.releases.diff import diff_bundles
 from hourglass.releases.limits import MAX_BUNDLE_BYTES
 from hourglass.releases.selection import would_select
-from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.settings.usage_errors import file_errors, invalid_config_error
 
 
 def write_bundle(bundle: Bundle, file: Path, folder: Path) -> None:
@@ -26,11 +26,9 @@ def write_bundle(bundle: Bundle, file: Path, folder: Path) -> None:
         raise invalid_config_error(
             f"{file} would be part of the next bundle: write to dist/release.tar instead."
         )
-    try:
+    with file_errors(f"Cannot write {file}"):
         target.parent.mkdir(parents=True, exist_ok=True)
         target.write_bytes(bundle.data)
-    except OSError as error:
-        raise invalid_config_error(f"Cannot write {file}: {error.strerror}.") from error
 
 
 def bundle_fields(bundle: Bundle) -> dict[str, Any]:
@@ -112,9 +110,6 @@ def verify_project(digest: str, bundle_file: Path | None, output: Format) -> boo
 
 
 def _read_bundle(file: Path, digest: bytes) -> Bundle:
-    try:
-        with file.open("rb") as stream:
-            data = stream.read(MAX_BUNDLE_BYTES + 1)
-    except OSError as error:
-        raise invalid_config_error(f"Cannot read {file}: {error.strerror}.") from error
+    with file_errors(f"Cannot read {file}"), file.open("rb") as stream:
+        data = stream.read(MAX_BUNDLE_BYTES + 1)
     return open_bundle(data, digest)

@@ -38,7 +38,7 @@ from hourglass.common.terminal_text import sanitize_for_terminal
 from hourglass.errors import ConfigError, HourglassError
 from hourglass.operations.safe_mode import is_for_safe
 from hourglass.settings.hex_text import parse_hex_option
-from hourglass.settings.usage_errors import invalid_config_error
+from hourglass.settings.usage_errors import file_errors, invalid_config_error
 from hourglass.workflow.definition import MAX_CONSUMER_GAS, WorkflowDefinition
 
 app = typer.Typer()
@@ -182,10 +182,8 @@ async def graph(
     if out is None:
         typer.echo(sanitize_for_terminal(text), nl=False)
         return
-    try:
+    with file_errors(f"--out {out}"):
         out.write_text(text, "utf-8")
-    except OSError as error:
-        raise invalid_config_error(f"--out {out}: {error.strerror}.") from error
 
 
 async def _load_registered_definition(

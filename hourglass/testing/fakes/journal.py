@@ -1,6 +1,6 @@
 """In-memory fake of the agent's journal (the slashing-protection database), with the same guarantees."""
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection
 from contextlib import AbstractContextManager, nullcontext
 from copy import copy
 from dataclasses import dataclass, field, fields
@@ -116,26 +116,6 @@ class MemoryJournal:
     def transaction(self) -> AbstractContextManager[None]:
         """Return a no-op transaction context, since in-memory writes take effect immediately."""
         return nullcontext()
-
-    def record_all(
-        self,
-        entries: Iterable[JournalEntry],
-        observations: Iterable[Observation],
-        alive: ChainTime,
-        watermark: ChainTime,
-        past: Iterable[PrunedAttempt] = (),
-        operator_sets: Collection[OperatorSetId] = (),
-        deferrals: Deferrals | None = None,
-    ) -> None:
-        """Import another journal's records. Existing entries take precedence."""
-        for entry in entries:
-            self.record_attestation(entry.digest, entry.attestation)
-        for observation in observations:
-            self.record_observation(observation)
-        self._deferrals = {**(deferrals or {}), **self._deferrals}
-        self._past = self._past.union(past)
-        self.set_watermarks = dict.fromkeys(operator_sets, ChainTime(0)) or self.set_watermarks
-        self.record_heartbeat_time(alive, watermark)
 
 
 def _attempt_key(slot: ObservationSlot | Slot) -> PrunedAttempt:

@@ -385,7 +385,7 @@ def _names_used_by(function: Callable[..., Any]) -> set[str]:
     names: set[str] = set()
     functions = [first] if isinstance(first := inspect.unwrap(function), FunctionType) else []
     for current in functions:  # the list grows
-        used, module = _code_names(current.__code__), current.__globals__
+        used, module = code_names(current.__code__), current.__globals__
         names |= used
         for helper in map(module.get, used):
             if isinstance(helper, FunctionType) and helper.__globals__ is module and helper not in functions:
@@ -393,10 +393,10 @@ def _names_used_by(function: Callable[..., Any]) -> set[str]:
     return names
 
 
-def _code_names(code: CodeType) -> set[str]:
+def code_names(code: CodeType) -> set[str]:
     """Return the names used by a code object and its nested functions."""
     inner = (constant for constant in code.co_consts if isinstance(constant, CodeType))
-    return set(code.co_names).union(*map(_code_names, inner))
+    return set(code.co_names).union(*map(code_names, inner))
 
 
 def _warn_non_numeric_comparison(

@@ -27,6 +27,7 @@ from hourglass.avs.deployment import (
     TIMELOCK,
     AvsSite,
 )
+from hourglass.avs.membership.invitation import Invitation
 from hourglass.avs.planning import costs
 from hourglass.avs.planning.changes import Change
 from hourglass.avs.steps import make_plan
@@ -36,12 +37,12 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.roles import ROLES, role_holders
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.tables.operator_sets import operator_set_state
-from hourglass.cli.avs.files import load_invitation
 from hourglass.cli.common.network import load_network
 from hourglass.errors import ChainError, ConfigError
 from hourglass.localnet.deployment import DeploymentScript
 from hourglass.localnet.rehearsal import STRATEGY
 from hourglass.operations.safe import simulation
+from hourglass.settings.loading import load_settings
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, OperatorSetId
 
 pytestmark = pytest.mark.processes
@@ -102,7 +103,7 @@ async def test_a_safe_launches_on_two_chains_and_changes_wait_for_the_timelock(l
     assert [wait["for"] for wait in launched["waiting"]] == ["table"] * 3
     await assert_only_timelocks_rule(launch, first.address, launch.account("deployer").address)
 
-    invitation = load_invitation(Path(launched["invitation"]))
+    invitation = load_settings(Path(launched["invitation"]), Invitation)
     assert "http:" not in launch.file.with_name("invitation.yaml").read_text()
     avs = Address.parse(invitation.avs)
     for name in ("operator-1", "operator-2"):
@@ -178,7 +179,7 @@ async def test_apply_after_a_file_edit_changes_only_what_differs(launch: Launch)
     await assert_only_timelocks_rule(
         launch, launch.account("operator-5").address, launch.account("owner").address
     )
-    contracts = load_invitation(Path(answer["invitation"])).chain.contracts
+    contracts = load_settings(Path(answer["invitation"]), Invitation).chain.contracts
     assert [*map(str, await launch.view(MACHINE, contracts.state_machine, "aggregators"))] == [
         OTHER,
         *before["aggregators"],
@@ -250,7 +251,7 @@ async def test_adopting_a_deployment_removes_every_role_of_its_hot_key(launch: L
 
     assert (answer["complete"], answer["avs"]) == (True, str(hot.address))
     await assert_only_timelocks_rule(launch, launch.account("owner").address, hot.address)
-    contracts = load_invitation(Path(answer["invitation"])).chain.contracts
+    contracts = load_settings(Path(answer["invitation"]), Invitation).chain.contracts
     assert (
         contracts.model_dump().items()
         >= (adopted | {"fee_vault": str(vault), "registrar": str(registrar)}).items()

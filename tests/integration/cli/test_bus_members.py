@@ -7,7 +7,8 @@ from support.chain.backends import ChainUnderTest
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.tables.operator_sets import operator_set_state
-from hourglass.cli.bus.members import NamedMembers, find_members
+from hourglass.cli.bus.members import find_members
+from hourglass.cli.bus.saved_options import FIRST_AGGREGATOR, BusOptions
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import FOREIGN_SET_ID, MAIN_SET_ID, NO_SET
@@ -25,8 +26,8 @@ def connect(world: ChainUnderTest) -> Connect:
     return chain
 
 
-def wanted(*operator_sets: str) -> NamedMembers:
-    return NamedMembers(operator_sets, (), (), (), ())
+def wanted(*operator_sets: str) -> BusOptions:
+    return BusOptions(operator_sets=operator_sets, stream_admins=(FIRST_AGGREGATOR,))
 
 
 async def test_operators_come_from_the_latest_tables_and_aggregators_from_the_contract(

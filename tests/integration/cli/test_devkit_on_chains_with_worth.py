@@ -8,7 +8,7 @@ from support.projects.devkit_project import KEYS, TEMPLATE, context
 from support.servers.faulty_endpoint import faulty_endpoint
 
 from hourglass.avs.direct.contracts import reject_anvil_accounts
-from hourglass.cli.devkit.context import load_devkit_settings, read_context
+from hourglass.cli.devkit.context import load_settings_by_name, read_context
 from hourglass.cli.devkit.deployment import deploy_l2
 from hourglass.errors import ConfigError
 
@@ -24,7 +24,7 @@ async def test_nothing_is_deployed_with_anvils_accounts_where_money_has_worth(
         made = context(endpoint.url, deployer_private_key=OWN_KEY, app_private_key=KEYS[2])
         asked = read_context(json.dumps({"context": made}))
         with pytest.raises(ConfigError) as refused:
-            await deploy_l2(asked, load_devkit_settings(asked))
+            await deploy_l2(asked, load_settings_by_name(asked.name))
         assert "app_private_key (0x3C44" in refused.value.detail
         assert "aggregator.operators[0] (0x14dC" in refused.value.detail
         assert "deployer_private_key" not in refused.value.detail

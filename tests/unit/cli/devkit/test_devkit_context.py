@@ -13,7 +13,7 @@ from hourglass.cli.devkit.accounts import parse_private_key
 from hourglass.cli.devkit.context import (
     DevkitContext,
     ProjectSettings,
-    load_devkit_settings,
+    load_settings_by_name,
     read_context,
 )
 from hourglass.cli.devkit.operator_sets import operator_registrations, operator_sets
@@ -28,7 +28,7 @@ def read(**changes: Any) -> DevkitContext:
 @pytest.fixture
 def project(monkeypatch: pytest.MonkeyPatch) -> ProjectSettings:
     monkeypatch.chdir(TEMPLATE)
-    return load_devkit_settings(read())
+    return load_settings_by_name(read().name)
 
 
 def test_the_templates_settings_fit_the_context_that_a_new_project_has(project: ProjectSettings) -> None:
@@ -124,4 +124,4 @@ def test_a_misspelt_setting_of_the_project_is_rejected(
     (tmp_path / ".hourglass" / "context" / "devnet.yaml").write_text(yaml.safe_dump(settings), "utf-8")
     monkeypatch.chdir(tmp_path)
     with pytest.raises(ConfigError, match=r"workflow\.verifyer"):
-        load_devkit_settings(read())
+        load_settings_by_name(read().name)

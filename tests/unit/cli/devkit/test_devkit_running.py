@@ -11,7 +11,7 @@ from agent.config import AgentConfig
 from aggregator.config import AggregatorConfig
 from hourglass.chain.transactions.account import load_account
 from hourglass.cli.common.network import load_network
-from hourglass.cli.devkit.context import DevkitContext, ProjectSettings, load_devkit_settings, read_context
+from hourglass.cli.devkit.context import DevkitContext, ProjectSettings, load_settings_by_name, read_context
 from hourglass.cli.devkit.deployment import write_network
 from hourglass.cli.devkit.operator_sets import operator_registrations
 from hourglass.cli.devkit.running import performer_settings, prepare_agents, prepare_aggregators
@@ -33,7 +33,7 @@ def read(**changes: Any) -> DevkitContext:
 @pytest.fixture
 def project(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> ProjectSettings:
     monkeypatch.chdir(TEMPLATE)
-    settings = load_devkit_settings(read())
+    settings = load_settings_by_name(read().name)
     monkeypatch.chdir(tmp_path)
     return settings
 
