@@ -8,6 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from support import samples
 from support.cases.task_samples import SLOT as TASK_SLOT
+from support.nodes.mergeable_journal import MergeableMemoryJournal
 
 from agent.journal.interchange import JournalContents, decode_journal, encode_journal, journal_contents, merge
 from agent.journal.sqlite import Journal
@@ -15,7 +16,6 @@ from agent.signer.signer import Signer
 from hourglass.certificate.slots import Slot
 from hourglass.errors import DecodeError, SignerError
 from hourglass.reasons import Reason
-from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.workflow.identifiers import ChainTime, PhaseIndex, Round, Tick
 
 ME = samples.OPERATORS[0]
@@ -31,7 +31,9 @@ results = st.sampled_from([b"one", b"other", b""])
 asked = st.lists(st.tuples(slots, results, st.booleans()), max_size=12)
 
 
-def ask(journal: MemoryJournal | Journal, slot: Slot, result: bytes, observing: bool = False) -> bytes | None:
+def ask(
+    journal: MergeableMemoryJournal | Journal, slot: Slot, result: bytes, observing: bool = False
+) -> bytes | None:
     """What is signed, or None if that would be a second digest, or a tick's second value."""
     signer = Signer(journal, samples.operator_keys(0))
     if observing:
@@ -45,7 +47,7 @@ def ask(journal: MemoryJournal | Journal, slot: Slot, result: bytes, observing: 
         return None
 
 
-def page(journal: MemoryJournal) -> JournalContents:
+def page(journal: MergeableMemoryJournal) -> JournalContents:
     entries = [entry for rounds in journal._attestations.values() for entry in rounds.values()]
     return journal_contents(ME, journal, entries, [*journal._observations.values()])
 
@@ -59,7 +61,7 @@ def written(one: JournalContents) -> bytes:
 def test_after_a_move_every_question_has_the_answer_that_it_had(
     before: list[tuple[Slot, bytes, bool]], after: list[tuple[Slot, bytes, bool]]
 ) -> None:
-    old, new = MemoryJournal(), MemoryJournal()
+    old, new = MergeableMemoryJournal(), MergeableMemoryJournal()
     for slot, result, observing in before:
         ask(old, slot, result, observing)
     old.record_heartbeat_time(ChainTime(1_000), ChainTime(500))
@@ -87,7 +89,7 @@ def test_the_file_is_the_same_from_a_real_journal_and_comes_back_whole(tmp_path:
 
 
 def test_two_journals_that_contradict_each_other_are_not_merged_at_all() -> None:
-    mine, other = MemoryJournal(), MemoryJournal()
+    mine, other = MergeableMemoryJournal(), MergeableMemoryJournal()
     ask(mine, samples.SLOT, b"one")
     ask(other, samples.OBSERVATION_SLOT.in_round(Round(1)), b"fine")
     ask(other, samples.SLOT, b"other")
@@ -98,7 +100,7 @@ def test_two_journals_that_contradict_each_other_are_not_merged_at_all() -> None
 
 
 def test_a_merge_raises_the_watermark_and_never_lowers_it() -> None:
-    mine, other = MemoryJournal(), MemoryJournal()
+    mine, other = MergeableMemoryJournal(), MergeableMemoryJournal()
     mine.record_heartbeat_time(ChainTime(20), ChainTime(10))
     other.record_heartbeat_time(ChainTime(15), ChainTime(12))
     merge(page(other), mine)
@@ -120,7 +122,7 @@ def test_a_merge_raises_the_watermark_and_never_lowers_it() -> None:
     ],
 )
 def test_a_spoilt_file_is_rejected(spoil: object) -> None:
-    journal = MemoryJournal()
+    journal = MergeableMemoryJournal()
     ask(journal, samples.SLOT, b"one")
     file = json.loads(written(page(journal)))
     with pytest.raises(DecodeError):

@@ -14,6 +14,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 from support import samples
 from support.nodes.duty_driver import Operator
+from support.nodes.mergeable_journal import MergeableMemoryJournal
 
 from agent.conditions.condition import ConditionMet, evaluate_condition
 from agent.conditions.event_search import SearchCache
@@ -36,7 +37,6 @@ from hourglass.certificate.digests import inputs_hash
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.errors import SignerError
 from hourglass.reasons import Reason
-from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.authoring.triggers import price_above
 from hourglass.workflow.conditions.trigger_conditions import (
@@ -69,7 +69,7 @@ Code = make_dataclass("Code", ["request", "snapshot", "read_point"])
 
 
 def restart(now: int, journal: SlotJournal | None = None, clock: int | None = None) -> Signer:
-    signer = Signer(journal or MemoryJournal(), KEYS, lambda: clock or now)
+    signer = Signer(journal or MergeableMemoryJournal(), KEYS, lambda: clock or now)
     signer.check_freshness(now, 60)
     return signer
 
@@ -374,7 +374,7 @@ def test_uptime_measures_a_downtime_only_within_one_boot(
 
 
 def test_the_wall_clock_measures_a_downtime_if_the_boot_id_is_hidden(tmp_path: Path) -> None:
-    journal = MemoryJournal()
+    journal = MergeableMemoryJournal()
     with patch("agent.journal.local_time.BOOT_ID", tmp_path / "missing"):
         Signer(journal, KEYS, lambda: START, read_uptime).record_heartbeat(START)
         assert Signer(journal, KEYS, lambda: START + 61, read_uptime).check_freshness(START, 60)
@@ -382,7 +382,7 @@ def test_the_wall_clock_measures_a_downtime_if_the_boot_id_is_hidden(tmp_path: P
 
 
 def test_a_backup_relies_on_a_deferral_that_an_export_must_therefore_keep() -> None:
-    signer, moved = restart(START - 1), MemoryJournal()
+    signer, moved = restart(START - 1), MergeableMemoryJournal()
     signer.defer(HOLD)
     merge(
         decode_journal(b"".join(encode_journal(journal_contents(KEYS.operator, signer.journal, (), ())))),

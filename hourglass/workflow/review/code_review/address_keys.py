@@ -1,24 +1,21 @@
 """Finds lookups in sets and dicts that can miss an equal address, because its forms have different hashes.
 
 A missed key is a wrong branch that all operators sign. A lookup that involves an address is therefore reported unless
-the key is known to have the form of the container's keys.
+the key is known to have the form of the container's keys. `FormInference` infers the forms that an expression may hold.
 """
 
 import ast
 import re
-from collections.abc import Iterable, Iterator
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import fields, is_dataclass
+from enum import Enum, auto
 from typing import Any
 
 from hourglass.workflow.encoding.addresses import address_bytes
-from hourglass.workflow.review.code_review.address_forms import (
-    DECODED,
-    Form,
-    FormInference,
-    addresses_in,
-    form_of,
-)
-from hourglass.workflow.review.code_review.contract_uses import Violation
-from hourglass.workflow.review.code_review.names import NameResolver
+from hourglass.workflow.identifiers import Address
+from hourglass.workflow.review.code_review.contract_uses import Violation, chain_method
+from hourglass.workflow.review.code_review.names import NOTHING, NameResolver
 from hourglass.workflow.review.code_review.rules import ADDRESS_CASE, ADDRESS_KEY, HEX_KEY
 
 HEX_KEY_TEXT = re.compile(r"0x([0-9a-fA-F]{8}|[0-9a-fA-F]{64})")
@@ -27,6 +24,223 @@ _DICT_METHODS = ("get", "pop", "setdefault")
 _SET_METHODS = ("difference", "discard", "intersection", "isdisjoint", "issubset", "issuperset", "remove")
 _LOOKUPS = _DICT_METHODS + _SET_METHODS
 _HASHED_TYPES = ("Counter", "defaultdict", "dict", "frozenset", "set")
+
+MAX_CONSTANT_DEPTH = 4
+
+
+class Form(Enum):
+    """The form of the addresses in a value or a collection."""
+
+    BYTES = auto()
+    CHECKSUMMED = auto()
+    LOWERCASE = auto()
+    OTHER_CASE = auto()
+    UNKNOWN = auto()
+
+
+Forms = frozenset[tuple[Form, bool]]
+"""Each possible form, with True if the value is known to be an address, and False if it may be one."""
+UNKNOWN: Forms = frozenset({(Form.UNKNOWN, False)})
+_ADDRESS: Forms = frozenset({(Form.BYTES, True)})
+DECODED: Forms = frozenset({(Form.CHECKSUMMED, False)})
+_CONTRACT: Forms = frozenset({(Form.CHECKSUMMED, True)})
+_RESULTS = {
+    **dict.fromkeys(("hourglass.contract_address", "hourglass.Address", "hourglass.Address.parse"), _ADDRESS),
+    "hourglass.contract": _CONTRACT,
+}
+_COLLECTORS = frozenset({"dict", "frozenset", "gather", "list", "reversed", "set", "sorted", "tuple", "zip"})
+"""Functions whose result holds their arguments, or the items of those."""
+
+
+def form_of(address: object, raw: bytes) -> Form:
+    """Return the form of a value that is the address `raw`."""
+    if isinstance(address, bytes):
+        return Form.BYTES
+    if str(address) == str(Address(raw)):
+        return Form.CHECKSUMMED
+    return Form.LOWERCASE if str(address) == f"0x{raw.hex()}" else Form.OTHER_CASE
+
+
+def addresses_in(value: object, depth: int = MAX_CONSTANT_DEPTH) -> Iterable[tuple[object, bytes]]:
+    """Yield each address in a constant, with its bytes. Of a dict, only the keys are searched."""
+    if (raw := address_bytes(value)) is not None:
+        yield value, raw
+    elif depth and isinstance(value, list | tuple | set | frozenset | dict):
+        for item in value:
+            yield from addresses_in(item, depth - 1)
+    elif depth and is_dataclass(value) and not isinstance(value, type):
+        yield from addresses_in([getattr(value, each.name, None) for each in fields(value)], depth)
+
+
+class FormInference:
+    """Follows addresses through one function's variables, in any order of statements.
+
+    A collection has the forms of its items, and a dict those of its keys.
+    """
+
+    def __init__(self, names: NameResolver) -> None:
+        self._names = names
+        self._sources: dict[str, list[ast.expr | None]] = defaultdict(list)
+        """The expressions that each variable is assigned or collects. None stands for an unknown value."""
+        for node in ast.walk(names.node):
+            self._record(node)
+        self._variables: dict[str, Forms] = dict.fromkeys(self._sources, frozenset())
+        is_changed = True
+        while is_changed:
+            before = dict(self._variables)
+            for name, sources in self._sources.items():
+                self._variables[name] |= self._union(sources)
+            is_changed = before != self._variables
+
+    def of(self, node: ast.expr | None) -> Forms:
+        """Return the forms of an expression. They are empty if it holds no address."""
+        if node is None:
+            return UNKNOWN
+        stored = self._variables.get(node.id) if isinstance(node, ast.Name) else None
+        if (value := self._names.resolve_constant(node)) is not NOTHING:
+            return _of_constant(value) | (stored or frozenset())
+        match node:
+            case ast.Name():
+                return UNKNOWN if stored is None else stored
+            case ast.Attribute(attr="emitter" | "operator"):
+                return _ADDRESS
+            case ast.Attribute(attr="topics" | "transaction_hash"):
+                return DECODED
+            case ast.Attribute(value=owner) | ast.Subscript(value=owner):
+                return self._of_part(owner)
+            case (
+                ast.Await(value=inner)
+                | ast.Starred(value=inner)
+                | ast.NamedExpr(value=inner)
+                | ast.ListComp(elt=inner)
+                | ast.SetComp(elt=inner)
+                | ast.GeneratorExp(elt=inner)
+                | ast.DictComp(key=inner)
+            ):
+                return self.of(inner)
+            case (
+                ast.List(elts=items)
+                | ast.Tuple(elts=items)
+                | ast.Set(elts=items)
+                | ast.Dict(keys=items)
+                | ast.BoolOp(values=items)
+            ):
+                return self._union(items)
+            case ast.IfExp(body=left, orelse=right) | ast.BinOp(left, ast.BitOr() | ast.BitAnd(), right):
+                return self._union([left, right])
+            case ast.BinOp(left, ast.Sub()):
+                return self.of(left)
+            case ast.Call():
+                return self._of_call(node)
+        return UNKNOWN
+
+    def _of_part(self, owner: ast.expr) -> Forms:
+        value = self._names.resolve_constant(owner)
+        if value is not NOTHING:
+            return _of_constant(list(value.values()) if isinstance(value, Mapping) else value) or UNKNOWN
+        if isinstance(self._names.follow_assignments(owner), ast.Dict | ast.DictComp):
+            return UNKNOWN
+        # Only a decoded value or a contract object is known to have parts in its own form.
+        forms = self.of(owner)
+        return forms if forms and forms <= DECODED | _CONTRACT else UNKNOWN
+
+    def _of_call(self, node: ast.Call) -> Forms:
+        if chain_method(node, self._names) in ("call", "read", "storage", "transaction"):
+            return DECODED
+        if found := self._names.resolve(node.func).qualified_names & _RESULTS.keys():
+            return _RESULTS[min(found)]
+        match node:
+            case ast.Call(func=ast.Attribute(attr="args" | "hex")):
+                return DECODED
+            case ast.Call(func=ast.Attribute(value=ast.Name(id="Address"), attr="parse")):
+                return _ADDRESS
+            case ast.Call(func=ast.Attribute(value=inner, attr="lower" | "casefold")):
+                return _converted(self.of(inner), Form.LOWERCASE)
+            case ast.Call(func=ast.Attribute(value=inner, attr="upper")):
+                return _converted(self.of(inner), Form.OTHER_CASE)
+            case ast.Call(func=ast.Attribute(value=inner, attr="keys" | "copy")):
+                return self.of(inner)
+            case ast.Call(func=ast.Name(id="bytes"), args=[inner]):
+                return _converted(self.of(inner), Form.BYTES)
+            case ast.Call(func=ast.Name(id="str"), args=[inner]):
+                return frozenset(
+                    (Form.CHECKSUMMED if form in (Form.BYTES, Form.UNKNOWN) else form, is_address)
+                    for form, is_address in self.of(inner)
+                )
+            case ast.Call(
+                func=ast.Name(id="Counter" | "defaultdict") | ast.Attribute(attr="Counter" | "defaultdict")
+            ):
+                return self._union(node.args[_name_of(node.func) == "defaultdict" :])
+        return self._union(node.args) if _name_of(node.func) in _COLLECTORS else UNKNOWN
+
+    def _union(self, nodes: Iterable[ast.expr | None]) -> Forms:
+        return frozenset().union(*map(self.of, nodes))
+
+    def _record(self, node: ast.AST) -> None:
+        match node:
+            case ast.arg(arg=name):
+                self._sources[name].append(None)
+            case ast.Assign(targets=targets, value=value):
+                for target in targets:
+                    self._bind(target, value)
+            case (
+                ast.AnnAssign(target=target, value=ast.expr() as value)
+                | ast.AugAssign(target=target, value=value)
+                | ast.NamedExpr(target=target, value=value)
+                | ast.For(target=target, iter=value)
+                | ast.comprehension(target=target, iter=value)
+            ):
+                self._bind(target, value)
+            case ast.Call(
+                func=ast.Attribute(
+                    value=ast.Name(id=name), attr="add" | "append" | "extend" | "setdefault" | "update"
+                ),
+                args=[item, *_],
+            ):
+                self._sources[name].append(item)
+
+    def _bind(self, target: ast.expr, value: ast.expr | None) -> None:
+        match target:
+            case ast.Name(id=name):
+                self._sources[name].append(value)
+            case ast.Subscript(value=ast.Name(id=name), slice=key):
+                self._sources[name].append(key)
+            case ast.Starred(value=inner):
+                self._bind(inner, value)
+            case ast.Tuple(elts=targets) | ast.List(elts=targets):
+                parts = _unpacked(value)
+                for each, part in zip(
+                    targets, parts if len(parts) == len(targets) else [value] * len(targets), strict=True
+                ):
+                    self._bind(each, part)
+
+
+def _unpacked(value: ast.expr | None) -> list[ast.expr | None]:
+    """Return the source of each item of a tuple, or nothing if the items are not written out."""
+    match value:
+        case ast.Await(value=inner):
+            return _unpacked(inner)
+        case ast.Tuple(elts=items):
+            return [*items]
+        case ast.Call(func=ast.Attribute(value=owner, attr="items")):
+            return [owner, None]
+        case ast.Call(func=function, args=items) if _name_of(function) in ("gather", "zip"):
+            return [*items]
+        case ast.Call(func=ast.Name(id="enumerate"), args=[items_source, *_]):
+            return [ast.Constant(0), items_source]
+    return []
+
+
+def _name_of(function: ast.expr) -> str:
+    return function.id if isinstance(function, ast.Name) else getattr(function, "attr", "")
+
+
+def _of_constant(value: object) -> Forms:
+    return frozenset((form_of(address, raw), True) for address, raw in addresses_in(value))
+
+
+def _converted(forms: Forms, form: Form) -> Forms:
+    return frozenset((form, is_address) for _, is_address in forms)
 
 
 def find_mixed_address_lookups(names: NameResolver) -> Iterator[Violation]:

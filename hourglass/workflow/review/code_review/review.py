@@ -22,7 +22,7 @@ from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.reducers.fields import leaf_reducers
 from hourglass.workflow.review.code_review.address_keys import find_mixed_address_lookups
-from hourglass.workflow.review.code_review.call_sources import CallSources, KnownFunctions
+from hourglass.workflow.review.code_review.call_sources import CallSources, KnownFunctions, find_unused_calls
 from hourglass.workflow.review.code_review.contract_uses import Violation, find_contract_misuse
 from hourglass.workflow.review.code_review.expressions import find_order_dependent_sets, find_unawaited_calls
 from hourglass.workflow.review.code_review.names import FUNCTIONS, NameResolver, ResolvedName
@@ -45,7 +45,6 @@ from hourglass.workflow.review.code_review.rules import (
     find_nondeterminism_rule,
     find_sandbox_rule,
 )
-from hourglass.workflow.review.code_review.unused_calls import find_unused_calls
 from hourglass.workflow.streams.actions import ACTION
 
 IGNORE_COMMENT_PATTERN = re.compile(r"#\s*hourglass:\s*ignore(?:\[([\w, ]+)\])?")
