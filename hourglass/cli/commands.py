@@ -212,6 +212,8 @@ DEVTOOLS = "hourglass.devtools"
 class _WrappedHelp:
     """A mixin that wraps a command's help text to the width of the terminal."""
 
+    help: str | None
+
     def format_help(self: Any, ctx: Any, formatter: Any) -> None:
         """Print the help page."""
         for parameter in self.get_params(ctx):

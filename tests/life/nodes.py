@@ -16,11 +16,11 @@ from hourglass.devtools.bench.distant_network import DistantBus
 from hourglass.devtools.simulator.network import derive_account, derive_bls_key
 from hourglass.testing.direct_performer import DirectPerformer
 from hourglass.testing.fakes.bus import Link
+from hourglass.testing.fakes.chain.chain import read_memory_table
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.fakes.chain.initiators import MemoryInitiators
 from hourglass.testing.fakes.chain.meters import MemoryMeters
 from hourglass.testing.fakes.chain.schedules import MemoryRenewals, MemorySchedules
-from hourglass.testing.fakes.chain.table_facts import read_memory_table
 from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.testing.memory_settings import agent_settings, aggregator_settings, memory_chain_settings
 from hourglass.testing.mock_http import mock_egress

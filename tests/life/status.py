@@ -24,10 +24,10 @@ from hourglass.extensions.services.sources import ServiceSources
 from hourglass.operations.releases.readiness import Quorum
 from hourglass.operations.services.monitor import declare_service, describe_presence
 from hourglass.reasons import Reason
+from hourglass.testing.fakes.chain.chain import read_memory_table
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.fakes.chain.initiators import MemoryInitiators
 from hourglass.testing.fakes.chain.schedules import MemoryRenewals, MemorySchedules
-from hourglass.testing.fakes.chain.table_facts import read_memory_table
 from hourglass.workflow.streams.series import interval_of
 from life import money, oracle
 from life.author import ACCOUNT

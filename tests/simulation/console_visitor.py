@@ -20,11 +20,10 @@ from aggregator.console.routes import Console
 from aggregator.extensions.services.console_sources import ListSchedules, ReadProgress
 from aggregator.node import AggregatorNode
 from hourglass.extensions.services.sources import ServiceSources
-from hourglass.testing.fakes.chain.chain import MemoryChain
+from hourglass.testing.fakes.chain.chain import MemoryChain, read_memory_table
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.fakes.chain.initiators import MemoryInitiators
 from hourglass.testing.fakes.chain.schedules import MemoryRenewals, MemorySchedules
-from hourglass.testing.fakes.chain.table_facts import read_memory_table
 
 TOKEN = "the token of the simulated console"
 FIXED_PAGES = tuple(f"/console/{name}" for name in ("", "tasks", "streams", "schedules", "operators"))

@@ -19,9 +19,9 @@ from hourglass.extensions.fees.earlier.meter import StreamRate
 from hourglass.extensions.schedules.contracts.budget import Funding
 from hourglass.extensions.schedules.contracts.calls import build_create_call
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
+from hourglass.testing.fakes.chain.chain import read_memory_table
 from hourglass.testing.fakes.chain.schedule_state import SCHEDULES
 from hourglass.testing.fakes.chain.schedules import MemorySchedules
-from hourglass.testing.fakes.chain.table_facts import read_memory_table
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.encoding import abi
 from hourglass.workflow.schedules.terms import build_schedule

@@ -30,12 +30,12 @@ from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.monitoring.alerts.expressions import MetricHistory
 from hourglass.monitoring.alerts.rules import DAY_S, HOUR_S, RULES
 from hourglass.reasons import Reason
+from hourglass.testing.fakes.chain.chain import read_memory_table
 from hourglass.testing.fakes.chain.consumers import MemoryConsumer
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.fakes.chain.initiators import MemoryInitiators
 from hourglass.testing.fakes.chain.schedule_state import RENEWALS, SCHEDULES, renewal_account_address
 from hourglass.testing.fakes.chain.schedules import MemoryRenewals, MemorySchedules
-from hourglass.testing.fakes.chain.table_facts import read_memory_table
 from hourglass.testing.memory_settings import aggregator_settings
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.handler.chain_reads import ContractError

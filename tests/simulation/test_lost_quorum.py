@@ -25,10 +25,10 @@ from hourglass.localnet.node_files import new_account, operator_keys
 from hourglass.reasons import Reason
 from hourglass.records.stream_health import describe_problems
 from hourglass.testing.contract_answers import build_mock_contracts
+from hourglass.testing.fakes.chain.chain import read_memory_table
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.fakes.chain.schedule_state import RENEWALS, renewal_account_address
 from hourglass.testing.fakes.chain.schedules import MemoryRenewals
-from hourglass.testing.fakes.chain.table_facts import read_memory_table
 from hourglass.testing.memory_settings import operator_table_rows
 from hourglass.workflow.identifiers import OperatorSetId
 

@@ -8,7 +8,7 @@ from hourglass.certificate.table_rule import TableFacts
 from hourglass.chain.calls import CancelExecution, ExecuteWorkflow
 from hourglass.chain.tables.acceptance import TableId
 from hourglass.devtools.bench.distant_network import BLOCK_S, Distances, run_distant_network
-from hourglass.testing.fakes.chain.table_facts import describe_table
+from hourglass.testing.fakes.chain.chain import describe_table
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.identifiers import ChainId
 

@@ -262,7 +262,9 @@ def wrap_command(command: Any) -> Any:
         and issubclass(own_parameters[0].annotation, Context)
     )
     kind: type[Context] | None = own_parameters.pop(0).annotation if is_context else None
-    groups = {each.name: each.annotation for each in own_parameters if is_dataclass(each.annotation)}
+    groups: dict[str, Any] = {
+        each.name: each.annotation for each in own_parameters if is_dataclass(each.annotation)
+    }
 
     async def work(given: dict[str, Any]) -> Any:
         if kind is None:

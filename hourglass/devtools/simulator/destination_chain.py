@@ -23,6 +23,7 @@ from hourglass.extensions.delivery.contracts.reports_port import (
     RemoteLimits,
 )
 from hourglass.reasons import Reason
+from hourglass.testing.fakes.chain.chain import describe_table
 from hourglass.testing.fakes.chain.ledger import GAS_USED, Ledger
 from hourglass.testing.fakes.chain.report_rules import REPORTS, encode_report, execution_number
 from hourglass.testing.fakes.chain.rules import (
@@ -31,7 +32,6 @@ from hourglass.testing.fakes.chain.rules import (
     revert_error,
     verified_weights,
 )
-from hourglass.testing.fakes.chain.table_facts import describe_table
 from hourglass.workflow.definition import UNTIL_FINALIZED, Consumer
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,

@@ -31,14 +31,13 @@ from hourglass.devtools.simulator.workloads import LATEST_START_S
 from hourglass.extensions.fees.earlier.meter import StreamRate
 from hourglass.extensions.schedules.contracts.port import SpendingLimits
 from hourglass.testing.fakes.chain.at_cost.state import AT_COST_VAULT
-from hourglass.testing.fakes.chain.chain import MemoryChain
+from hourglass.testing.fakes.chain.chain import MemoryChain, describe_table, read_memory_table
 from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
 from hourglass.testing.fakes.chain.fee_rules import quote_start
 from hourglass.testing.fakes.chain.fee_state import METER, VAULT
 from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.meters import MemoryMeter
 from hourglass.testing.fakes.chain.schedule_state import RENEWALS, renewal_account_address
-from hourglass.testing.fakes.chain.table_facts import describe_table, read_memory_table
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,

@@ -283,7 +283,7 @@ def _single_phase_workflow(workflow: Workflow) -> Workflow:
 def _all_phase_types_workflow() -> Workflow:
     workflow = Workflow("five types")
     measure = workflow.immediate(name="measure", attempts=2, **ON_BN254)(_measure)
-    follow = workflow.continuous(
+    follow = workflow.continuous(  # type: ignore[no-untyped-call]
         name="follow", interval=INTERVAL_S, updates=TICKS, attempts=2, stored="hash", **ON_BN254
     )(_observe)
     agree = workflow.coordination(

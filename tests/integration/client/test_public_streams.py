@@ -31,7 +31,7 @@ from hourglass.chain.tables.acceptance import TableId
 from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
 from hourglass.monitoring import status_server
-from hourglass.testing.fakes.chain.table_facts import describe_table
+from hourglass.testing.fakes.chain.chain import describe_table
 from hourglass.workflow.identifiers import OperatorSetId
 from hourglass.workflow.streams.keyed.tree import KeyedTree
 from hourglass.workflow.streams.latest import MAX_STREAM_PAYLOAD_BYTES, StreamFormat, StreamValue

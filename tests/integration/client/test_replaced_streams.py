@@ -23,7 +23,7 @@ from hourglass.certificate.table_rule import TableFacts
 from hourglass.chain.tables.acceptance import TableId
 from hourglass.common.keccak import keccak
 from hourglass.testing.chain_under_test import build_phase_definition
-from hourglass.testing.fakes.chain.table_facts import describe_table
+from hourglass.testing.fakes.chain.chain import describe_table
 from hourglass.workflow.identifiers import Address, OperatorSetId
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.streams.latest import StreamValue

@@ -15,6 +15,7 @@ from typing import Any
 
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.phase_certificates import PhaseCertificate
+from hourglass.certificate.table_rule import TableFacts, TableLimits
 from hourglass.chain.calls import Batch, Call, FeeQuote, Receipt, SigningAccount, SubmitPhaseResult
 from hourglass.chain.encoding.calldata import encode_calldata
 from hourglass.chain.encoding.codec import Contract, load_contract
@@ -22,6 +23,7 @@ from hourglass.chain.encoding.decoding import to_camel_case
 from hourglass.chain.encoding.view_batches import ViewCall
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
 from hourglass.chain.port import Block, ChainLog, ExecutionView, PhaseView
+from hourglass.chain.tables.acceptance import TableId
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.chain.transactions.storage_costs import STANDARD_SLOT_GAS
 from hourglass.common.keccak import keccak
@@ -598,3 +600,27 @@ def raw_delivery_log(deliveries: Address, logged: LoggedDeliveryEvent) -> ChainL
     values["phaseIndex"] = event.phase_index
     topics, data = load_contract("Deliveries").encode_log(type(event).__name__, values)
     return ChainLog(logged.block, deliveries, topics, data, logged.tx_hash, logged.log_index)
+
+
+async def read_memory_table(chain: MemoryChain, table: TableId, interval_s: int = 0) -> TableFacts | None:
+    """Implement `TableCheck` for a source chain whose tables are expected every `interval_s` seconds."""
+    head = await chain.visible_head_with_state()
+    if not (tables := head.state.tables.get(table.operator_set)):
+        return None
+    timestamp = table.timestamp or tables[-1].reference_timestamp
+    stored = head.state.table(table.operator_set, timestamp)
+    return TableFacts(
+        as_of=head.header.timestamp,
+        timestamp=timestamp,
+        latest=tables[-1].reference_timestamp,
+        total_stake=None if stored is None else sum(stored.total_weights[:1]),
+        staleness_s=tables[-1].max_staleness_s,
+        receiver=TableLimits(max_age_s=head.state.max_table_age_s),
+        interval_s=interval_s,
+    )
+
+
+def describe_table(table: TableId, *, is_stored: bool) -> TableFacts:
+    """Return the facts of a chain without limits, which either has the table or lacks it."""
+    at = table.timestamp
+    return TableFacts(as_of=at, timestamp=at, latest=at, total_stake=1 if is_stored else None)
