@@ -21,13 +21,13 @@ from hourglass.cli.common.signals import run_until_signal
 from hourglass.cli.local.code_changes import ReloadWatcher
 from hourglass.cli.local.dev_output import (
     describe_timing,
+    print_handler_output,
     print_handler_text,
     print_network_summary,
     print_with_time,
     warn,
 )
 from hourglass.cli.local.fork import FORK_URL, ForkOptions, choose_fork, open_fork, warn_about_placeholders
-from hourglass.cli.local.handler_output import print_handler_output
 from hourglass.cli.local.plan import (
     DEFAULT_WORKFLOW,
     MAX_OPERATORS,

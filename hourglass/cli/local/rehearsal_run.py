@@ -19,9 +19,8 @@ from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.log_setup import set_up_lazy_logs
 from hourglass.cli.common.network import link_network_file, load_network
 from hourglass.cli.common.screen import out, print_note
-from hourglass.cli.local.dev_output import print_handler_text, print_with_time, warn
+from hourglass.cli.local.dev_output import print_handler_output, print_handler_text, print_with_time, warn
 from hourglass.cli.local.event_messages import print_events
-from hourglass.cli.local.handler_output import print_handler_output
 from hourglass.cli.local.plan import serve_example_prices
 from hourglass.cli.local.project import LocalProject
 from hourglass.cli.local.rehearsal_parties import Parties
