@@ -21,11 +21,11 @@ NETWORK = cast("Any", SimpleNamespace(upstream=None, anvil=SimpleNamespace(rpc=N
 async def test_a_story_that_fails_is_told_with_its_line_and_ends_no_network(tmp_path: Path) -> None:
     said: list[str] = []
     project = LocalProject(tmp_path, said.append)
-    await project.try_run_story_hook("play", NETWORK)
+    await project.try_run_story_script(NETWORK)
     assert said == [], "there is no story"
 
     (tmp_path / "story.py").write_text(STORY)
-    await project.try_run_story_hook("play", NETWORK)
+    await project.try_run_story_script(NETWORK)
     assert said[0] == "Somebody votes."
     assert "story.py, line 4: TimeoutError: nobody counts" in said[1]
     with pytest.raises(ConfigError, match="nobody counts"):
