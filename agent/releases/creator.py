@@ -18,7 +18,7 @@ from agent.releases import policy
 from agent.releases.acceptance import ACCEPTED_AUTOMATICALLY
 from agent.releases.config import CreatorConfig, ReleasesConfig
 from agent.releases.policy import Decision, Record
-from agent.releases.port import CreatorSummary, ReleaseReport
+from agent.releases.port import CreatorSummary
 from agent.releases.preparing import Preparer
 from agent.releases.runtime import ConfinedRuntime
 from agent.releases.serving import ReleaseCalls
@@ -26,7 +26,6 @@ from agent.releases.state import CreatorState, Retries, Sources
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.releases import MAX_ANNOUNCEMENTS
 from hourglass.common.timestamps import format_timestamp
-from hourglass.secrets.known import KnownSecrets
 from messages.releases import ReleaseState, ReleaseStatus
 
 AUTOMATIC = ("", ACCEPTED_AUTOMATICALLY)
@@ -44,19 +43,19 @@ class CreatorReleases:
     def __init__(
         self, config: CreatorConfig, shared: ReleasesConfig, sources: Sources, runtime: ConfinedRuntime
     ) -> None:
-        self._state = CreatorState(config, shared, sources, runtime)
+        self.state = CreatorState(config, shared, sources, runtime)
         self._tasks = asyncio.TaskGroup()
-        self._preparer = Preparer(self._state, self._tasks)
-        self._folder = FolderKeeper(self._state)
-        self.calls = ReleaseCalls(self._state, self._preparer)
+        self._preparer = Preparer(self.state, self._tasks)
+        self._folder = FolderKeeper(self.state)
+        self.calls = ReleaseCalls(self.state, self._preparer)
         self.chain: EvmChain | None = None
         """The creator's own chain client."""
         if sources.chain is not None:
-            rpc = HostedRpc(sources.chain.rpc.url, lambda: self._state.runtime.host)
+            rpc = HostedRpc(sources.chain.rpc.url, lambda: self.state.runtime.host)
             self.chain = replace(sources.chain, rpc=rpc, eigenlayer=None)
         self.other_chains = {
             other.chain_id: other_chain(
-                other, HostedRpc(other.rpc_url, lambda: self._state.runtime.host, other.chain_id)
+                other, HostedRpc(other.rpc_url, lambda: self.state.runtime.host, other.chain_id)
             )
             for other in sources.other_chains
         }
@@ -65,24 +64,10 @@ class CreatorReleases:
         self.advertised: dict[bytes, ReleaseState] = {}
         """The release states that the agent publishes on the bus. This object is replaced only when a state changes."""
 
-    @property
-    def config(self) -> CreatorConfig:
-        """The creator's current settings."""
-        return self._state.config
-
-    @property
-    def known_secrets(self) -> KnownSecrets:
-        """The secrets that the creator's code may have seen."""
-        return self._state.known_secrets
-
-    def reports(self) -> list[ReleaseReport]:
-        """Return a report on each announced release, latest first."""
-        return self._state.reports()
-
     def bundle_file(self, digest: bytes) -> Path | None:
         """Return the path of an announced release's bundle, or None if the agent does not have the bundle."""
-        installer = self._state.installer
-        is_stored = digest in self._state.announced and installer.has_bundle(digest)
+        installer = self.state.installer
+        is_stored = digest in self.state.announced and installer.has_bundle(digest)
         return installer.folder.bundle_file(digest) if is_stored else None
 
     async def run(self) -> None:
@@ -90,14 +75,14 @@ class CreatorReleases:
         try:
             await self._folder.load()
             async with self._tasks:
-                self._tasks.create_task(AnnouncementFollower(self._state).run())
+                self._tasks.create_task(AnnouncementFollower(self.state).run())
                 self._tasks.create_task(self._follow_policy())
                 self._tasks.create_task(self._folder.run())
-                self._tasks.create_task(self._state.depths.run(self.other_chains, self._state.wake))
+                self._tasks.create_task(self.state.depths.run(self.other_chains, self.state.wake))
         finally:
-            self._state.installer.close()
+            self.state.installer.close()
             await self._close_retired()
-            await self._state.runtime.close()
+            await self.state.runtime.close()
 
     async def _close_retired(self) -> None:
         while self._retired:
@@ -110,66 +95,66 @@ class CreatorReleases:
         replaced.
         """
         if runtime is not None:
-            self._retired.append(self._state.runtime)
-            self._state.runtime = runtime
-            for job in self._state.jobs:
+            self._retired.append(self.state.runtime)
+            self.state.runtime = runtime
+            for job in self.state.jobs:
                 job.is_outdated = True
-        self._state.config, self._state.listings, self._state.shared = config, config.listings, shared
-        self._state.retries = Retries()
-        self._state.wake.set()
+        self.state.config, self.state.listings, self.state.shared = config, config.listings, shared
+        self.state.retries = Retries()
+        self.state.wake.set()
 
     def stop_processes(self) -> None:
         """Stop all jobs at once, without waiting for their calls."""
-        for job in self._state.jobs:
+        for job in self.state.jobs:
             job.stop()
 
     @property
     def process_count(self) -> int:
         """The number of processes that have loaded a release."""
-        return sum(job.code is not None for job in self._state.jobs)
+        return sum(job.code is not None for job in self.state.jobs)
 
     @property
     def summary(self) -> CreatorSummary:
         """The creator's name and resources."""
-        runtime = self._state.runtime
-        project = next((announcement.project for announcement in self._state.announced.values()), "")
+        runtime = self.state.runtime
+        project = next((announcement.project for announcement in self.state.announced.values()), "")
         return CreatorSummary(project, runtime.quota, runtime.host.supervisor.quota, self.process_count)
 
     async def _follow_policy(self) -> None:
         while True:
-            self._state.wake.clear()
-            async with self._state.reporting("cannot apply the policy for a creator's releases"):
-                await self._state.read_decisions()
+            self.state.wake.clear()
+            async with self.state.reporting("cannot apply the policy for a creator's releases"):
+                await self.state.read_decisions()
                 self._stop_jobs()
-                record_decisions(self._state)
-                self._state.read_secrets()
-                self._state.depths.retain(self._state.announced)
+                record_decisions(self.state)
+                self.state.read_secrets()
+                self.state.depths.retain(self.state.announced)
                 self._preparer.start_background_jobs()
                 self._advertise()
-                if not any(job.is_outdated for job in self._state.jobs):
+                if not any(job.is_outdated for job in self.state.jobs):
                     await self._close_retired()
                 self._folder.request_tidying()
             with suppress(TimeoutError):
-                async with asyncio.timeout(self._state.shared.poll_interval_s):
-                    await self._state.wake.wait()
+                async with asyncio.timeout(self.state.shared.poll_interval_s):
+                    await self.state.wake.wait()
 
     def _stop_jobs(self) -> None:
-        idle_since = asyncio.get_running_loop().time() - self._state.shared.idle_s
+        idle_since = asyncio.get_running_loop().time() - self.state.shared.idle_s
         # A running release may use the network only at an alarm or a new execution, whose tick cannot wait for a start.
         if not self.process_count:
-            self._state.runtime.host.supervisor.stop_if_idle(idle_since)
-        for job in self._state.jobs:
+            self.state.runtime.host.supervisor.stop_if_idle(idle_since)
+        for job in self.state.jobs:
             is_idle = job.code is not None and (job.last_call or job.started_at) < idle_since
-            if not self._state.is_allowed(job) or (not job.calls and (is_idle or job.is_outdated)):
+            if not self.state.is_allowed(job) or (not job.calls and (is_idle or job.is_outdated)):
                 job.stop()
 
     def _advertise(self) -> None:
-        states = self._state.states()
+        states = self.state.states()
         for digest, state in states.items():
             if digest not in self.advertised or state.status is not self.advertised[digest].status:
-                self._state.log.info(
+                self.state.log.info(
                     "a release changed its state",
-                    project=self._state.announced[digest].project,
+                    project=self.state.announced[digest].project,
                     digest=f"0x{digest.hex()}",
                     state=state.status.value,
                     detail=state.detail,
@@ -219,7 +204,7 @@ class FolderKeeper:
     """Saves a creator's records, evicts releases to stay within the disk limits, and reserves room for rejections."""
 
     def __init__(self, state: CreatorState) -> None:
-        self._state = state
+        self.state = state
         self._saved: dict[bytes, Record] = {}
         self._needs_tidying = asyncio.Event()
 
@@ -231,58 +216,58 @@ class FolderKeeper:
         """Load the creator's records, and retry until that succeeds. An error must not stop the other creators."""
         is_read = False
         while not is_read:
-            async with self._state.reporting("cannot read a creator's folder"):
-                await self._state.installer.scan()
-                self._saved = await self._state.installer.in_thread(self._state.installer.folder.read_records)
-                self._state.records, is_read = dict(self._saved), True
+            async with self.state.reporting("cannot read a creator's folder"):
+                await self.state.installer.scan()
+                self._saved = await self.state.installer.in_thread(self.state.installer.folder.read_records)
+                self.state.records, is_read = dict(self._saved), True
             if not is_read:
-                await asyncio.sleep(self._state.shared.poll_interval_s)
+                await asyncio.sleep(self.state.shared.poll_interval_s)
 
     async def run(self) -> None:
         """Update the folder on request, until cancelled."""
         while True:
             await self._needs_tidying.wait()
             self._needs_tidying.clear()
-            async with self._state.reporting("cannot update the folder of a creator's releases"):
+            async with self.state.reporting("cannot update the folder of a creator's releases"):
                 await self._tidy_folder()
 
     async def _tidy_folder(self) -> None:
-        if not self._state.has_read:
+        if not self.state.has_read:
             return
         proven = self._proven()
         used_at = {
             digest: max(record.used_at, record.announced_at) if digest in proven else 0
-            for digest, record in self._state.records.items()
+            for digest, record in self.state.records.items()
         }
         # Evicting without a decision could delete an accepted release in place of a rejected one.
         unknown = {
-            digest for digest in self._state.announced if self._state.decisions[digest] is Decision.UNREADABLE
+            digest for digest in self.state.announced if self.state.decisions[digest] is Decision.UNREADABLE
         }
         try:
-            await self._state.installer.evict(
-                self._state.config, used_at, self._state.in_use() | unknown, self._state.waiting()
+            await self.state.installer.evict(
+                self.state.config, used_at, self.state.in_use() | unknown, self.state.waiting()
             )
         except OSError:
             await self._save_records()
             raise
         await self._save_records()
-        await self._state.installer.in_thread(self._state.installer.folder.reserve_rejections)
+        await self.state.installer.in_thread(self.state.installer.folder.reserve_rejections)
 
     def _proven(self) -> set[bytes]:
         """Return the accepted releases that have loaded. They are evicted last."""
-        loaded = (digest for digest in self._state.announced if self._state.records[digest].has_loaded)
-        return {digest for digest in loaded if self._state.hold(digest) is None}
+        loaded = (digest for digest in self.state.announced if self.state.records[digest].has_loaded)
+        return {digest for digest in loaded if self.state.hold(digest) is None}
 
     async def _save_records(self) -> None:
-        records = dict(self._state.records)
+        records = dict(self.state.records)
         # The history goes first, so that a crash can repeat a line, but cannot lose one.
-        if lines := self._state.unsaved_history[:]:
+        if lines := self.state.unsaved_history[:]:
             # The records hold rejections, so a failure here must not keep them from being saved.
-            async with self._state.reporting("cannot write the history of decisions"):
-                await self._state.installer.in_thread(self._state.installer.folder.append_history, lines)
-                del self._state.unsaved_history[: len(lines)]
+            async with self.state.reporting("cannot write the history of decisions"):
+                await self.state.installer.in_thread(self.state.installer.folder.append_history, lines)
+                del self.state.unsaved_history[: len(lines)]
         if _coarse(records) != _coarse(self._saved):
-            await self._state.installer.in_thread(self._state.installer.folder.write_records, records)
+            await self.state.installer.in_thread(self.state.installer.folder.write_records, records)
             self._saved = records
 
 
@@ -290,66 +275,64 @@ class AnnouncementFollower:
     """Keeps a creator's announcements and records up to date."""
 
     def __init__(self, state: CreatorState) -> None:
-        self._state = state
+        self.state = state
         self._in_review: set[bytes] = set()
         """The releases whose review delay was counting down at the latest chain read. Empty if that read failed."""
 
     async def run(self) -> None:
         """Poll the chain until cancelled."""
         while True:
-            async with self._state.reporting("cannot read a creator's announcements"):
+            async with self.state.reporting("cannot read a creator's announcements"):
                 await self._read_announcements()
-            await asyncio.sleep(self._state.shared.poll_interval_s)
+            await asyncio.sleep(self.state.shared.poll_interval_s)
 
     async def _read_announcements(self) -> None:
         in_review, self._in_review = self._in_review, set()
-        listed = await self._state.sources.announcements.announcements(self._state.address)
+        listed = await self.state.sources.announcements.announcements(self.state.address)
         announced = {announcement.digest: announcement for announcement in reversed(listed)}
         is_delaying = any(
-            state.status is ReleaseStatus.WAITING_FOR_DELAY for state in self._state.states().values()
+            state.status is ReleaseStatus.WAITING_FOR_DELAY for state in self.state.states().values()
         )
-        if announced != self._state.announced or is_delaying:
-            now = max(await self._state.sources.head_time(), self._state.now)
+        if announced != self.state.announced or is_delaying:
+            now = max(await self.state.sources.head_time(), self.state.now)
             # Read before a release becomes known, so that it cannot run before its rejection is noticed.
-            await self._state.read_decisions(announced)
+            await self.state.read_decisions(announced)
             for digest, announcement in announced.items():
-                record = self._state.records.get(digest)
+                record = self.state.records.get(digest)
                 if record is not None and digest in in_review:
-                    record = policy.reviewed(
-                        record, now - self._state.now, self._state.shared.poll_interval_s
-                    )
-                self._state.records[digest] = policy.observe(record, announcement.announced_at)
-                if announcement != self._state.announced.get(digest):
+                    record = policy.reviewed(record, now - self.state.now, self.state.shared.poll_interval_s)
+                self.state.records[digest] = policy.observe(record, announcement.announced_at)
+                if announcement != self.state.announced.get(digest):
                     # New mirrors are worth an early retry, but the creator must not be able to reset the backoff.
-                    self._state.retries.hasten(digest)
-            if not self._state.has_read:
+                    self.state.retries.hasten(digest)
+            if not self.state.has_read:
                 latest = {announcement.project: announcement.digest for announcement in listed}
-                self._state.unchecked = set(latest.values())
-            self._state.announced, self._state.now = announced, now
+                self.state.unchecked = set(latest.values())
+            self.state.announced, self.state.now = announced, now
             self._in_review = set(filter(self._is_delay_running, announced))
-            self._state.read_secrets()
+            self.state.read_secrets()
             self._forget_withdrawn()
-            self._state.wake.set()
-        self._state.has_read = True
+            self.state.wake.set()
+        self.state.has_read = True
 
     def _is_delay_running(self, digest: bytes) -> bool:
-        hold = self._state.hold(digest)
+        hold = self.state.hold(digest)
         return (
             hold is not None
             and hold.status is ReleaseStatus.WAITING_FOR_DELAY
-            and self._state.is_readable(digest)
+            and self.state.is_readable(digest)
         )
 
     def _forget_withdrawn(self) -> None:
-        needed = {*self._state.announced, *(job.digest for job in self._state.jobs)}
+        needed = {*self.state.announced, *(job.digest for job in self.state.jobs)}
         # Decided releases are kept for good, or the creator could flush out a rejection or the choice of wheels.
         undecided = {
             digest
-            for digest, record in self._state.records.items()
-            if not (record.is_rejected or record.is_approved or digest in self._state.listings)
+            for digest, record in self.state.records.items()
+            if not (record.is_rejected or record.is_approved or digest in self.state.listings)
         }
-        withdrawn = sorted(undecided - needed, key=lambda digest: self._state.records[digest].announced_at)
+        withdrawn = sorted(undecided - needed, key=lambda digest: self.state.records[digest].announced_at)
         for digest in withdrawn[: max(len(undecided) - MAX_RECORDS, 0)]:
-            del self._state.records[digest]
-            self._state.retries.forget(digest)
-            self._state.decisions.pop(digest, None)
+            del self.state.records[digest]
+            self.state.retries.forget(digest)
+            self.state.decisions.pop(digest, None)

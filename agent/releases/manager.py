@@ -85,12 +85,12 @@ class ReleaseManager(Releases):
     def max_calls(self, creator: Address) -> int | None:
         """Return the creator's limit on concurrent calls, or None if the creator is not accepted."""
         releases = self._creators.get(creator)
-        return None if releases is None else releases.config.max_calls
+        return None if releases is None else releases.state.config.max_calls
 
     def known_secrets(self, creator: Address) -> KnownSecrets:
         """Return the secrets that the creator's code may have seen."""
         releases = self._creators.get(creator)
-        return KnownSecrets() if releases is None else releases.known_secrets
+        return KnownSecrets() if releases is None else releases.state.runtime.known_secrets
 
     def require_loaded(self, release: ReleaseId, definition_hash: bytes) -> None:
         """Raise HandlerError unless the release is accepted now, has loaded, and compiled to the definition."""
@@ -102,7 +102,7 @@ class ReleaseManager(Releases):
     def is_barred(self, creator: Address, operator_set: OperatorSetId) -> bool:
         """Return True if the operator accepts the creator only in other operator sets."""
         releases = self._creators.get(creator)
-        allowed = None if releases is None else releases.config.operator_sets
+        allowed = None if releases is None else releases.state.config.operator_sets
         return allowed is not None and str(operator_set) not in allowed
 
     def warnings(self) -> list[HourglassError]:
@@ -115,7 +115,7 @@ class ReleaseManager(Releases):
 
     def reports(self) -> list[ReleaseReport]:
         """Return a report on each announced release. Each creator's latest release comes first."""
-        return [report for creator in self._creators.values() for report in creator.reports()]
+        return [report for creator in self._creators.values() for report in creator.state.reports()]
 
     def bundle_file(self, release: ReleaseId) -> Path | None:
         """Return the path of an announced release's bundle, or None if the agent does not have the bundle."""
@@ -136,7 +136,7 @@ class ReleaseManager(Releases):
             # Without this key, authors would assume an agent of an earlier version, which may serve any workflow.
             self._metadata = {SERVES_METADATA_KEY: NO_DEFINITION} | encode_release_states(advertised)
             self._metadata |= encode_operator_sets(
-                {address: creator.config.operator_sets for address, creator in self._creators.items()}
+                {address: creator.state.config.operator_sets for address, creator in self._creators.items()}
             )
         return self._metadata
 
@@ -147,7 +147,8 @@ class ReleaseManager(Releases):
         runtimes = {
             address: self._sources.runtime(creator)
             for address, creator in accepted.items()
-            if address not in self._creators or not self._creators[address].config.has_same_runtime(creator)
+            if address not in self._creators
+            or not self._creators[address].state.config.has_same_runtime(creator)
         }
         self._config = config.model_copy(update={"directory": self._config.directory})
         try:
@@ -287,5 +288,5 @@ class ReleasePerformer:
                 return await call(code, max(deadline - clock(), 0.0))
         except HandlerError as error:
             # Any error may quote the author's text, such as a file name, so none is searched for other secrets.
-            error.detail = ConfinedText(redact(error.detail, self.creator.known_secrets))
+            error.detail = ConfinedText(redact(error.detail, self.creator.state.runtime.known_secrets))
             raise

@@ -24,7 +24,6 @@ from hourglass.chain.port import ChainState
 from hourglass.chain.reading.history_probes import keeps_state, pinned_read_age_s
 from hourglass.errors import HourglassError
 from hourglass.reasons import Reason
-from hourglass.secrets.known import KnownSecrets
 from hourglass.secrets.redaction import ConfinedText, hide_paths, redact, redact_for_publication
 from hourglass.workflow.identifiers import Address
 from messages.releases import ReleaseState, ReleaseStatus
@@ -173,11 +172,6 @@ class CreatorState:
         self._problems: dict[str, str] = {}
 
     @property
-    def known_secrets(self) -> KnownSecrets:
-        """The secrets that the creator's code may have seen."""
-        return self.runtime.known_secrets
-
-    @property
     def acceptance(self) -> Acceptance:
         """The operator's policy, applied to the current records and decisions."""
         return Acceptance(self.config.delay_s, self.listings, self.records, self.decisions)
@@ -315,7 +309,7 @@ class CreatorState:
             return error.reason, "The operator's log has the details."
         if isinstance(error, HourglassError):
             detail = error.detail.replace(f"{self.installer.folder.installed}/", "")
-            detail = ConfinedText(redact(detail, self.known_secrets))
+            detail = ConfinedText(redact(detail, self.runtime.known_secrets))
             return error.reason, hide_paths(redact_for_publication(detail))[:MAX_FAILURE_LENGTH]
         if isinstance(error, OSError):
             return Reason.RELEASE_STORAGE_FAILED, f"{error.strerror}."

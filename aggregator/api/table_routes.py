@@ -13,10 +13,10 @@ from aiohttp import web
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.chain.client import EvmChain
-from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.reading.state_reader import MAX_TABLES, TableId
 from hourglass.chain.tables.copies import encode_copy
+from hourglass.chain.tables.operator_sets import read_latest_timestamp
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.runtime.token_bucket import TokenBucket
@@ -109,9 +109,7 @@ class TableRoutes:
             verifier := await self._address("verifier")
         ):
             return False
-        (latest,) = await self.chain.view(
-            load_contract("OperatorTable"), verifier, "latestReferenceTimestamp", operator_set
-        )
+        latest = await read_latest_timestamp(self.chain, verifier, operator_set)
         if latest:
             self._latest[operator_set] = latest
         return bool(latest == timestamp)

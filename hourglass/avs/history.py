@@ -20,7 +20,10 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.roles import current_holders, granted_pairs
 from hourglass.chain.encoding.codec import declare_functions, load_contract
 from hourglass.chain.encoding.view_batches import MAX_VIEWS
-from hourglass.chain.endpoints.block_ranges import MAX_RANGE, read_in_ranges, sparse_search_range_size
+from hourglass.chain.endpoints.block_ranges import (
+    MAX_RANGE,
+    search_in_ranges,
+)
 from hourglass.chain.port import ChainLog
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
@@ -224,7 +227,7 @@ class History:
 
     async def _read(self, first: int, last: int, emitter: Address | None, topics: Topics) -> list[ChainLog]:
         read = partial(self.chain.logs_matching, emitter, topics)
-        ranges = read_in_ranges(read, BlockNumber(first), BlockNumber(last), size=sparse_search_range_size())
+        ranges = search_in_ranges(read, BlockNumber(first), BlockNumber(last))
         return [log async for _, logs in ranges for log in logs]
 
 

@@ -139,6 +139,16 @@ async def first_block_between(
     return late.number
 
 
+async def bisect_blocks(chain: HeaderSource, first: int, last: int, timestamp: int) -> BlockNumber:
+    """Return the first block from `first` on whose timestamp is at least `timestamp`, or `last`. Raises ChainError."""
+    while first < last:
+        middle = (first + last) // 2
+        block = await chain.block(BlockNumber(middle))
+        # Nodes prune the oldest blocks first, so treat a missing block as too old.
+        first, last = (middle + 1, last) if block is None or block.timestamp < timestamp else (first, middle)
+    return BlockNumber(first)
+
+
 async def require_block(chain: HeaderSource, number: int) -> Block:
     """Return a header. Raises ChainError(ENDPOINT_LAGS) if the endpoint does not have it."""
     block = await chain.block(BlockNumber(number))

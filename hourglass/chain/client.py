@@ -10,12 +10,12 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.encoding.codec import Contract, load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.lag import check_lag
 from hourglass.chain.endpoints.lag_limit import LagLimit
 from hourglass.chain.endpoints.new_blocks import HeadNotifier
 from hourglass.chain.endpoints.opening import create_head_notifier, open_endpoints
-from hourglass.chain.endpoints.rpc import RpcConnection, isolated
+from hourglass.chain.endpoints.rpc import isolated
 from hourglass.chain.port import Block
 from hourglass.chain.reading.event_reader import EventReader
 from hourglass.chain.reading.handler_reads import HandlerReads
@@ -33,17 +33,12 @@ if TYPE_CHECKING:
 
 
 @dataclass
-class EvmChain:
+class EvmChain(ContractCalls):
     """A client for one deployed state machine. Open it with `connect`.
 
     Implements `port.Chain`, and adds methods for reading other contracts on the same chain.
     """
 
-    rpc: RpcConnection
-    """The RPC connection. Do not reassign it; use `dataclasses.replace` to get a client with another connection."""
-    chain_id: ChainId
-    state_machine: Address
-    machine: Contract
     eigenlayer: "EigenLayerTables | None" = None
     """Rebuilds BN254 operator tables from EigenLayer's contracts. None if the verifier stores the full tables."""
     aggregator_urls: tuple[str, ...] = ()
@@ -58,22 +53,6 @@ class EvmChain:
     def __post_init__(self) -> None:
         """Create the helper objects and expose their methods on this client."""
         calls = self._calls = ContractCalls(self.rpc, self.chain_id, self.state_machine, self.machine)
-        self.view, self.call_at_block, self.schedule_start_block = (
-            calls.view,
-            calls.call_at_block,
-            calls.schedule_start_block,
-        )
-        self.balance, self.balance_at, self.check_chain_id = (
-            calls.balance,
-            calls.balance_at,
-            calls.check_chain_id,
-        )
-        self.view_or_none, self.is_contract_approval_valid = (
-            calls.view_or_none,
-            calls.is_contract_approval_valid,
-        )
-        self.code, self.has_code, self.word_at = calls.code, calls.has_code, calls.read_storage_slot
-        self.storage_root = calls.storage_root
 
         reads = HandlerReads(calls)
         self.call_batch, self.mined_transaction = reads.call_batch, reads.mined_transaction
@@ -90,8 +69,7 @@ class EvmChain:
         events = self._event_reader = EventReader(calls)
         self.head, self.block, self.start_block = events.head, events.block, events.start_block
         self.block_by_hash = events.block_by_hash
-        self.finalized_block_number, self.call_latest = events.finalized_block_number, calls.call_latest
-        self.call_views = calls.call_views
+        self.finalized_block_number = events.finalized_block_number
         self.events, self.events_in_block, self.execution_events = (
             events.events,
             events.events_in_block,

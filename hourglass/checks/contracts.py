@@ -2,16 +2,14 @@
 
 from collections.abc import AsyncIterator, Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import partial
 from pathlib import Path
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig, WatchedChainConfig, destinations_of
 from hourglass.chain.contracts.builds import GUARDED_FEEDS, builds_of, identify_deployment
 from hourglass.chain.contracts.upgrades import VERSIONS
-from hourglass.chain.encoding import decoding
-from hourglass.chain.encoding.codec import Contract, load_contract
-from hourglass.chain.endpoints.block_ranges import search_in_ranges
+from hourglass.chain.deployed_contract import DeployedContract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.gas_deposits import CONTRACT, GAS_DEPOSITS, GasDeposits
 from hourglass.chain.fees.vault import FeeVault
@@ -33,11 +31,12 @@ from hourglass.extensions.delivery.contracts.remote_deliveries import open_remot
 from hourglass.extensions.fees.earlier.meter import StreamMeter
 from hourglass.operations.feeds.decimals import find_unchecking_policy
 from hourglass.operations.network_config import NetworkConfig
+from hourglass.operations.pay.contract_events import search_events
 from hourglass.operations.payer import NetworkReader
 from hourglass.operations.progress import Progress
 from hourglass.operations.schedules.renewals import can_reject_tables, explain_missing_cover
 from hourglass.project.contract_addresses import project_folder, read_addresses
-from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, PhaseIndex, WorkflowId
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, PhaseIndex, WorkflowId
 
 CHECK_NAME = "contract versions"
 UNKNOWN_CODE_ADVICE = (
@@ -88,11 +87,11 @@ async def _check_renewals(
     """Check that aggregators could replace the streams of the most recently registered workflows."""
     if not await can_reject_tables(chain, network):
         return
-    read = partial(_read_events, chain, chain.machine, "WorkflowRegistered", str(chain.state_machine))
-    first, last, names = await chain.start_block(), (await chain.head()).number, list[tuple[Address, str]]()
     try:
-        async for _, events in search_in_ranges(read, first, last):
-            names += [(event["creator"], event["name"]) for event in events]
+        events = await search_events(
+            DeployedContract(chain, chain.state_machine, chain.machine), "WorkflowRegistered"
+        )
+        names = [(event["creator"], event["name"]) for event in events]
         for creator, name in list(dict.fromkeys(reversed(names)))[:MAX_CHECKED_WORKFLOWS]:
             workflow = await chain.latest_workflow(creator, name)
             if workflow is not None and any(phase.is_stream for phase in workflow.definition.phases):
@@ -257,7 +256,6 @@ async def find_consumers(
     `creators` limits the search to their workflows. Raises ChainError.
     """
     consumers: dict[tuple[WorkflowId, PhaseIndex, int], Address] = {}
-    first, last = await source_chain.start_block(), (await source_chain.head()).number
     sources = (
         ("Deliveries", "ConsumerSet", config.deliveries),
         ("Reports", "RemoteConsumerSet", config.reports),
@@ -265,11 +263,10 @@ async def find_consumers(
     for name, event_name, address in sources:
         if address is None:
             continue
-        read = partial(_read_events, source_chain, load_contract(name), event_name, address)
-        async for _, events in search_in_ranges(read, first, last):
-            for event in events:
-                chain_id = event.get("chainId", source_chain.chain_id)
-                consumers[event["workflowId"], event["phaseIndex"], chain_id] = event["consumer"]
+        contract = DeployedContract(source_chain, Address.parse(address), load_contract(name))
+        for event in await search_events(contract, event_name):
+            chain_id = event.get("chainId", source_chain.chain_id)
+            consumers[event["workflowId"], event["phaseIndex"], chain_id] = event["consumer"]
     consumers = {key: consumer for key, consumer in consumers.items() if consumer != ZERO_ADDRESS}
     creator_of = {
         workflow_id: await _find_creator_if_latest(source_chain, workflow_id, creators)
@@ -280,25 +277,6 @@ async def find_consumers(
         for (workflow_id, _, chain_id), consumer in consumers.items()
         if (creator := creator_of[workflow_id]) is not None
     }
-
-
-async def _read_events(
-    source_chain: EvmChain,
-    contract: Contract,
-    event_name: str,
-    address: str,
-    first: BlockNumber,
-    last: BlockNumber,
-) -> tuple[decoding.Json, ...]:
-    """Return the decoded fields of all events of one type in a block range."""
-
-    def decode(logs: list[decoding.Json]) -> tuple[decoding.Json, ...]:
-        return tuple(event[1] for log in logs if (event := decoding.decode_log(contract, log)))
-
-    topics = ["0x" + contract.event_topic(event_name).hex()]
-    return await source_chain.logs(
-        {"address": address, "fromBlock": hex(first), "toBlock": hex(last), "topics": topics}, decode
-    )
 
 
 async def _find_creator_if_latest(

@@ -20,8 +20,6 @@ from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, C
 
 if TYPE_CHECKING:
     from hourglass.chain.endpoints.web3_provider import AsyncWeb3, Web3Requests
-if TYPE_CHECKING:
-    from hourglass.chain.endpoints.web3_provider import Web3Requests
 
 
 async def open_web3_chain(

@@ -26,10 +26,6 @@ The value equals two Ethereum epochs, after which a block is usually final.
 """
 
 
-def _ignore_progress(done: int, total: int) -> None:
-    """The default progress callback, which does nothing."""
-
-
 async def _unknown_execution_count(_block: BlockNumber) -> None:
     """The default execution counter, which returns None for an unknown count."""
 
@@ -42,7 +38,7 @@ class EventLog:
     events: list[LoggedEvent] = field(default_factory=list)
     now: ChainTime = ChainTime(0)
     """Timestamp of the head block at the latest read."""
-    on_progress: Callable[[int, int], None] = _ignore_progress
+    on_progress: Callable[[int, int], None] = lambda _done, _total: None
     """Progress callback, called with the number of blocks read and the total."""
     count: Callable[[BlockNumber], Awaitable[int | None]] = _unknown_execution_count
     """Returns the number of executions started up to and including a block, or None if unknown."""

@@ -47,14 +47,6 @@ Some delay is normal, because the aggregator waits for blocks to be confirmed.
 """
 
 
-def _ignore_bus_error(error: BusError) -> None:
-    """The default bus error callback, which does nothing."""
-
-
-def _ignore_silence(url: str) -> None:
-    """The default callback for an aggregator that does not respond, which does nothing."""
-
-
 @dataclass(slots=True)
 class Sources:
     """The off-chain sources to query. Without any, verdicts rely on the chain alone."""
@@ -70,8 +62,8 @@ class Sources:
     logs: Sequence[LogLine] = ()
     bn254_end: ChainTime | None = None
     """The last timestamp at which the contract accepts BN254 signatures, or None if there is no cutoff."""
-    on_bus_failure: Callable[[BusError], None] = _ignore_bus_error
-    on_silent_aggregator: Callable[[str], None] = _ignore_silence
+    on_bus_failure: Callable[[BusError], None] = lambda _error: None
+    on_silent_aggregator: Callable[[str], None] = lambda _url: None
     """Called with an aggregator's URL whenever it fails to return an execution's records."""
     _silent: set[str] = field(default_factory=set, init=False)
     """The aggregators whose latest query failed. They get the short timeout, so that a hung one delays only once."""

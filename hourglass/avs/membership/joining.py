@@ -22,7 +22,7 @@ from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.equivocation_judge import Judge
 from hourglass.chain.encoding.codec import SELECTOR_BYTES, load_contract
-from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
+from hourglass.chain.endpoints.block_ranges import search_in_ranges
 from hourglass.common.keccak import keccak
 from hourglass.operations.payer import Payer
 from hourglass.settings.usage_errors import invalid_config_error
@@ -528,7 +528,7 @@ async def read_metadata_uri(chain: EvmChain, delegation_manager: Address, operat
         chain.logs_matching, delegation_manager, (METADATA_TOPIC, operator.rjust(WORD_BYTES, b"\0"))
     )
     blocks = BlockNumber(0), (await chain.head()).number
-    async for _, logs in read_in_ranges(read, *blocks, newest_first=True, size=sparse_search_range_size()):
+    async for _, logs in search_in_ranges(read, *blocks, newest_first=True):
         if logs:
             (uri,) = decode_leniently(["bytes"], logs[-1].data)
             return bytes(uri).decode("utf-8", "replace")

@@ -1,25 +1,25 @@
 """Client for `EquivocationJudge`: submits double-signing evidence, and reads judgements and commitments."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from functools import partial
 from typing import Any
 
 from hourglass.certificate.evidence import Bn254Key, EcdsaKey, Equivocation, Key, Statement
 from hourglass.certificate.slots import ContractKind, Slot
 from hourglass.chain.calls import CallContract
-from hourglass.chain.client import EvmChain
-from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.deployed_contract import DeployedContract
+from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.common.keccak import keccak
 from hourglass.errors import RefusedError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainTime
 
 
-@dataclass(frozen=True, slots=True)
-class Judge:
+@dataclass(slots=True)
+class Judge(DeployedContract):
     """A client for one deployed `EquivocationJudge` contract."""
 
-    chain: EvmChain
-    address: Address
+    contract: Contract = field(default_factory=partial(load_contract, "EquivocationJudge"))
 
     async def supports_cross_round_evidence(self) -> bool:
         """Return True if the contract accepts evidence across rounds. Older versions accept only two digests in one
@@ -36,14 +36,14 @@ class Judge:
 
         Raises ChainError, or RevertedError if the contract is too old to support commitments.
         """
-        (time,) = await self._call_view("committedAt", str(operator))
+        (time,) = await self.read("committedAt", str(operator))
         return ChainTime(time) if time else None
 
     def build_commit_call(self) -> CallContract:
         """Build a `commit` call. With it, the sender permanently accepts slashing for conflicting results in different
         rounds.
         """
-        return CallContract(self.address, load_contract("EquivocationJudge").encode_call("commit"))
+        return self.build_call("commit")
 
     async def has_judged(self, evidence: Equivocation) -> bool:
         """Return True if the operator has already been judged for this offence. Raises ChainError."""
@@ -51,8 +51,7 @@ class Judge:
             evidence.offence_slot != evidence.slot and not await self.supports_cross_round_evidence()
         )
         slot = evidence.slot if is_per_round else evidence.offence_slot
-        (judged,) = await self._call_view("judged", await self._evidence_id(slot, evidence.operator))
-        return bool(judged)
+        return bool(await self.read_one("judged", await self._evidence_id(slot, evidence.operator)))
 
     def build_judge_call(self, evidence: Equivocation) -> CallContract:
         """Build the `judge` or `judgeAcrossRounds` call for the evidence. It costs about 300,000 gas for BN254 keys.
@@ -70,9 +69,7 @@ class Judge:
                 f"The evidence is about another state machine, {slot.state_machine} on chain {slot.chain_id}."
             )
             raise RefusedError(Reason.EVIDENCE_VOID, detail)
-        return CallContract(
-            self.address, load_contract("EquivocationJudge").encode_call(*_judge_function_and_args(evidence))
-        )
+        return self.build_call(*_judge_function_and_args(evidence))
 
     async def check_key_owner(self, evidence: Equivocation) -> None:
         """Check that the key in the evidence belongs to the operator that the evidence names.
@@ -80,18 +77,14 @@ class Judge:
         The contract slashes the key's owner, even if the evidence names another operator. Raises
         RefusedError(EVIDENCE_VOID) if the two differ, or ChainError if the simulated call reverts.
         """
-        (judged,) = await self._call_view(*_judge_function_and_args(evidence))
+        (judged,) = await self.read(*_judge_function_and_args(evidence))
         slot = evidence.slot if evidence.second_round is None else evidence.offence_slot
         if judged != await self._evidence_id(slot, evidence.operator):
             detail = f"The key that signed both statements does not belong to {evidence.operator}."
             raise RefusedError(Reason.EVIDENCE_VOID, detail)
 
     async def _evidence_id(self, slot: Slot, operator: Address) -> bytes:
-        (evidence_id,) = await self._call_view("evidenceIdOf", _slot_tuple(slot), str(operator))
-        return bytes(evidence_id)
-
-    async def _call_view(self, function: str, *arguments: Any) -> tuple[Any, ...]:
-        return await self.chain.view(load_contract("EquivocationJudge"), self.address, function, *arguments)
+        return bytes(await self.read_one("evidenceIdOf", _slot_tuple(slot), str(operator)))
 
 
 def _judge_function_and_args(evidence: Equivocation) -> tuple[Any, ...]:

@@ -1,12 +1,14 @@
 """Client for the `Releases` contract, in which creators announce the bundles that they want operators to install."""
 
 from dataclasses import dataclass, field
-from typing import Any, Protocol
+from functools import partial
+from typing import Protocol
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.deployed_contract import DeployedContract
+from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, ChainTime
@@ -47,22 +49,21 @@ class Announcements(Protocol):
 
 
 @dataclass(slots=True)
-class EvmReleases:
+class EvmReleases(DeployedContract):
     """A client for the `Releases` contract. Announcements are cached, so a poll that finds no change reads one storage
     slot.
     """
 
-    chain: EvmChain
-    address: Address
+    contract: Contract = field(default_factory=partial(load_contract, "Releases"))
     _latest: dict[Address, tuple[bytes, tuple[Announcement, ...]]] = field(default_factory=dict, init=False)
     """The revision and announcements of each creator that was polled."""
 
     async def announcements(self, creator: Address) -> tuple[Announcement, ...]:
         """Return the creator's announcements, oldest first, without withdrawn ones. Raises ChainError."""
         cached = self._latest.get(creator)
-        if cached is not None and (cached[0],) == await self._view("revisionOf", str(creator)):
+        if cached is not None and (cached[0],) == await self.read("revisionOf", str(creator)):
             return cached[1]
-        revision, rows = await self._view("announcementsOf", str(creator))
+        revision, rows = await self.read("announcementsOf", str(creator))
         announcements = tuple(
             Announcement(creator, project, bytes(digest), size, tuple(mirrors), ChainTime(announced_at))
             for digest, size, announced_at, project, mirrors in rows
@@ -72,21 +73,15 @@ class EvmReleases:
 
     def announce(self, project: str, digest: bytes, size: int, mirrors: tuple[str, ...] = ()) -> CallContract:
         """Build the call that announces a release of the sender."""
-        return self._call("announce", project, digest, size, list(mirrors))
+        return self.build_call("announce", project, digest, size, list(mirrors))
 
     def set_mirrors(self, digest: bytes, mirrors: tuple[str, ...]) -> CallContract:
         """Build the call that replaces an announcement's mirrors and keeps its time."""
-        return self._call("setMirrors", digest, list(mirrors))
+        return self.build_call("setMirrors", digest, list(mirrors))
 
     def withdraw(self, digest: bytes) -> CallContract:
         """Build the call that withdraws an announcement of the sender."""
-        return self._call("withdraw", digest)
-
-    def _call(self, function: str, *arguments: object) -> CallContract:
-        return CallContract(self.address, load_contract("Releases").encode_call(function, *arguments))
-
-    async def _view(self, function: str, *arguments: object) -> tuple[Any, ...]:
-        return await self.chain.view(load_contract("Releases"), self.address, function, *arguments)
+        return self.build_call("withdraw", digest)
 
 
 async def open_releases(chain: EvmChain, config: ChainConfig) -> EvmReleases | None:

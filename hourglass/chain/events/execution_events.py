@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
+from hourglass.chain.block_time import bisect_blocks
 from hourglass.chain.endpoints.block_ranges import RangeSize, read_in_ranges
 from hourglass.chain.endpoints.shared_reads import gather_or_cancel
 from hourglass.chain.port import Chain, ExecutionView, PhaseView
@@ -178,13 +179,4 @@ async def find_block_at_time(chain: Chain, time: ChainTime) -> BlockNumber:
     The search starts at the state machine's deployment. If all blocks are older than `time`, the head block is
     returned.
     """
-    first, last = await chain.start_block(), (await chain.head()).number
-    while first < last:
-        middle = BlockNumber((first + last) // 2)
-        block = await chain.block(middle)
-        # Nodes prune the oldest blocks first, so treat a missing block as too old.
-        if block is None or block.timestamp < time:
-            first = BlockNumber(middle + 1)
-        else:
-            last = middle
-    return first
+    return await bisect_blocks(chain, await chain.start_block(), (await chain.head()).number, time)

@@ -46,7 +46,7 @@ class VaultCovers:
             reader = VaultReader(self.chain, address)
             self._vaults[address] = reader if await reader.is_at_cost() else None
         vault = self._vaults[address]
-        return None if vault is None else Terms(*await vault.read_one("terms"))
+        return None if vault is None else await vault.terms()
 
     async def cover(self, execution: ExecutionId) -> tuple[Address, Cover] | None:
         """Return the vault that pays for an execution's gas and how much, or None if no at-cost vault does."""

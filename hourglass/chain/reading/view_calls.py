@@ -46,6 +46,7 @@ class ContractCalls:
     """Makes read-only calls to one state machine and other contracts on its chain."""
 
     rpc: RpcConnection
+    """The RPC connection. Do not reassign it; use `dataclasses.replace` to get a client with another connection."""
     chain_id: ChainId
     state_machine: Address
     machine: Contract
@@ -169,7 +170,7 @@ class ContractCalls:
         """Return the account's balance in wei."""
         return await self.request_decoded(parse_hex_quantity, "eth_getBalance", str(account), "latest")
 
-    async def read_storage_slot(self, account: Address, slot: int, block: Block) -> bytes:
+    async def word_at(self, account: Address, slot: int, block: Block) -> bytes:
         """Return the value of a contract's storage slot at exactly this block."""
         return await self.request_decoded(
             parse_hex_bytes, "eth_getStorageAt", str(account), hex(slot), block_hash_param(block)

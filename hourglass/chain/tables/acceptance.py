@@ -10,7 +10,12 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from hourglass.certificate.table_rule import TableFacts, TableLimits, judge_table
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.chain.tables.operator_sets import TABLE_UPDATE_INTERVAL_S, latest_table_info, max_table_age
+from hourglass.chain.tables.operator_sets import (
+    TABLE_UPDATE_INTERVAL_S,
+    latest_table_info,
+    max_table_age,
+    read_latest_timestamp,
+)
 from hourglass.chain.tables.roots import read_table_updater, read_validity_from_updater
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import RevertedError
@@ -95,7 +100,7 @@ async def _is_outdated(chain: "EvmChain", table: TableId, known: _Known, now: fl
     awaits_table = table.timestamp == LATEST or table.timestamp <= facts.resumed_at
     if not awaits_table and now < known.refreshed_at + CLOCK_TTL_S:
         return False
-    return await _latest_timestamp(chain, known.verifier, table) != facts.latest
+    return await read_latest_timestamp(chain, known.verifier, table.operator_set) != facts.latest
 
 
 async def _look_up(chain: "EvmChain", table: TableId, verifier: Address | None, now: float) -> _Known | None:
@@ -105,7 +110,7 @@ async def _look_up(chain: "EvmChain", table: TableId, verifier: Address | None, 
         verifier, latest, _ = await latest_table_info(chain, table.operator_set)
         receiver = TableLimits(max_age_s=await max_table_age(chain) or 0)
     else:
-        latest = await _latest_timestamp(chain, verifier, table)
+        latest = await read_latest_timestamp(chain, verifier, table.operator_set)
     if not latest:
         return None
     timestamp = table.timestamp or latest
@@ -126,13 +131,6 @@ async def _look_up(chain: "EvmChain", table: TableId, verifier: Address | None, 
         interval_s=TABLE_UPDATE_INTERVAL_S.get(chain.chain_id, 0),
     )
     return _Known(facts, verifier, await read_table_updater(chain, verifier), now)
-
-
-async def _latest_timestamp(chain: "EvmChain", verifier: Address, table: TableId) -> int:
-    (latest,) = await chain.view(
-        load_contract("OperatorTable"), verifier, "latestReferenceTimestamp", table.operator_set
-    )
-    return int(latest)
 
 
 def rank_verdicts(verdicts: Sequence[bool | None]) -> tuple[bool, int, int]:

@@ -163,17 +163,15 @@ async def max_table_age(chain: "EvmChain") -> int | None:
 async def latest_table_info(chain: "EvmChain", operator_set: OperatorSetId) -> tuple[Address, int, bool]:
     """Return the set's verifier, the timestamp of its latest table (0 if none), and whether it uses ECDSA keys."""
     (bn254,) = await chain.view(chain.machine, chain.state_machine, "verifier")
-    if newest := await _latest_timestamp(chain, bn254, operator_set):
+    if any(bn254) and (newest := await read_latest_timestamp(chain, bn254, operator_set)):
         return bn254, newest, False
     (ecdsa,) = await chain.view(chain.machine, chain.state_machine, "ecdsaVerifier")
-    newest = await _latest_timestamp(chain, ecdsa, operator_set)
+    newest = await read_latest_timestamp(chain, ecdsa, operator_set) if any(ecdsa) else 0
     return (ecdsa, newest, True) if newest else (bn254, 0, False)
 
 
-async def _latest_timestamp(chain: "EvmChain", verifier: Address, operator_set: OperatorSetId) -> int:
+async def read_latest_timestamp(chain: "EvmChain", verifier: Address, operator_set: OperatorSetId) -> int:
     """Return the timestamp of the verifier's latest table for the set, or 0. Works with BN254 and ECDSA verifiers."""
-    if not any(verifier):
-        return 0
     (newest,) = await chain.view(
         load_contract("OperatorTable"), verifier, "latestReferenceTimestamp", operator_set
     )

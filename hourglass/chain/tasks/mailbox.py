@@ -7,12 +7,13 @@ from typing import Any
 from hourglass.certificate.certificates import Certificate
 from hourglass.certificate.digests import task_message_hash
 from hourglass.certificate.operator_table import CurveType
+from hourglass.chain.block_time import bisect_blocks
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.deployed_contract import FollowedContract
 from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.encoding.decoding import DECODING_ERRORS, Json, log_position
-from hourglass.chain.endpoints.shared_reads import CoalescedReads, gather_or_cancel
+from hourglass.chain.endpoints.shared_reads import gather_or_cancel
 from hourglass.chain.port import Block
 from hourglass.chain.tasks.port import CacheNonSigners, LoggedTaskEvent
 from hourglass.chain.tasks.values import (
@@ -51,10 +52,6 @@ class EvmTaskMailbox(FollowedContract[LoggedTaskEvent]):
     """Implements `port.TaskMailbox` for a deployed TaskMailbox contract."""
 
     contract: Contract = field(default_factory=partial(load_contract, "TaskMailbox"))
-    _head_reads: CoalescedReads[Address, Block] = field(
-        default_factory=partial(CoalescedReads, requires_fresh=True)
-    )
-    """In-flight reads of the head block."""
 
     @property
     def chain_id(self) -> ChainId:
@@ -83,13 +80,7 @@ class EvmTaskMailbox(FollowedContract[LoggedTaskEvent]):
         # Search backward from the head before bisecting, because many nodes have pruned the oldest blocks.
         while low and not await is_older(low):
             low, high, step = max(0, low - step), low, 2 * step
-        while low < high:
-            middle = (low + high) // 2
-            if await is_older(middle):
-                low = middle + 1
-            else:
-                high = middle
-        return BlockNumber(low)
+        return await bisect_blocks(self, low, high, oldest)
 
     def build_logged_event(self, log: Json, name: str, f: Json) -> LoggedTaskEvent | None:
         """Decode a `TaskCreated` or `TaskVerified` log. Returns None for other events."""
@@ -98,7 +89,7 @@ class EvmTaskMailbox(FollowedContract[LoggedTaskEvent]):
 
     async def task(self, task_hash: TaskHash) -> TaskView | None:
         """Return a task's latest state. Its `as_of` and `block` fields may be one block older than the other fields."""
-        head = await self._head_reads.read(self.address, self.head)
+        head = await self.head()
         found = await self.read_one("getTaskInfo", task_hash)
         try:
             return _decode_task(head, task_hash, found)

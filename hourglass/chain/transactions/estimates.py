@@ -34,9 +34,6 @@ GAS_ABOVE_CAP = "GasAboveCap"
 """The error of a call that uses more gas than a gas deposit pays for. A limit above GAS_CAP would hide the gas of new
 storage from the contract, so the call would succeed, and its sender would bear that gas.
 """
-if TYPE_CHECKING:
-    from hourglass.chain.calls import SubmitPhaseResult
-
 ESTIMATE_TTL_S = 60.0
 """Seconds for which a cached gas estimate is valid."""
 COLD_ACCESS_GAS = 50_000

@@ -5,6 +5,7 @@ Hard forks change these prices, and chains adopt forks at different times.
 
 from dataclasses import dataclass
 
+from hourglass.chain.encoding.evm_code import op, push
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
 from hourglass.chain.endpoints.urls import mask_url
 from hourglass.chain.gas_limits import GAS_CAP, MAX_SIMULATION_GAS
@@ -17,9 +18,6 @@ PROBE_GAS = 4_000_000
 CODE_BYTES = 256
 STANDARD_SLOT_GAS = 22_100
 """Gas for a new storage slot on chains that meter storage as execution gas (EIP-2929)."""
-
-GAS, SWAP1, SUB, POP = b"\x5a", b"\x90", b"\x03", b"\x50"
-SSTORE, MSTORE, CREATE, RETURN = b"\x55", b"\x52", b"\xf0", b"\xf3"
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,27 +85,21 @@ async def read_storage_prices_or_default(rpc: RpcConnection) -> StoragePrices:
 # ── The probe: creation code that measures its own gas ────────────────────────────────────────────────
 
 
-def _encode_push(number: int, size: int = 1) -> bytes:
-    return bytes([0x5F + size]) + number.to_bytes(size, "big")
-
-
 def _deployment_code(size: int) -> bytes:
     """Return EVM code that deploys a contract of `size` zero bytes."""
-    code = _encode_push(size, 2) + _encode_push(0) + RETURN
+    code = op("return", 0, push(size, 2))
     free = 3 * WORD_BYTES
     begins = free + WORD_BYTES - len(code)
-    kept = _encode_push(int.from_bytes(code, "big"), len(code)) + _encode_push(free) + MSTORE
-    return kept + _encode_push(len(code)) + _encode_push(begins) + _encode_push(0) + CREATE + POP
+    kept = op("mstore", free, push(int.from_bytes(code, "big"), len(code)))
+    return kept + op("pop", op("create", 0, begins, len(code)))
 
 
 def _probe_code() -> bytes:
     """Return EVM code that reports the gas of three steps: an SSTORE, an empty deployment and a sized deployment."""
     trial = b""
-    for at, step in enumerate(
-        (_encode_push(1) + _encode_push(0) + SSTORE, _deployment_code(0), _deployment_code(CODE_BYTES))
-    ):
-        trial += GAS + step + GAS + SWAP1 + SUB + _encode_push(at * WORD_BYTES) + MSTORE
-    return trial + _encode_push(3 * WORD_BYTES) + _encode_push(0) + RETURN
+    for at, step in enumerate((op("sstore", 0, 1), _deployment_code(0), _deployment_code(CODE_BYTES))):
+        trial += op("mstore", at * WORD_BYTES, op("gas") + step + op("gas") + op("swap1") + op("sub"))
+    return trial + op("return", 0, 3 * WORD_BYTES)
 
 
 SSTORE_OVERHEAD_GAS = 3 + 3 + 2

@@ -15,7 +15,6 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.builds import builds_of
 from hourglass.chain.contracts.create2 import FACTORY, compute_create2_address
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.chain.reading.view_calls import ContractCalls
 from hourglass.chain.transactions.encoding import compute_create_address
 from hourglass.checks.node.resources import NodeResources
 from hourglass.checks.results import CheckResult, warns
@@ -74,22 +73,21 @@ async def check_missing_contract_settings(resources: NodeResources) -> AsyncIter
 
 async def _candidate_contract_addresses(chain: EvmChain) -> list[Address]:
     """Return the addresses at which the state machine's deployer may have created its next contracts."""
-    calls = ContractCalls(chain.rpc, chain.chain_id, chain.state_machine, chain.machine)
     first = hex(await chain.start_block())
     query = {"address": str(chain.state_machine), "fromBlock": first, "toBlock": first}
     try:
-        logs = await calls.request("eth_getLogs", query)
-        creation = await calls.request("eth_getTransactionByHash", logs[0]["transactionHash"])
+        logs = await chain.request("eth_getLogs", query)
+        creation = await chain.request("eth_getTransactionByHash", logs[0]["transactionHash"])
         deployer, nonce = Address.parse(creation["from"]), int(creation["nonce"], 16)
         if creation["to"] and Address.parse(creation["to"]) == FACTORY:
-            return await _find_factory_creations(chain, calls, deployer)
+            return await _find_factory_creations(chain, deployer)
     except (ChainError, LookupError, TypeError, ValueError):
         # An agent's endpoint may have pruned old logs or transactions.
         return []
     return [compute_create_address(deployer, nonce + offset) for offset in range(1, NEXT_NONCES + 1)]
 
 
-async def _find_factory_creations(chain: EvmChain, calls: ContractCalls, deployer: Address) -> list[Address]:
+async def _find_factory_creations(chain: EvmChain, deployer: Address) -> list[Address]:
     """Return the deployer's next CREATE2 contracts whose constructor takes the state machine. Raises ChainError.
 
     Their addresses depend on a salt and a guard, which an agent's settings may not reveal.
@@ -97,7 +95,7 @@ async def _find_factory_creations(chain: EvmChain, calls: ContractCalls, deploye
     first, head = await chain.start_block(), (await chain.head()).number
     found: list[Address] = []
     for number in range(first, min(first + NEXT_BLOCKS, head + 1)):
-        block = await calls.request("eth_getBlockByNumber", hex(number), True)
+        block = await chain.request("eth_getBlockByNumber", hex(number), True)
         for sent in block["transactions"]:
             if sent.get("to") and (Address.parse(sent["from"]), Address.parse(sent["to"])) == (
                 deployer,

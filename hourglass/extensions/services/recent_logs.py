@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
+from hourglass.chain.block_time import bisect_blocks
 from hourglass.chain.endpoints.block_ranges import RangeSize, read_in_ranges, sparse_search_range_size
 from hourglass.chain.port import Block, Chain, ChainLog
 from hourglass.common.bounded_cache import BoundedCache
@@ -81,15 +82,8 @@ class RecentLogs:
         """Return the first block of a UTC day that has begun, or of a later day if that day has none."""
         if (known := self._day_starts.get(day)) is not None:
             return known
-        low, high = 0, int(head.number)
-        while low < high:
-            block = await self.chain.block(BlockNumber(middle := (low + high) // 2))
-            # Nodes prune the oldest blocks first.
-            low, high = (
-                (middle + 1, high) if block is None or block.timestamp < day * DAY_S else (low, middle)
-            )
-        self._day_starts[day] = BlockNumber(low)
-        return BlockNumber(low)
+        first = self._day_starts[day] = await bisect_blocks(self.chain, 0, head.number, day * DAY_S)
+        return first
 
     async def days_of(self, blocks: Sequence[int], head: Block) -> list[int]:
         """Return the UTC day of each block in an ascending list. Only the blocks near a change of day are read."""

@@ -7,7 +7,7 @@ from typing import Any
 
 from hourglass.chain.deployed_contract import DeployedContract
 from hourglass.chain.encoding import decoding
-from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
+from hourglass.chain.endpoints.block_ranges import search_in_ranges
 from hourglass.workflow.identifiers import WORD_BYTES, BlockNumber
 
 MAX_TOPICS = 100
@@ -33,9 +33,7 @@ async def search_events(
 
     found: list[dict[str, Any]] = []
     for topics in product(*map(_split_topics, indexed)):
-        ranges = read_in_ranges(
-            partial(read, [signature, *topics]), first, last, size=sparse_search_range_size()
-        )
+        ranges = search_in_ranges(partial(read, [signature, *topics]), first, last)
         found += [event async for _, events in ranges for event in events]
     return found
 

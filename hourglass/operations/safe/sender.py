@@ -10,7 +10,6 @@ from hourglass.chain.contracts.safe import SafeCall
 from hourglass.chain.encoding.calldata import call_target, call_value_wei, encode_calldata
 from hourglass.chain.endpoints.rpc import RpcRefusedError, with_error_advice
 from hourglass.chain.fees.tokens import ETHER
-from hourglass.chain.reading.view_calls import ContractCalls
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.errors import ConfigError
 from hourglass.operations.payer import ReportingSender
@@ -62,8 +61,7 @@ class SafeSender(ReportingSender):
             try:
                 tx_hash = await chain.rpc.request(ADD_TO_BATCH, added)
             except RpcRefusedError as error:
-                calls = ContractCalls(chain.rpc, chain.chain_id, chain.state_machine, chain.machine)
-                raise calls.translate_error("eth_call", error) from error
+                raise chain.translate_error("eth_call", error) from error
         receipt = await chain.receipt(TxHash(bytes.fromhex(tx_hash[2:])))
         assert receipt is not None, "the fork has mined the call"
         return receipt

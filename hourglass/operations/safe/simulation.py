@@ -27,7 +27,6 @@ from hourglass.chain.contracts.safe import (
 )
 from hourglass.chain.endpoints.opening import chain_id_of, connection_wrapper, open_endpoints
 from hourglass.chain.endpoints.rpc import RpcConnection, RpcRefusedError
-from hourglass.chain.reading.view_calls import ContractCalls
 from hourglass.errors import ConfigError
 from hourglass.operations.safe.fork import Fork, MinedCall
 from hourglass.operations.safe.sender import ADD_TO_BATCH
@@ -265,8 +264,7 @@ async def verify_calls(chain: EvmChain, safe: Address, calls: Sequence[SafeCall]
             try:
                 await simulated.add(call)
             except RpcRefusedError as error:
-                errors = ContractCalls(chain.rpc, chain.chain_id, chain.state_machine, chain.machine)
-                raise errors.translate_error("eth_call", error) from error
+                raise chain.translate_error("eth_call", error) from error
         return await simulated.verify()
 
 

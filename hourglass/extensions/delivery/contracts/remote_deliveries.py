@@ -13,6 +13,7 @@ from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.endpoints.opening import open_endpoints
 from hourglass.chain.endpoints.rpc import ErrorAdviceRpc, with_error_advice
 from hourglass.chain.tables.acceptance import TableChecker, TableId
+from hourglass.chain.tables.operator_sets import read_latest_timestamp
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.gas_needs import GasDiagnoses, explain_result_gas
 from hourglass.extensions.delivery.contracts.guards import read_guard_address
@@ -87,9 +88,7 @@ class EvmRemoteDeliveries(DeployedContract):
         """Return the reference timestamp of the operator table that the contract currently verifies against."""
         terms = await self.read_config()
         with self._label_errors_with_chain():
-            (latest_timestamp,) = await self.chain.view(
-                load_contract("OperatorTable"), terms.verifier, "latestReferenceTimestamp", terms.operator_set
-            )
+            latest_timestamp = await read_latest_timestamp(self.chain, terms.verifier, terms.operator_set)
         if not latest_timestamp:
             detail = f"Chain {self.chain_id} has no stake table of operator set {terms.operator_set} yet."
             raise ChainError(Reason.TABLE_UNAVAILABLE, detail)
