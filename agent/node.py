@@ -37,12 +37,13 @@ from agent.self_check.missed_ticks import AgentStream
 from agent.self_check.other_agents import DuplicateAgentDetector
 from agent.slashing.notices import SlashingNotices
 from agent.telemetry import metrics
+from agent.ticks.invitations import Invitations
 from hourglass.bus.connect_retries import wait_for_streams
 from hourglass.bus.port import Delivery, Listeners, MetadataProvider
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.endpoints.agreement import MAX_HEAD_AGE_S
-from hourglass.common.bounded_cache import BoundedCache
+from hourglass.chain.loop_time import loop_time
 from hourglass.errors import DecodeError, HourglassError, SignerError
 from hourglass.monitoring.alerts.watch import send_alerts
 from hourglass.monitoring.metrics import MetricsExporter, count_by_reason
@@ -185,6 +186,7 @@ class AgentNode:
     """The status API's port, while it is served."""
     main_tasks: tuple[asyncio.Task[None], ...] = ()
     """The task that receives requests. Empty while the agent is starting or stopping."""
+    invitations: Invitations = field(default_factory=Invitations)
     signer_keys: Mapping[tuple[OperatorSetId, CurveType], bytes] = field(default_factory=dict)
     """The public keys that the signer last reported."""
     journal_failure: SignerError | None = None
@@ -196,12 +198,6 @@ class AgentNode:
     _task_counts: Counter[ObservationSlot] = field(default_factory=Counter)
     _timers: dict[ObservationSlot, asyncio.TimerHandle] = field(default_factory=dict)
     """Timers for the next condition poll or the next tick, by slot."""
-    _invited_ticks: BoundedCache[ObservationSlot, int] = field(
-        default_factory=lambda: BoundedCache(MAX_DUTIES)
-    )
-    """The latest tick of each attempt that the agent may begin unasked: the one after its latest request, unless that
-    request was paced. Requests are unsigned, but a false entry only makes a tick wait for its request.
-    """
 
     def __post_init__(self) -> None:
         self.io = NodeIO(self.identity, self.connections, self._schedule_duty_timer, self.tracer)
@@ -289,7 +285,8 @@ class AgentNode:
                 self.io.missed_phases.record_message(message.slot)
                 if isinstance(message, PhaseRequest):
                     self.io.outdated_peers.record_request(message)
-                    self._record_invitation(message)
+                    if message.slot.tick:
+                        self.invitations.record(message, loop_time())
                 await self._dispatch(message, len(delivery.data))
             elif isinstance(message, ReportRequest):
                 self.io.metrics.record_message(message)
@@ -301,12 +298,6 @@ class AgentNode:
         # Acknowledge before the work is done. Aggregators resend unanswered requests, and safety depends on the
         # journal, not on redelivery by the bus.
         await delivery.ack()
-
-    def _record_invitation(self, request: PhaseRequest) -> None:
-        if tick := request.slot.tick:
-            series = request.slot.at_tick(Tick(0))
-            invited = tick if request.paced else max(tick + 1, self._invited_ticks.get(series, 0))
-            self._invited_ticks.put_most_recent(series, invited)
 
     async def _dispatch(self, message: AggregatorMessage, size: int = 0) -> None:
         """Handle a message of `size` bytes in a new task, once the intake has room."""
@@ -403,10 +394,9 @@ class AgentNode:
 
         Skipping a tick here is harmless, because aggregators also send a request for each tick.
         """
-        whole = request.slot.at_tick(Tick(0))
-        if request.aggregator == ZERO_ADDRESS and request.slot.tick > self._invited_ticks.get(whole, 0):
+        if request.aggregator == ZERO_ADDRESS and not self.invitations.may_begin(request.slot, loop_time()):
             return
-        series = self.duties.get(whole)
+        series = self.duties.get(request.slot.at_tick(Tick(0)))
         if not self.io.lanes.is_intake_full and not (series is not None and series.has_stopped):
             duty = self.get_or_create_duty(request.slot)
             self._start_duty_task(duty, partial(duty.begin_tick, request))

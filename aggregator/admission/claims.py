@@ -23,6 +23,7 @@ class Urgency(IntEnum):
     LATER_PHASE = 2
     """A phase with dependencies, whose failure would waste the earlier phases."""
     PHASE = 3
+    """Any other phase, or the first tick of a stream."""
     TICK = 4
     """Any other tick. It ranks below phases, because the next tick replaces it."""
     BACKUP = 5

@@ -77,8 +77,10 @@ class Window:
         factor = min(max((TARGET_S / queued_s) ** 0.5, MIN_FACTOR), MAX_FACTOR) if queued_s else MAX_FACTOR
         is_slow = factor < 1
         if not is_slow:
-            # Growth follows the answers, so that the limit at most doubles within one round trip.
-            grown = self.limit + (factor - 1) * min(self.limit, samples)
+            # In an overload, growth follows the answers, so that the limit at most doubles within one round trip.
+            grown = self.limit + (factor - 1) * (
+                min(self.limit, samples) if self.is_congested else self.limit
+            )
             self.limit = max(self.limit, min(grown, MAX_FACTOR * self._peak_demand))
         elif running >= MIN_LIMIT and (self.is_congested or self._was_slow or queued_s > SEVERE_S):
             size = min(self.limit, running) if self.is_congested else running

@@ -1,6 +1,6 @@
 """Decides which ticks of one attempt this node opens, and sheds the others. Performs no I/O.
 
-A stream that has shed a tick is *paced* until `CALM_S` after the last. Agents then begin none of its ticks unasked, and
+A stream that has shed a tick is *paced* for one interval and `CALM_S`. Agents then begin none of its ticks unasked, and
 only a tick's leader admits it, so that several aggregators do not each add their own choice of ticks. The others
 collect the signatures without asking.
 """
@@ -52,7 +52,7 @@ class TickGate:
 
     def is_paced(self, now: float) -> bool:
         """Return True if the stream has recently shed a tick."""
-        return now < self.shed_at + CALM_S
+        return now < self.shed_at + self.ticks.schedule.interval_s + CALM_S
 
     def set_clock(self, tick_time: float, now: float) -> None:
         """Record a reading of the tick clock."""
@@ -140,14 +140,9 @@ class TickGate:
     def _new_claim(self) -> Claim:
         terms = self.ticks.terms
         is_ready = self._is_ready if len(terms.aggregators) > 1 else None
-        return Claim(
-            terms.owner,
-            self._urgency,
-            terms.workflow_name,
-            not self.places.has_settled,
-            self.on_granted,
-            is_ready,
-        )
+        is_new = not self.places.has_settled
+        urgency = min(self._urgency, Urgency.PHASE) if is_new else self._urgency
+        return Claim(terms.owner, urgency, terms.workflow_name, is_new, self.on_granted, is_ready)
 
     def _is_ready(self, now: float) -> bool:
         tick_time, schedule = now + self._clock_offset, self.ticks.schedule

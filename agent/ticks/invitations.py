@@ -1,0 +1,37 @@
+"""Decides whether an agent may begin a tick before an aggregator has requested it. Performs no I/O.
+
+Normally it may: that saves a round trip, and shows a restarted aggregator which streams run. While aggregators shed
+ticks, the work would be wasted. Requests are unsigned, but a false one only makes a tick wait for its request.
+"""
+
+from dataclasses import dataclass, field
+from math import inf
+
+from hourglass.certificate.slots import ObservationSlot
+from hourglass.common.bounded_cache import BoundedCache
+from hourglass.workflow.identifiers import Tick
+from messages.types import PhaseRequest
+
+MAX_ATTEMPTS = 4_096
+PACED_S = 15.0
+"""Seconds after a paced request for any stream during which every tick needs an invitation."""
+
+
+@dataclass(slots=True)
+class Invitations:
+    """The ticks that aggregators are known to want. A request that is not paced also invites the following tick."""
+
+    _latest: BoundedCache[ObservationSlot, int] = field(default_factory=lambda: BoundedCache(MAX_ATTEMPTS))
+    _paced_at: float = -inf
+
+    def record(self, request: PhaseRequest, now: float) -> None:
+        """Record an aggregator's request for a tick."""
+        attempt, tick = request.slot.at_tick(Tick(0)), request.slot.tick
+        if request.paced:
+            self._paced_at = now
+        invited = tick if request.paced else max(tick + 1, self._latest.get(attempt, 0))
+        self._latest.put_most_recent(attempt, invited)
+
+    def may_begin(self, slot: ObservationSlot, now: float) -> bool:
+        """Return True if the agent may begin this tick unasked."""
+        return now > self._paced_at + PACED_S or slot.tick <= self._latest.get(slot.at_tick(Tick(0)), 0)

@@ -1,0 +1,299 @@
+"""Overloaded production nodes on virtual time: the excess is shed, and it costs only its cause."""
+
+import asyncio
+from dataclasses import replace
+
+import pytest
+from simulation.loaded_network import LoadedNetwork, account, run_loaded
+
+from hourglass import Context, Workflow, stake_weighted_median
+from messages.types import Attestation, PhaseRequest
+from messages.wire import decode, encode
+
+TICKS_PER_S, PHASES_PER_S, SHARE = 6, 2.5, 0.7
+KEEPER_S, TIMEOUT_S, RECOVERY_S = 6, 60, 15
+TERMS = {"operator_set": 1, "threshold": "66.67%"}
+
+
+def handler(seconds=0.0):
+    async def price(ctx: Context) -> int:
+        if seconds:
+            await asyncio.sleep(seconds)
+        return 500_100
+
+    return price
+
+
+def stream(name, interval=1, handler_s=0.0, timeout="7d"):
+    workflow = Workflow(name, **TERMS)
+    workflow.continuous(timeout=timeout, interval=interval, keep="latest")(handler(handler_s))
+    return workflow
+
+
+def monitor(name):
+    async def is_unhealthy(ctx: Context) -> bool:
+        return False
+
+    workflow = Workflow(name, **TERMS)
+    workflow.continuous(timeout="7d", interval=KEEPER_S, keep="latest", until=True)(is_unhealthy)
+    return workflow
+
+
+def phase(name, kind="immediate", handler_s=0.0):
+    workflow = Workflow(name, **TERMS)
+    options = {"reduce": stake_weighted_median} if kind == "coordination" else {}
+    getattr(workflow, kind)(timeout=TIMEOUT_S, **options)(handler(handler_s))
+    return workflow
+
+
+async def limit_cores(network, cores, count_done, per_s, seconds):
+    """Slow the cores down until they could do `per_s` units of the work that the next `seconds` show."""
+    steps, done = [core.steps for core in cores], count_done()
+    await asyncio.sleep(seconds)
+    for core, before in zip(cores, steps, strict=True):
+        core.step_s = (count_done() - done) / (core.steps - before) / per_s
+
+
+async def limit_ticks(network, slow="both"):
+    """Limit the nodes to TICKS_PER_S, measured with the streams that have been started."""
+    await asyncio.sleep(network.block_s + 3.5)
+    await limit_cores(network, cores_of(network, slow), lambda: len(network.values), TICKS_PER_S, 3)
+
+
+async def limit_phases(network, slow):
+    network.execute("load")
+    await asyncio.sleep(3 * network.block_s)
+    network.execute("load", 10)
+    cores, seconds = cores_of(network, slow), 3 * network.block_s
+    await limit_cores(network, cores, lambda: len(network.completed("load")), PHASES_PER_S, seconds)
+
+
+def cores_of(network, slow):
+    return {"agents": network.agents, "aggregators": network.aggregators}.get(slow, network.loop.cores)
+
+
+def admission_of(network):
+    return network.aggregators[0].node.turns.pace.load.admission
+
+
+def assert_lost_no_tick(network, name, since, streams=1):
+    """Check that every tick since this time has a value, and that the latest came before the next was due."""
+    ticks = {}
+    for (key, due), (at, _) in network.values.items():
+        if network.workflows[name][0] in key and since <= due <= network.now - KEEPER_S:
+            ticks.setdefault(key, {})[due] = at - due
+    assert len(ticks) == streams
+    for ages in ticks.values():
+        expected = range(min(ages), int(network.now) - KEEPER_S + 1, KEEPER_S)
+        assert min(ages) < since + KEEPER_S
+        assert sorted(ages) == list(expected)
+        assert ages[max(ages)] < KEEPER_S
+
+
+def assert_fresh(network, name, streams):
+    latest = network.ages(name, network.now - 3)
+    assert len(latest) == streams
+    assert all(len(ages) >= 2 and max(ages) < 1.5 for ages in latest.values())
+
+
+def as_release_0_8(data):
+    """Remove the fields that an agent of release 0.8.0 neither sends nor reads."""
+    match message := decode(data):
+        case PhaseRequest():
+            return encode(replace(message, paced=None))
+        case Attestation():
+            return encode(replace(message, code_ms=None))
+    return data
+
+
+@pytest.mark.parametrize(
+    ("load", "slow", "aggregators"),
+    [
+        (2, "agents", 1),
+        (10, "both", 1),
+        pytest.param(2, "both", 1, marks=pytest.mark.soak),
+        pytest.param(10, "agents", 1, marks=pytest.mark.soak),
+        pytest.param(10, "aggregators", 1, marks=pytest.mark.soak),
+        (4, "both", 2),
+        pytest.param(10, "both", 3, marks=pytest.mark.soak),
+    ],
+)
+def test_excess_ticks_cost_neither_the_capacity_nor_another_creator(load, slow, aggregators):
+    async def scenario():
+        network = LoadedNetwork(
+            [[stream("load")], [stream("keeper", KEEPER_S)]], aggregators=aggregators, block_s=4
+        )
+        network.execute("load", 3)
+        network.execute("keeper")
+        await limit_ticks(network, slow)
+        loaded_at = network.now
+        network.execute("load", load * TICKS_PER_S - 3)
+        await asyncio.sleep(12)
+        began, seconds = network.now, 8 + load * aggregators
+        await asyncio.sleep(seconds)
+        assert network.count_values(began) >= SHARE * TICKS_PER_S * seconds
+        assert len(network.ages("load", began)) == load * TICKS_PER_S
+        assert_lost_no_tick(network, "keeper", loaded_at)
+        admission = admission_of(network)
+        assert admission.shed_ticks > 0
+        assert slow == "both" or admission.is_own_limit == (slow == "aggregators")
+        # The count is what the author pays for.
+        for key in network.ages("load", began):
+            counts = [count for (known, _), (_, count) in network.values.items() if known == key]
+            assert max(counts) <= len(counts)
+
+    run_loaded(scenario())
+
+
+@pytest.mark.parametrize(
+    ("load", "kind", "slow"),
+    [
+        (2, "coordination", "both"),
+        (2, "immediate", "agents"),
+        pytest.param(2, "immediate", "aggregators", marks=pytest.mark.soak),
+        pytest.param(10, "immediate", "both", marks=pytest.mark.soak),
+        pytest.param(10, "coordination", "both", marks=pytest.mark.soak),
+    ],
+)
+def test_a_burst_of_phases_costs_neither_the_capacity_nor_another_creator(load, kind, slow):
+    async def scenario():
+        network = LoadedNetwork([[phase("load", kind)], [phase("other", kind)]], block_s=4)
+        await limit_phases(network, slow)
+        before, capacity = len(network.completed("load")), int(PHASES_PER_S * TIMEOUT_S)
+        network.execute("load", load * capacity)
+        await asyncio.sleep(8)
+        network.execute("other")
+        await asyncio.sleep(TIMEOUT_S + 8)
+        assert len(network.completed("load")) - before >= SHARE * capacity
+        assert network.completed("other")
+        assert admission_of(network).shed_phases > 0
+
+    run_loaded(scenario())
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("load", [2, 10])
+def test_a_standing_queue_of_phases_does_not_serve_only_expiring_ones(load):
+    async def scenario():
+        network = LoadedNetwork([[phase("load")]], block_s=4)
+        await limit_phases(network, "agents")
+        for _ in range(40):
+            network.execute("load", int(load * PHASES_PER_S * network.block_s))
+            await network.next_block()
+        recent = [at for at in network.completed("load") if at > network.now - 40]
+        assert len(recent) >= SHARE * PHASES_PER_S * 40
+
+    run_loaded(scenario())
+
+
+def test_a_monitor_is_not_shed_for_its_own_creators_streams():
+    async def scenario():
+        network = LoadedNetwork([[*(stream(f"load-{n}") for n in range(30)), monitor("guard")]], block_s=4)
+        network.execute("load-0", 3)
+        network.execute("guard")
+        await limit_ticks(network)
+        began = network.now
+        for number in range(1, 30):
+            network.execute(f"load-{number}")
+        await asyncio.sleep(4 * KEEPER_S)
+        assert admission_of(network).shed_ticks > 100
+        assert_lost_no_tick(network, "guard", began)
+
+    run_loaded(scenario())
+
+
+def test_many_small_creators_share_the_capacity():
+    async def scenario():
+        names = [f"load-{number}" for number in range(30)]
+        network = LoadedNetwork([[stream(name)] for name in names], block_s=4)
+        for name in names[:3]:
+            network.execute(name)
+        await limit_ticks(network)
+        for name in names[3:]:
+            network.execute(name)
+        await asyncio.sleep(12)
+        began = network.now
+        await asyncio.sleep(12)
+        assert network.count_values(began) >= SHARE * TICKS_PER_S * 12
+        assert all(network.ages(name, began) for name in names)
+
+    run_loaded(scenario())
+
+
+def test_third_parties_cannot_use_up_a_creators_share():
+    async def scenario():
+        network = LoadedNetwork([[phase("load")]], block_s=4)
+        await limit_phases(network, "agents")
+        network.execute("load", 200, initiator=account("stranger"))
+        await asyncio.sleep(12)
+        network.execute("load")
+        await asyncio.sleep(16)
+        (*_, own) = network.ledger.latest_block.state.executions.values()
+        assert admission_of(network).waiting > 100
+        assert own.status.name == "COMPLETED"
+
+    run_loaded(scenario())
+
+
+def test_slow_handlers_are_not_throttled():
+    async def scenario():
+        workflows = [stream("ticks", KEEPER_S, handler_s=4), phase("phases", handler_s=20)]
+        network = LoadedNetwork([workflows], block_s=4)
+        network.execute("ticks", 30)
+        network.execute("phases", 100)
+        await network.next_block()
+        began = network.now + 1
+        await asyncio.sleep(36)
+        assert len(network.completed("phases")) == 100
+        assert_lost_no_tick(network, "ticks", began, streams=30)
+        assert admission_of(network).shed_ticks == 0
+
+    run_loaded(scenario())
+
+
+@pytest.mark.parametrize("old_agents", [1, pytest.param(2, marks=pytest.mark.soak)])
+def test_agents_that_ignore_pacing_keep_working(old_agents):
+    async def scenario():
+        network = LoadedNetwork([[stream("load")], [stream("keeper", KEEPER_S)]], block_s=4)
+        for core in network.agents[:old_agents]:
+            core.rewrite = as_release_0_8
+        network.execute("load", 3)
+        network.execute("keeper")
+        await limit_ticks(network, "aggregators")
+        network.execute("load", 2 * TICKS_PER_S - 3)
+        await asyncio.sleep(12)
+        began = network.now
+        await asyncio.sleep(12)
+        assert network.count_values(began) >= SHARE * TICKS_PER_S * 12
+        assert_lost_no_tick(network, "keeper", began)
+
+    run_loaded(scenario())
+
+
+def test_values_are_fresh_soon_after_the_load_ends():
+    async def scenario():
+        network = LoadedNetwork([[stream("steady"), stream("load", timeout="24s")]], block_s=4)
+        network.execute("steady", 3)
+        await limit_ticks(network)
+        network.execute("load", 4 * TICKS_PER_S)
+        await network.next_block()
+        await asyncio.sleep(24 + RECOVERY_S)
+        assert admission_of(network).shed_ticks > 0
+        assert_fresh(network, "steady", 3)
+
+    run_loaded(scenario())
+
+
+@pytest.mark.parametrize("node", ["agent", "aggregator"])
+def test_values_are_fresh_soon_after_an_outage_ends(node):
+    async def scenario():
+        network = LoadedNetwork([[stream("steady")]], block_s=4)
+        network.execute("steady", 5)
+        await limit_ticks(network)
+        await network.kill(getattr(network, f"{node}s")[0])
+        await asyncio.sleep(45)
+        getattr(network, f"start_{node}")(0)
+        await asyncio.sleep(RECOVERY_S)
+        assert_fresh(network, "steady", 5)
+
+    run_loaded(scenario())
