@@ -1,6 +1,7 @@
 """The messages between aggregators and agents: five request types, a tick certificate and three response types."""
 
 from dataclasses import dataclass, field
+from functools import lru_cache
 
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.digests import SignedObservation, proposal_digest, series_proposal_digest
@@ -137,11 +138,17 @@ class ShortProposal:
 
     def expand(self, table: AnyTable) -> Proposal:
         """Return the full proposal with unsigned observations. It has none if the bitmap does not fit the table."""
-        indices = decode_bitmap(self.observers, len(table.operators)) or ()
-        observers = sorted(table.operators[index].address for index in indices)
-        observations = tuple(SignedObservation(operator, self.value, b"") for operator in observers)
+        observations = _unsigned_observations(table.addresses, self.observers, self.value)
         context = self.slot, self.operator_set, self.inputs_hash
         return Proposal(*context, observations, self.aggregator, self.signature)
+
+
+@lru_cache(8)  # An agent expands a proposal three times in a row.
+def _unsigned_observations(
+    members: tuple[Address, ...], observers: bytes, value: bytes
+) -> tuple[SignedObservation, ...]:
+    named = sorted(members[index] for index in decode_bitmap(observers, len(members)) or ())
+    return tuple(SignedObservation(operator, value, b"") for operator in named)
 
 
 @dataclass(frozen=True, slots=True)

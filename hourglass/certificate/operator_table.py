@@ -78,6 +78,11 @@ class Membership(Generic[Row]):
         """The addresses of all members."""
         return frozenset(self._index_by_address)
 
+    @cached_property
+    def addresses(self) -> tuple[Address, ...]:
+        """The addresses of all members, in index order."""
+        return tuple(self._index_by_address)
+
     def index_of(self, address: Address) -> int | None:
         """The operator's index in the table; None if it is not a member."""
         return self._index_by_address.get(address)

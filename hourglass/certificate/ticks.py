@@ -5,6 +5,7 @@ Ticks are certified off-chain. Anyone with the operator table can verify a tick.
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import lru_cache
 
 from hourglass.bls.curve import Backend, G1Point, G2Point
 from hourglass.bls.signatures import COEFFICIENT_BYTES, verify_all
@@ -143,7 +144,7 @@ def verify_ticks_across_scopes(ticks: Sequence[ScopedTick], backend: Backend, en
     """Verify signatures like `verify_tick_signatures`, for ticks that may belong to different phases."""
     if len(entropy) < len(ticks) * COEFFICIENT_BYTES:
         raise ValueError("not enough entropy: batch verification needs COEFFICIENT_BYTES bytes per tick")
-    entries, keys = [], dict[tuple[G2Point, ...], G2Point]()
+    entries = []
     for tick, scope in ticks:
         table = scope.table
         if isinstance(table, EcdsaOperatorTable):
@@ -157,12 +158,14 @@ def verify_ticks_across_scopes(ticks: Sequence[ScopedTick], backend: Backend, en
             signature = G1Point.from_bytes(tick.signature)
         except ValueError:
             return False
-        # Most ticks have the same signers.
         signers = tuple(table.operators[index].pubkey_g2 for index in indices)
-        if signers not in keys:
-            keys[signers] = backend.g2_sum(signers)
-        entries.append((keys[signers], scope.digest(tick), signature))
+        entries.append((_aggregate_key(backend, signers), scope.digest(tick), signature))
     return verify_all(entries, backend, entropy)
+
+
+@lru_cache(64)  # Most ticks have the same signers.
+def _aggregate_key(backend: Backend, signers: tuple[G2Point, ...]) -> G2Point:
+    return backend.g2_sum(signers)
 
 
 def _has_valid_ecdsa_signatures(tick: CertifiedTick, scope: TickScope, table: EcdsaOperatorTable) -> bool:
