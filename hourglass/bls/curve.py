@@ -4,7 +4,7 @@ BN254 (alt_bn128) is y² = x³ + 3 over F_p, with G2 over F_p² where i² = −1
 is (0, 0), as in the EVM precompiles (EIP-196, EIP-197).
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass
 from functools import cache, lru_cache
 from typing import Protocol
@@ -146,7 +146,7 @@ G2_GENERATOR = G2Point(
 )
 
 
-class Backend(Protocol):
+class Backend(Hashable, Protocol):
     """Curve arithmetic. Arguments must be validated points or the identity; otherwise the result is undefined."""
 
     @property
