@@ -218,7 +218,9 @@ def test_alarms_and_their_actions_rank_above_feeds_and_routine_work():
     first = workflow.immediate(name="first", timeout=60)(number)
     workflow.immediate(name="second", timeout=60, after=[first])(number)
     workflow.continuous(name="plain", timeout=600, **stream)(number)
-    workflow.continuous(name="feed", timeout=600, deliver_when=moved_by("1%"), **stream)(number)
+    workflow.continuous(name="feed", timeout=600, deliver_when=moved_by("1%", or_older_than=60), **stream)(
+        number
+    )
     alarm = workflow.continuous(name="alarm", timeout=600, until=True, **stream)(number)
     workflow.immediate(name="act", timeout=60, after=[alarm])(number)
     keeper = Workflow("keeper", operator_set=1, threshold="66.67%")
