@@ -25,6 +25,8 @@ NO_KEYS: Keys = frozenset()
 FIELD = "@"
 """Marks a field of a dataclass, which becomes a key only through `asdict`."""
 WRITERS = ("echo", "print", "write")
+CONTEXT_WRITERS = ("Context.show_record", "Context.print_rows")
+"""Methods that a module may call through a subclass, without naming their class."""
 PASS_THROUGH = ("dumps", "run", "list", "tuple", "sorted", "reversed", "next", "filter", "cast")
 MUTATORS = ("append", "extend", "insert", "update")
 DEVTOOLS = "hourglass.devtools"
@@ -222,6 +224,8 @@ class _Flow:
             measure = importlib.import_module(f"{BENCH}.{ast.literal_eval(call.args[3])}").measure
             self.printed |= _nested("printed", self._enter(measure, [], {}))
             return NO_KEYS
+        if name == "_deploy_extension":  # also prints the setting that it names
+            self.printed |= _nested("printed", frozenset({ast.literal_eval(call.args[1])}))
         if name == "dict" or is_typeddict(target):
             return passed | _union(_nested(key, keys) if key else keys for key, keys in named.items())
         if name == "asdict":
@@ -262,6 +266,7 @@ class _Flow:
             for method in _methods().get(name, ())
             if is_tool or not method.__module__.startswith(DEVTOOLS)
             if method.__qualname__.partition(".")[0] in self.names
+            or method.__qualname__ in CONTEXT_WRITERS
             or "dict[str, " in str(method.__annotations__.get("return"))
             or is_typeddict(method.__annotations__.get("return"))
         ]
