@@ -89,6 +89,11 @@ class Admission:
     _last_signers: deque[Address] = field(default_factory=lambda: deque(maxlen=RECENT_SAMPLES))
 
     @property
+    def running(self) -> int:
+        """The number of open places."""
+        return len(self._open)
+
+    @property
     def is_busy(self) -> bool:
         """True while `review` must be called every `PERIOD_S`."""
         return len(self._open) >= MIN_LIMIT or self.waiting > 0

@@ -32,6 +32,7 @@ FORWARDER = "hourglass/testing/fakes/chain/forwarder_rules.py"
 """The forwarder's rules, which a test compares with the contract's."""
 WATCHES = "tests/simulation/test_simulated_watches.py"
 RELAYER = f"{WATCHES}::test_a_relayer_gets_no_repeated_expired_or_unlisted_call_made"
+BURST = "tests/simulation/test_simulated_overload.py::test_a_burst_sheds_ticks_that_nobody_pays_for_and_only_delays_phases"
 SEEDS = "tests/simulation/test_simulator.py::test_invariants_hold_under_every_fault"
 
 BYZANTINE = (
@@ -665,6 +666,23 @@ MUTANTS = (
         "self.is_expired or self.record.is_held",
         "self.is_expired",
         test="tests/unit/aggregator/extensions/delivery/test_forwarder_work.py::test_a_useless_call_backs_off_on_both_aggregators_and_across_executions",
+    ),
+    # Admission control
+    Mutant(
+        "a tick keeps its place",
+        "the window fills with finished work, and the aggregator sheds ticks without load",
+        "aggregator/attempt/places.py",
+        "            self.has_settled = True\n            self.admission.release(place.claim, now)\n",
+        "            self.has_settled = True\n",
+        test=BURST,
+    ),
+    Mutant(
+        "a stream's count includes shed ticks",
+        "the creator pays for ticks that nobody worked on",
+        "agent/ticks/stream_values.py",
+        "    return min(stake_weighted_median.reduce(counts) + 1, tick)",
+        "    return tick",
+        test=BURST,
     ),
     # Stream fees
     Mutant(

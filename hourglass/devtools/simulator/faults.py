@@ -3,6 +3,8 @@
 import asyncio
 from dataclasses import replace
 
+from aggregator.admission.control import PERIOD_S
+from aggregator.admission.window import MIN_LIMIT, SEVERE_S
 from hourglass.devtools.simulator.crashes import CrashPoint
 from hourglass.devtools.simulator.network import BLOCK_S, SimulatedNetwork
 from hourglass.devtools.simulator.node import RESTART_S, SimulatedNode
@@ -156,6 +158,7 @@ async def inject_fault(world: SimulatedNetwork, fault: InjectedFault) -> None:
             async with asyncio.TaskGroup() as group:
                 for _ in range(2 * RATED_CONCURRENCY):
                     group.create_task(world.execute())
+                await _overload(world, fault.lasts_s, places=round(fault.force))
         case FaultKind.FALSE_START if world.services is not None:
             world.services.start_for_fake_event(fault.force)
         case FaultKind.EARLY_START if world.opponents is not None:
@@ -176,7 +179,7 @@ async def inject_fault(world: SimulatedNetwork, fault: InjectedFault) -> None:
 def clear_faults(world: SimulatedNetwork) -> None:
     """Clear all active faults and cancel planned crashes. Killed nodes restart on their own."""
     world.hub.up, world.hub.full, world.hub.faults = True, False, Faults()
-    world.ledger.drop_transactions = False
+    world.ledger.drop_transactions = world.is_overloaded = False
     world.consumers.restore()
     if world.destination_chain is not None:
         world.destination_chain.clear_faults()
@@ -230,6 +233,16 @@ def _find_completion_block(world: SimulatedNetwork, first: int) -> int | None:
         if any(isinstance(logged.event, PhaseCompleted) for logged in mined.events):
             return mined.header.number
     return None
+
+
+async def _overload(world: SimulatedNetwork, lasts_s: float, places: int) -> None:
+    """Hold the aggregators' windows at `places`. Simulated work takes no CPU time, so it causes no queue itself."""
+    world.is_overloaded = True
+    for limit in (*[places] * int(lasts_s / PERIOD_S), MIN_LIMIT):
+        for admission in world.admissions:
+            admission.window.adapt(2 * SEVERE_S, MIN_LIMIT, 0, asyncio.get_running_loop().time())
+            admission.window.limit = limit
+        await asyncio.sleep(PERIOD_S)
 
 
 async def _crash_loop(world: SimulatedNetwork, lasts_s: float) -> None:

@@ -15,6 +15,7 @@ from agent.node import MAX_DUTIES
 from agent.node_io import Connections
 from agent.signer.signer import OperatorKeys, Signer
 from aggregator import node as aggregator_node
+from aggregator.admission.control import Admission
 from aggregator.config import AggregatorConfig
 from aggregator.extensions.delivery.extension import DestinationChain
 from aggregator.extensions.fees.record_store import MemoryStore
@@ -32,6 +33,7 @@ from hourglass.chain.calls import (
 from hourglass.chain.fees.covers import VaultCovers
 from hourglass.chain.tasks.values import TaskHash, TaskStatus
 from hourglass.devtools.simulator.adversary.actions import ActionRelayer
+from hourglass.devtools.simulator.adversary.admission import attack_admission
 from hourglass.devtools.simulator.adversary.aggregator import ByzantineAggregator
 from hourglass.devtools.simulator.adversary.coalition import ByzantineOperator, Coalition, Outgoing
 from hourglass.devtools.simulator.adversary.moves import Mutator
@@ -182,6 +184,8 @@ class SimulatedNetwork:
     """The number of the latest block that is safe from simulated reorgs."""
     started_at: ChainTime = ChainTime(0)
     """The time at which nodes start."""
+    is_overloaded: bool = False
+    """True from a burst until the faults are cleared. The adversary attacks admission control meanwhile."""
     _executions: int = 0
 
     def __post_init__(self) -> None:
@@ -273,6 +277,12 @@ class SimulatedNetwork:
     def nodes(self) -> list[SimulatedNode]:
         """All nodes, agents first."""
         return [*self.agents, *self.aggregators]
+
+    @property
+    def admissions(self) -> list[Admission]:
+        """The admission control of each honest aggregator that has started."""
+        honest = (node.inner for node in self.aggregators if not node.is_byzantine)
+        return [node.turns.pace.load.admission for node in honest if node is not None]
 
     # ── The chain ─────────────────────────────────────────────────────────────────────────────────────
 
@@ -566,6 +576,8 @@ class SimulatedNetwork:
                 self.attacker.front_run(subject, data)
             if self.tick_adversary is not None and judged:
                 self.tick_adversary.on_honest_message(data)
+            if self.is_overloaded:
+                attack_admission(self.coalition, self.hub, data)
             return [(subject, data)]
 
         return says

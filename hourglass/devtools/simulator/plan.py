@@ -44,7 +44,7 @@ class FaultKind(Enum):
     SLOW_HANDLER = "an operator's handler is slow"
     CLOCK_WRONG = "a node's clock is skewed by up to an hour"
     HANDLER_WAVERS = "operators' handlers return a different result on each call"
-    BURST = "a burst of executions starts, at twice the rated concurrency"
+    BURST = "a burst of executions starts, and the aggregators must queue phases and shed ticks"
     OPERATOR_LIES = "Byzantine operators with less than a third of the stake send arbitrary messages"
     AGGREGATOR_LIES = "a Byzantine aggregator sends arbitrary requests, proposals and transactions"
     SCHEDULES = "timed and event-driven schedules start additional executions"

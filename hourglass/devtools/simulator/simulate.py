@@ -230,6 +230,7 @@ async def _run(
         await run_tick_races(world)
     if world.ledger.latest_block.state.at_cost.pools:
         await run_payouts(world)
+    await check_places(world)
 
 
 def _background_jobs(world: SimulatedNetwork) -> Iterator[Coroutine[Any, Any, None]]:
@@ -254,6 +255,14 @@ async def check_payments(world: SimulatedNetwork, streams: PaidStreams, calm_sin
     streams.claim_shares()
     await asyncio.sleep(2 * BLOCK_S)
     checker.check_paid_streams(calm_since)
+
+
+async def check_places(world: SimulatedNetwork) -> None:
+    """Check that admission control holds no place or waiting claim once every execution has ended."""
+    if not await _wait_while(
+        lambda: any(each.running or each.waiting for each in world.admissions), SETTLE_S
+    ):
+        world.checker.report_violation("An aggregator has leaked a place or a waiting claim.")
 
 
 async def run_tick_races(world: SimulatedNetwork) -> None:

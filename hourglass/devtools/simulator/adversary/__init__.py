@@ -8,6 +8,7 @@
 | `chain_requests` | the requests that anybody can build from chain state |
 | `aggregator`, `operators` | the Byzantine nodes |
 | `ticks` | their choices among valid messages, recipients and timings in a tick |
+| `admission` | their false signals of load during an overload |
 | `actions` | the false actions of a `watch`, and a relayer of its ticks |
 
 New fields and message types are covered automatically. A new kind of signature must be added to
