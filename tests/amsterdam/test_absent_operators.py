@@ -1,6 +1,6 @@
 """A keeper of 100 operators acts with the default settings while some are absent, and every operator is paid.
 
-Run with `-s`, the tests print the figures for large operator sets in docs/benchmarks.md.
+Run with `-s`, the tests print the figures of "Gas with 100 operators" in docs/benchmarks.md.
 """
 
 import sys

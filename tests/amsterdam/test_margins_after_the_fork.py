@@ -23,7 +23,7 @@ async def test_feed_and_keeper_are_profitable_for_every_party(on_fork: Callable[
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("fork", ["prague", "amsterdam"])
+@pytest.mark.parametrize("fork", ["osaka", "amsterdam"])
 @pytest.mark.parametrize(
     "market", [CHEAPEST, GasMarket.at_price(GWEI // 2), GasMarket(5 * GWEI), MOST_EXPENSIVE]
 )

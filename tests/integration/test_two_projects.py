@@ -144,6 +144,7 @@ async def test_a_reserve_that_lacked_money_grows_after_a_top_up_but_only_with_co
     ran = await publish(service, "")
     assert (ran.exit_code, await reserves(service)) == (0, [ETHER // 5])
     assert "No reserve is raised" in ran.output
+    assert "Reserve " in ran.output.partition("Skipped:")[2]
     await publish(service)
     assert await reserves(service) == [ORACLE[0] // 2]
     assert not await (await deposits_of(service)).explain_low_reserve(owner, feed, frozenset())

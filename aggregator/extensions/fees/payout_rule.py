@@ -11,6 +11,8 @@ SHARED_BASE_GAS, SHARED_OPERATOR_GAS, AGGREGATORS_DIVISOR = 110_000, 28_000, 4
 """Operators and the AVS bear this much gas, less a quarter of the aggregators' earnings. See VaultPayouts.sol."""
 LOSS_DIVISOR = 3
 """The aggregators accept the loss of a third of the gas. They earn nothing from a pool that has only renewals."""
+MAX_FINISHING_LOSS_WEI = 10**16
+"""The most that the aggregators lose beyond that rule to finish a payout: a third of two pages at about 8 gwei."""
 PAGE_GAS, OPERATOR_GAS = 150_000, 25_000
 """The usual gas of a payout, for when no call can be simulated."""
 
@@ -67,10 +69,12 @@ def is_worth_finishing(pool: Pool, cost_wei: int, shared_wei: int) -> bool:
     """Return True if the remaining pages of a begun payout should be sent at this cost.
 
     Earlier pages were reimbursed in full, so the last ones bear the whole loss that `judge_payout` accepted. That loss
-    is at most a third of what the operators and the AVS keep.
+    is at most a third of what the operators and the AVS keep. It also has a fixed cap, because gas may have spiked
+    since, and because a third party that sends the first page sets nothing aside for the gas of the others.
     """
     income_wei, kept_wei = pool.aggregators + shared_wei, pool.operators + pool.protocol
-    return is_bearable(cost_wei, income_wei) or cost_wei - income_wei <= kept_wei // LOSS_DIVISOR
+    max_loss_wei = min(kept_wei // LOSS_DIVISOR, MAX_FINISHING_LOSS_WEI)
+    return is_bearable(cost_wei, income_wei) or cost_wei - income_wei <= max_loss_wei
 
 
 def is_bearable(cost_wei: int, income_wei: int) -> bool:

@@ -66,9 +66,11 @@ The figure comes from `hourglass bench gas`.
 """
 
 
-def non_signer_gas(new_slot_gas: int) -> int:
+def non_signer_gas(new_slot_gas: int, weight_types: int = 1) -> int:
     """Return the gas for one uncached non-signer, given the chain's cost of a new storage slot."""
-    return NON_SIGNER.gas_at_prices(StoragePrices(new_slot_gas, code_byte=0))
+    # Each further stake weight type takes another storage slot.
+    further_gas = max(weight_types - 1, 0) * new_slot_gas
+    return NON_SIGNER.gas_at_prices(StoragePrices(new_slot_gas, code_byte=0)) + further_gas
 
 
 def max_certificate_gas(certificate: AnyCertificate, members: int) -> int:
@@ -78,9 +80,9 @@ def max_certificate_gas(certificate: AnyCertificate, members: int) -> int:
     ECDSA certificate costs gas for each signer.
     """
     if isinstance(certificate, Certificate):
-        # Each further stake weight type takes another storage slot, and has the same 10 % extra.
-        further = (len(each.operator_info.weights[1:]) for each in certificate.non_signer_witnesses)
-        return sum(NON_SIGNER_LIMIT + count * AMSTERDAM.slot * 11 // 10 for count in further)
+        # Each has the 10 % extra of `NON_SIGNER_LIMIT`.
+        counts = (len(each.operator_info.weights) for each in certificate.non_signer_witnesses)
+        return sum(non_signer_gas(AMSTERDAM.slot, count) * 11 // 10 for count in counts)
     signers = len(certificate.signatures) // ECDSA_SIGNATURE_BYTES
     return signers * (ECDSA_SIGNER + members * ECDSA_SEARCH)
 

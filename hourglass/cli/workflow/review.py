@@ -198,7 +198,7 @@ def _with_estimates(review: WorkflowReview, spec: str, workflow: Workflow, tarif
     elif not online.can_sponsor_schedules and WorkflowStartRules.from_workflow(workflow):
         print_note(EARLIER_SCHEDULES_NOTE)
     elif review.network is not None and (fees := online.gas_fees) is not None:
-        found = forecast(services, tariff, fees.base_fee_wei, fees.priority_fee_wei, online.assumed_absent)
+        found = forecast(services, tariff, fees.base_fee_wei, fees.priority_fee_wei, online.absences_gas)
         found = replace(found, others_day=online.others_day_wei)
         funding = review_funding(spec, found, review.network.chain.chain_id, online.account)
     findings = [

@@ -199,13 +199,15 @@ class ReceiverReader(ConsumerReader):
 
     async def _first_absences_gas(self, receiver: Receiver) -> int:
         """Return the gas for storing the operators that are absent from the latest tick, and new to the verifier."""
-        chain, count = self.window.chain, 0
+        chain, count, weight_types = self.window.chain, 0, 1
         # An ECDSA certificate has no non-signers.
         with suppress(ValueError, RevertedError):
             certificate = Certificate.decode(StreamProof.decode(self._idle_proof(receiver)).certificate)
             stored = await read_stored_non_signers(chain, receiver.address, certificate)
             count = len(certificate.non_signer_indices - stored)
-        return count and count * non_signer_gas(await chain.new_storage_slot_gas())
+            witnesses = certificate.non_signer_witnesses
+            weight_types = max((len(each.operator_info.weights) for each in witnesses), default=1)
+        return count and count * non_signer_gas(await chain.new_storage_slot_gas(), weight_types)
 
     async def _add_sending(self, receiver: Receiver) -> Receiver:
         """Add what the current aggregators would meet. Without a deposit, one of them may pay by agreement."""

@@ -103,6 +103,6 @@ async def fund_workflow(
             continue
         async with open_site(payer, chain_id) as site:
             plan = Plan()
-            if covered := find_covered(site, definitions, feeds):
+            if covered := await find_covered(site, definitions, feeds):
                 await plan_gas(plan, site, gas, covered, advised_per_day=found.feed_advised_budget)
             await apply_locally(plan, payer)

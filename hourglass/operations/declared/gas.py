@@ -42,6 +42,7 @@ from hourglass.operations.payer import Payer
 from hourglass.operations.project.funding_settings import GasBudget
 from hourglass.operations.review.action_costs import ActionCosts
 from hourglass.operations.review.funding_review import ActionReview
+from hourglass.operations.review.network_checks import read_absences_gas
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 from hourglass.workflow.schedules.terms import DAY_S
@@ -76,7 +77,7 @@ class Covered:
         return frozenset() if self.rule is None else self.rule.heartbeats_s
 
 
-def find_covered(
+async def find_covered(
     site: DeploymentSite, definitions: Sequence[WorkflowDefinition], feeds: Sequence[DeclaredFeed]
 ) -> list[Covered]:
     """Return the streams' feeds on a chain, and its deliveries contract if it is a destination of other results."""
@@ -105,7 +106,8 @@ def find_covered(
                 # A forwarder acts at most once per tick, and a feed's interval would make its backlog wait.
                 label = f"the calls of the forwarder {consumer.account}"
                 address = _constant(consumer.account)
-                costs = ActionCosts.of(definition.phases[index], consumer)
+                absences_gas = await read_absences_gas(site.source.chain, definition)
+                costs = ActionCosts.of(definition.phases[index], consumer, absences_gas)
                 covered.append(
                     Covered(label, address, is_feed=False, call_gas=consumer.gas_limit, actions=costs)
                 )
@@ -340,8 +342,14 @@ class _GasPlanner:
             GasTarget() if address is None else await self.deposits.target(self.site.target.address, address)
         )
         max_gas, interval_s = budget.max_gas or target.max_gas or DEFAULT_MAX_GAS, target.interval_s
-        if budget.max_gas is None and (contract.call_gas or max_gas == EARLIER_MAX_GAS):
-            max_gas = max(max_gas, DEFAULT_MAX_GAS)
+        earlier_gas = EARLIER_MAX_GAS + contract.call_gas
+        if budget.max_gas is None and max_gas in (EARLIER_MAX_GAS, earlier_gas):
+            max_gas = DEFAULT_MAX_GAS
+        elif budget.max_gas is None and contract.call_gas and max_gas < earlier_gas:
+            self.plan.notes.append(
+                f"! The cap of {max_gas:,} gas may be too low for {contract.label}. To raise it, run "
+                f"`hourglass gas cover {address} --max-gas {DEFAULT_MAX_GAS} --chain {self._chain_id}`."
+            )
         if contract.is_feed and budget.interval_s is not None:
             interval_s = budget.interval_s
         elif contract.is_feed and not target.max_gas:
@@ -351,7 +359,7 @@ class _GasPlanner:
             send = partial(send_to_deposits, self.site.target, self.deposits.address, "setTarget")
             step = Step(self._chain_id, text, lambda: send(contract.address(), max_gas, interval_s))
             # An earlier default serves small operator sets, so raising it must not stop a script that publishes.
-            is_earlier = target.max_gas >= EARLIER_MAX_GAS + contract.call_gas and budget.max_gas is None
+            is_earlier = target.max_gas == earlier_gas and budget.max_gas is None
             self.plan.steps.append(replace(step, is_optional=is_earlier and interval_s == target.interval_s))
         if 0 < (heartbeat_s := min(contract.heartbeats_s, default=0)) < interval_s:
             self.plan.notes.append(

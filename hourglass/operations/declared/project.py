@@ -171,8 +171,12 @@ class Declarations:
             self._is_unattended = (
                 self.confirm(all(s.is_routine or s.is_optional for s in plan.steps)) is False
             )
-            if self._is_unattended and any(step.is_optional for step in plan.steps):
-                self.payer.progress.note("! No reserve is raised, because that needs --yes or a terminal.")
+            skipped = [f"On chain {s.chain_id}: {s.description}" for s in plan.steps if s.is_optional]
+            if self._is_unattended and skipped:
+                text = (
+                    "! No reserve is raised, and no gas cap, because that needs --yes or a terminal. Skipped:"
+                )
+                self.payer.progress.note("\n  - ".join((text, *skipped)))
         plan.steps = [step for step in plan.steps if not (step.is_optional and self._is_unattended)]
         self._confirmed |= steps
         self._noted.update(notes)
@@ -374,7 +378,7 @@ class Declarations:
         for chain_id, site in sites.items():
             is_source, stated = site.destination_id is None, funding.gas_on(chain_id)
             budget = split.gas if is_source else destination_budget(funding, chain_id)
-            covered = find_covered(site, self.definitions, feeds)
+            covered = await find_covered(site, self.definitions, feeds)
             if budget is None:
                 await note_uncovered(plan, site, covered)
             elif covered:

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Self
 
 from hourglass.chain.fees.gas_reserves import COST_MARGIN_PERCENT
-from hourglass.chain.transactions.measured_gas import NON_SIGNER
+from hourglass.chain.transactions.measured_gas import non_signer_gas
 from hourglass.chain.transactions.storage_costs import AMSTERDAM
 from hourglass.extensions.costs.loads import BUSY_GAP_S, CONSUMER_GAS
 from hourglass.extensions.delivery.contracts.measured_gas import ACTION
@@ -18,7 +18,7 @@ from hourglass.workflow.schedules.terms import DAY_S
 from hourglass.workflow.streams.series import interval_of, sends_calls
 
 RELAYER_SHARES = 2
-FIRST_ACTION_GAS, ABSENCE_GAS = 2 * AMSTERDAM.slot, NON_SIGNER.gas_at_prices(AMSTERDAM)
+FIRST_ACTION_GAS, ABSENCE_GAS = 2 * AMSTERDAM.slot, non_signer_gas(AMSTERDAM.slot)
 """The storage, after the Amsterdam fork, for a first action and for an operator's first absence under a table."""
 
 
@@ -32,10 +32,10 @@ class ActionCosts:
     busy_day_gas: int
 
     @classmethod
-    def of(cls, phase: PhaseDefinition, forwarder: Consumer, absent: int = 1) -> Self:
-        """Return the costs of one `watch`, whose first action under a table lacks `absent` operators."""
+    def of(cls, phase: PhaseDefinition, forwarder: Consumer, absences_gas: int) -> Self:
+        """Return the costs of one `watch`, whose first action under a table spends `absences_gas` on absences."""
         gas = ACTION.gas + min(forwarder.gas_limit, CONSUMER_GAS)
-        most_gas = max(gas, ACTION.gas + forwarder.gas_limit // 2) + FIRST_ACTION_GAS + absent * ABSENCE_GAS
+        most_gas = max(gas, ACTION.gas + forwarder.gas_limit // 2) + FIRST_ACTION_GAS + absences_gas
         reserved_gas = most_gas * (100 + COST_MARGIN_PERCENT) // 100
         return cls(gas, reserved_gas, gas * max(1, DAY_S // max(BUSY_GAP_S, interval_of(phase))))
 
@@ -65,11 +65,11 @@ class ActionCosts:
 
 
 def find_action_costs(
-    definitions: Iterable[WorkflowDefinition], absent: int = 1
+    definitions: Iterable[WorkflowDefinition], absences_gas: int
 ) -> dict[int | None, ActionCosts]:
     """Return the costs on each chain that has a forwarder. The source chain's key is None."""
     by_chain: dict[int | None, list[ActionCosts]] = {}
     for phase in (phase for each in definitions for phase in each.phases if sends_calls(phase)):
         for forwarder in filter(None, (phase.consumer, *phase.remote_consumers)):
-            by_chain.setdefault(forwarder.chain_id, []).append(ActionCosts.of(phase, forwarder, absent))
+            by_chain.setdefault(forwarder.chain_id, []).append(ActionCosts.of(phase, forwarder, absences_gas))
     return {chain_id: costs for chain_id, parts in by_chain.items() if (costs := ActionCosts.combine(parts))}

@@ -14,7 +14,7 @@ from hourglass.common.amounts import WEI_PER_GWEI
 from hourglass.extensions.costs.executions import Tariff
 from hourglass.extensions.costs.loads import BUSY_GAP_S, Load, Pricing, Service
 from hourglass.extensions.schedules.contracts.budget import default_event_limit
-from hourglass.operations.review.action_costs import ActionCosts, find_action_costs
+from hourglass.operations.review.action_costs import ABSENCE_GAS, ActionCosts, find_action_costs
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.schedules.runway import estimate_days
 from hourglass.workflow.schedules.terms import DAY_S
@@ -96,7 +96,7 @@ def forecast(
     tariff: Tariff,
     base_fee_wei: int,
     tip_wei: int = LOWEST_REFUNDED_TIP_WEI,
-    absent: int = 1,
+    absences_gas: int = ABSENCE_GAS,
 ) -> Forecast:
     """Forecast one or more services. `tariff` must have the terms of an `AtCostVault`."""
     loads = [Load.of(service, tariff) for service in services]
@@ -119,7 +119,7 @@ def forecast(
     feed_budget = max(
         update_gas * DAY_S // BUSY_GAP_S * dear.gas_price, max(heartbeats_gas, update_gas) * spike.gas_price
     )
-    forwarders = find_action_costs((service.definition for service in services), absent)
+    forwarders = find_action_costs((service.definition for service in services), absences_gas)
     gas_limit = round(feed_budget * ADVICE_MARGIN)
     if costs := forwarders.get(None):
         # The amount for a spike already allows for absent operators.

@@ -21,7 +21,7 @@ from hourglass.operations.review.forecast import (
     forecast,
     round_up,
 )
-from hourglass.operations.review.network_checks import count_assumed_absent
+from hourglass.operations.review.network_checks import read_absences_gas
 from hourglass.workflow.review.definition_warnings import Finding, Severity
 from hourglass.workflow.schedules.runway import estimate_days
 
@@ -293,8 +293,8 @@ async def forecast_on_network(vault: AtCostVault, services: Sequence[Service]) -
     """Forecast services at the chain's current prices. Raises ChainError."""
     fees, storage = await vault.chain.fees(), await read_storage_prices_or_default(vault.chain.rpc)
     tariff = Tariff.at_cost(await vault.terms(), storage)
-    absent = max([await count_assumed_absent(vault.chain, each.definition) for each in services], default=1)
-    return forecast(services, tariff, fees.base_fee_wei, fees.priority_fee_wei, absent)
+    absences_gas = await read_absences_gas(vault.chain, *(each.definition for each in services))
+    return forecast(services, tariff, fees.base_fee_wei, fees.priority_fee_wei, absences_gas)
 
 
 def format_wei(wei: int) -> str:

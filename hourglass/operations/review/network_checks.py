@@ -1,6 +1,7 @@
 """The network checks of `hourglass workflow validate`: operator sets, roles, prices, and simulated calls."""
 
 from dataclasses import dataclass, replace
+from functools import partial
 
 from hourglass.certificate.digests import workflow_id
 from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
@@ -13,14 +14,24 @@ from hourglass.chain.fees.at_cost import AtCostVault, PayerAccount
 from hourglass.chain.fees.tokens import ETHER, Currency, balance_of, build_approval_calls, read_currency
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.tables.operator_sets import latest_table_info, operator_set_state
-from hourglass.chain.transactions.measured_gas import STORE_HASHES, execution_gas, submission_gas
+from hourglass.chain.transactions.measured_gas import (
+    STORE_HASHES,
+    execution_gas,
+    non_signer_gas,
+    submission_gas,
+)
 from hourglass.chain.transactions.simulation import simulate
-from hourglass.chain.transactions.storage_costs import StoragePrices, read_storage_prices_or_default
+from hourglass.chain.transactions.storage_costs import (
+    AMSTERDAM,
+    StoragePrices,
+    read_storage_prices_or_default,
+)
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.costs.executions import Tariff
 from hourglass.extensions.delivery.contracts.consumers import build_set_consumer_call
 from hourglass.extensions.delivery.contracts.measured_gas import DELIVER, SET_CONSUMER
 from hourglass.extensions.fees.earlier.meter import StreamMeter
+from hourglass.operations.review.action_costs import ABSENCE_GAS
 from hourglass.operations.review.approver_checks import check_approvers
 from hourglass.operations.review.timing_checks import check_skips, check_timeouts
 from hourglass.reasons import Reason
@@ -83,7 +94,7 @@ class RegistrationReview:
     """False if the network's schedules cannot spend that balance."""
     others_day_wei: int = 0
     """The amount that the creator's other workflows take from that balance in a day."""
-    assumed_absent: int = 1
+    absences_gas: int = ABSENCE_GAS
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,7 +164,7 @@ class PlannedRegistration:
         review = RegistrationReview(
             tuple(findings), sets, tuple(gas), delivery_gas, costs, tariff, gas_fees, account
         )
-        return replace(review, assumed_absent=await count_assumed_absent(self.chain, self.definition))
+        return replace(review, absences_gas=await read_absences_gas(self.chain, self.definition))
 
     async def find_lasting_error(self, creator: Address) -> Finding | None:
         """Return why the registration would revert, or None. Raises ChainError.
@@ -195,16 +206,18 @@ async def operator_sets_of(chain: EvmChain, definition: WorkflowDefinition) -> t
     )
 
 
-async def count_assumed_absent(chain: EvmChain, definition: WorkflowDefinition) -> int:
-    """Return the absences that a `watch`'s funds should allow for: a tenth of its BLS operators, and at least one."""
-    contract, absent = load_contract("OperatorTable"), 1
-    for phase, operator_set in zip(definition.phases, await operator_sets_of(chain, definition), strict=True):
-        if sends_calls(phase):
-            verifier, timestamp, is_ecdsa = await latest_table_info(chain, operator_set)
-            if timestamp and not is_ecdsa:
-                (size,) = await chain.view(contract, verifier, "getOperatorCount", operator_set, timestamp)
-                absent = max(absent, size // 10)
-    return absent
+async def read_absences_gas(chain: EvmChain, *definitions: WorkflowDefinition) -> int:
+    """Return the gas of the absences that a `watch`'s funds should allow for: a tenth of its BLS operators, or one."""
+    view, gas = partial(chain.view, load_contract("OperatorTable")), ABSENCE_GAS
+    for each in definitions:
+        for phase, operator_set in zip(each.phases, await operator_sets_of(chain, each), strict=True):
+            if sends_calls(phase):
+                verifier, timestamp, is_ecdsa = await latest_table_info(chain, operator_set)
+                if timestamp and not is_ecdsa:
+                    (size,) = await view(verifier, "getOperatorCount", operator_set, timestamp)
+                    (totals,) = await view(verifier, "getTotalStakeWeights", operator_set, timestamp)
+                    gas = max(gas, max(size // 10, 1) * non_signer_gas(AMSTERDAM.slot, len(totals)))
+    return gas
 
 
 # ── Simulating registration and execution ─────────────────────────────────────────────────────────────

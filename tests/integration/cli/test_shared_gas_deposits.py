@@ -92,7 +92,8 @@ async def test_publishing_raises_the_earlier_default_gas_cap_with_consent_and_ke
     await author.publish()
     assert "up to 15,000,000 gas" in await cover()
     await author.user.run("gas", "cover", "deliveries", "--max-gas", "5000000", *chain)
-    await author.user.run_json(*author.write())
+    unattended = await author.user.run(*author.write())
+    assert "up to 15,000,000 gas" in unattended.output.partition("Skipped:")[2]
     assert "up to 5,000,000 gas" in await cover()
     await author.publish()
     assert "up to 15,000,000 gas" in await cover()

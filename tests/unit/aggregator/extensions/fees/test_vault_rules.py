@@ -242,6 +242,14 @@ def test_a_payout_that_began_pays_its_last_page_unless_gas_has_spiked(
     assert not is_worth_finishing(before_last, 2 * page_gas[-1], 0)
 
 
+@pytest.mark.parametrize("set_aside_wei", [2 * 10**16, 0], ids=["an aggregator began", "a third party began"])
+def test_finishing_a_large_pool_loses_at_most_a_hundredth_of_an_ether(set_aside_wei: int) -> None:
+    pool = Pool(10**18, set_aside_wei, 0, 0, 1)
+    assert is_worth_finishing(pool, set_aside_wei + 10**16, 0)
+    assert not is_worth_finishing(pool, set_aside_wei + 10**16 + 10, 0)
+    assert not is_worth_finishing(pool, 1_300_000 * 150 * 10**9, 0)
+
+
 # ── The file ──────────────────────────────────────────────────────────────────────────────────────────────
 
 
