@@ -10,8 +10,11 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, Tick
 from messages.types import Attestation, Proposal, Refusal, SeriesProposal
 
-CATCHING_UP_CODES = frozenset({Reason.UNKNOWN_EXECUTION.code, Reason.ENDPOINT_LAGS.code})
-"""Refusals after which an agent still does the work, once its endpoint shows the attempt."""
+POSTPONING_CODES = frozenset(
+    reason.code
+    for reason in (Reason.UNKNOWN_EXECUTION, Reason.ENDPOINT_LAGS, Reason.BUSY, Reason.RELEASE_BUSY)
+)
+"""Refusals after which an agent still has the work before it. The slot keeps its place."""
 
 
 @dataclass(slots=True)
@@ -87,7 +90,7 @@ class Places:
         if place.claim.proposed_at is None:
             answered |= responses.observations.keys()
         is_answered = responses.is_quorum(table.weight_of(answered)) or responses.is_quorum_unreachable
-        if message.reason_code in CATCHING_UP_CODES or not is_answered:
+        if message.reason_code in POSTPONING_CODES or not is_answered:
             return
         place.is_idle = self.has_settled = True
         if is_working and (repeated_at := responses.timers.repeated_at) is not None:

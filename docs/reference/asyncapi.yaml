@@ -272,6 +272,12 @@ components:
                 description: The operators whose agents prevent a quorum, because they verify only observations
                   that are signed with account keys. The field is absent if the aggregator itself verifies no others.
                   It is used only for warnings.
+              paced:
+                oneOf:
+                - $ref: '#/components/schemas/uint32_field'
+                - type: 'null'
+                description: 1 while the aggregator sheds ticks of this phase. Agents then begin the next tick only
+                  when they are asked.
     report_request:
       name: report_request
       title: ReportRequest
@@ -705,6 +711,12 @@ components:
                 - type: 'null'
                 description: An unsigned explanation of the failing calls that the operator left out of a phase's
                   result.
+              code_ms:
+                oneOf:
+                - $ref: '#/components/schemas/uint32_field'
+                - type: 'null'
+                description: The milliseconds that the handler and its condition took. It is unsigned, and tells
+                  a slow handler from a queue.
     refusal:
       name: refusal
       title: Refusal
