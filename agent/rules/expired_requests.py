@@ -1,7 +1,7 @@
 """Decides which backlogged messages an agent can skip without reading the chain."""
 
 from hourglass.workflow.streams.series import MAX_TICKS
-from messages.types import PhaseRequest, Proposal, TickCertificate
+from messages.types import PhaseRequest, Proposal, ShortProposal, TickCertificate
 from messages.wire import Message
 
 EXPIRED_S = 60.0
@@ -23,5 +23,5 @@ def is_expired(message: Message, backlog_age_s: float) -> bool:
     """
     if isinstance(message, TickCertificate) and message.certified.tick <= MAX_TICKS:
         return False
-    is_tick = isinstance(message, PhaseRequest | Proposal) and message.slot.tick
+    is_tick = isinstance(message, PhaseRequest | Proposal | ShortProposal) and message.slot.tick
     return backlog_age_s > (EXPIRED_TICK_S if is_tick else EXPIRED_S)

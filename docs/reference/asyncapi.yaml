@@ -716,7 +716,7 @@ components:
                 - $ref: '#/components/schemas/uint32_field'
                 - type: 'null'
                 description: The milliseconds that the handler and its condition took. It is unsigned, and tells
-                  a slow handler from a queue.
+                  them from a queue.
     refusal:
       name: refusal
       title: Refusal

@@ -1,5 +1,6 @@
 """Short proposals on production nodes: dissent, slow and failing handlers, older agents and replay."""
 
+import asyncio
 import runpy
 from collections import defaultdict
 from dataclasses import replace
@@ -12,12 +13,13 @@ from support.waiting import eventually, on_virtual_time
 
 import hourglass
 from agent import node_io
-from hourglass import Context, Workflow
+from hourglass import Context, Workflow, reducer
 from hourglass.replay.findings import ReplayVerdict
 from hourglass.testing.network import MemoryNetwork, memory_network
 from hourglass.workflow.encoding.value_codecs import INT
+from hourglass.workflow.release import phase_with_release
 from hourglass.workflow.streams.unanimity import allows_short_proposal, ignores_minority
-from messages.types import Attestation, Observation, Proposal, ShortProposal, TickCertificate
+from messages.types import Attestation, Observation, Proposal, Refusal, ShortProposal, TickCertificate
 
 
 def forms(network: MemoryNetwork) -> dict[int, list[type]]:
@@ -50,11 +52,12 @@ def certified_ticks(network: MemoryNetwork) -> set[int]:
     return {each.certified.tick for each in messages if isinstance(each, TickCertificate)}
 
 
+@pytest.mark.parametrize("digest", [None, bytes(range(32))], ids=["local", "release"])
 @pytest.mark.parametrize("template", ["keeper", "security-monitor", "yield"])
-def test_the_keepers_and_monitors_of_the_templates_use_the_short_form(template: str) -> None:
+def test_the_keepers_and_monitors_of_the_templates_use_the_short_form(template: str, digest) -> None:
     module = runpy.run_path(str(Path(hourglass.__file__).parent / "templates" / template / "workflow.py"))
     (workflow,) = (each for each in module.values() if isinstance(each, Workflow))
-    stream = workflow.compile().phases[0]
+    stream = phase_with_release(workflow.compile().phases[0], digest)
     assert allows_short_proposal(stream)
     assert ignores_minority(stream)
 
@@ -113,3 +116,26 @@ async def test_a_set_with_an_older_agent_gets_only_full_proposals(monkeypatch: p
         monkeypatch.setattr(node_io, "encode", as_older)
         await run_until_all_have_signed(network, 2)
         assert forms(network) == {1: [Proposal], 2: [Proposal]}
+
+
+@on_virtual_time
+async def test_a_custom_reducer_with_a_built_in_name_gets_all_observations_if_it_needs_them() -> None:
+    @reducer("majority")
+    def by_heads(observations) -> int:
+        first, _second, *_ = observations
+        return first.value
+
+    workflow = Workflow("oracle", operator_set=1, threshold="66.67%")
+
+    @workflow.continuous(timeout=600, reduce=by_heads, interval=1, keep="latest", stored="bytes")
+    async def agree(ctx: Context) -> int:
+        return 7
+
+    async with memory_network(workflow, weights=(30, 30, 40)) as network:
+        await network.execute()
+        for _ in range(3):
+            await asyncio.sleep(1)
+            network.ledger.advance(1)
+        assert certified_ticks(network)
+        assert any(isinstance(sent, ShortProposal) for sent in network._published_messages("PHASES"))
+        assert not [sent for sent in network._published_messages("RESPONSES") if isinstance(sent, Refusal)]

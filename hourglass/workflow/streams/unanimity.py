@@ -1,10 +1,13 @@
 """The ticks in which an operator can compute the result from its own observation, if a quorum observed the same."""
 
+from functools import lru_cache
+
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.reducers.basic import identical, majority, mode, stake_weighted_median
 from hourglass.workflow.reducers.fields import common_items
 from hourglass.workflow.reducers.tolerance import Match
+from hourglass.workflow.release import phase_with_release
 from hourglass.workflow.streams.latest import COUNT_BYTES, HEADER_BYTES, StreamFormat
 from hourglass.workflow.streams.phase_tolerance import tolerance_of
 from hourglass.workflow.streams.series import decode_continuous_metadata
@@ -42,11 +45,12 @@ def with_count(phase: PhaseDefinition, observation: bytes, count: int) -> bytes:
     return observation[:start] + count.to_bytes(COUNT_BYTES, "big") + observation[HEADER_BYTES:]
 
 
+@lru_cache(1_024)
 def _reducer_name(phase: PhaseDefinition) -> str | None:
     """Return the name of the reducer of the phase's ticks, or None if it has no ticks or is a keyed stream."""
     if not PLANS[phase.phase_type].ticks:
         return None
-    plan = decode_continuous_metadata(phase.metadata)
+    plan = decode_continuous_metadata(phase_with_release(phase, None).metadata)
     if plan.sends_calls:
         return majority.name  # The reducer of a `watch` has another name.
     return None if plan.format is StreamFormat.KEYED else plan.reducer

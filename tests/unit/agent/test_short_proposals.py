@@ -8,6 +8,7 @@ from support import samples
 from support.nodes.duty_driver import WAITS, Operator
 
 from agent.rules.checks import ChainSnapshot
+from agent.rules.expired_requests import is_expired
 from agent.signer.port import SigningHistory
 from agent.ticks.stream_values import StreamCount
 from hourglass.certificate.ecdsa import sign_digest
@@ -205,3 +206,12 @@ def test_two_proposals_in_one_round_are_a_conflict_in_any_form(first, second) ->
     (conflict,) = agent.conflicts
     assert (conflict.first.signature, conflict.second.signature) == (first.signature, second.signature)
     assert agent.refusals[-1] == Reason.SECOND_PROPOSAL.code
+
+
+def test_a_backlogged_proposal_for_a_tick_expires_early_in_either_form() -> None:
+    assert [is_expired(sent, age_s) for age_s in (4, 6) for sent in (full(), short())] == [
+        False,
+        False,
+        True,
+        True,
+    ]
