@@ -192,6 +192,12 @@ class Admission:
             share.window.record_delay(path, delay_s, kind.value, claim.others[1])
         self._last_signers.append(operator)
 
+    def record_untimed(self, claim: Claim) -> None:
+        """Record a quorum whose round trip includes an unknown wait."""
+        self.window.record_untimed()
+        if (share := self._shares.get(claim.owner)) is not None:
+            share.window.record_untimed()
+
     def review(self, lag_s: float, now: float) -> None:
         """End a period: adapt the windows and expire leases. `lag_s` is how late this node's timer has fired."""
         self._lags_s.append(lag_s)

@@ -35,6 +35,7 @@ class Window:
     _queued_s: float = inf
     """The smallest queueing delay of the current period, or infinity without a sample."""
     _samples: int = 0
+    _untimed: int = 0
     _was_slow: bool = False
     _peak_demand: int = 0
     _congested_at: float = -inf
@@ -51,6 +52,10 @@ class Window:
         self._queued_s = min(self._queued_s, self.excess_s(path, delay_s))
         self._samples += 1
 
+    def record_untimed(self) -> None:
+        """Record an answer whose delay says nothing about a queue. It lets the limit grow if nothing else is known."""
+        self._untimed += 1
+
     def excess_s(self, path: Hashable, delay_s: float) -> float:
         """Return the part of a delay that exceeds the path's usual delay."""
         return max(0.0, delay_s - self.usual_s.get(path, 0.0))
@@ -62,12 +67,14 @@ class Window:
         """
         if self._samples:
             return self._queued_s
-        return overdue_s if overdue_s > TARGET_S else None
+        if overdue_s > TARGET_S:
+            return overdue_s
+        return 0.0 if self._untimed else None
 
     def adapt(self, queued_s: float | None, running: int, waiting: int, now: float) -> None:
         """End a period, and move the limit toward the size that gives `TARGET_S`."""
-        samples = self._samples
-        self._queued_s, self._samples = inf, 0
+        samples = self._samples or self._untimed
+        self._queued_s, self._samples, self._untimed = inf, 0, 0
         self._peak_demand = max(self._peak_demand, running + waiting)
         if waiting and self.is_congested:
             self._congested_at = now

@@ -66,16 +66,16 @@ class Places:
         place.code_s = max(place.code_s, (message.code_ms or 0) / 1_000)
         if responses.tally.quorum_digest() is None:
             return
-        proposed_at, timers = place.claim.proposed_at, responses.timers
+        proposed_at, has_refused = place.claim.proposed_at, message.operator in place.refused
+        # Agents of earlier releases do not report their handler's time, which must not pass for a queue.
+        is_timed = responses.agreement is AgreementMode.HANDLER and message.code_ms is not None
         if proposed_at is not None:
             self._record(place, RoundTrip.PROPOSAL, proposed_at, message.operator, now)
-        elif message.operator in place.refused:
-            self.admission.record_answer(timers.sent_at)
-        elif responses.agreement is AgreementMode.HANDLER and message.code_ms is not None:
+        elif is_timed and not has_refused:
             self._record(place, RoundTrip.REQUEST, responses.opened_at, message.operator, now)
         else:
-            # Agents of earlier releases do not report their handler's time, which must not pass for a queue.
-            self.admission.record_answer(responses.opened_at)
+            self.admission.record_answer(responses.timers.sent_at if has_refused else responses.opened_at)
+            self.admission.record_untimed(place.claim)
         self.release(responses.slot.tick, now)
 
     def record_refusal(self, responses: SlotResponses, message: Refusal, now: float) -> None:

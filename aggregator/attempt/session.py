@@ -219,9 +219,9 @@ class PhaseSession:
         if isinstance(message, Observation):
             if not gate.is_paced(now) and self._is_nearly_due(tick) and gate.try_admit(tick, now):
                 self._open_tick(tick, now)
-        elif message.operator in self.terms.table.members and gate.may_follow(tick, now):
+        elif message.operator in self.terms.table.members and gate.follow(tick, now):
             self._open_tick(tick, now)
-            self.collections[tick].is_recall, self.collections[tick].timers.next_request_at = True, NEVER
+            self.collections[tick].timers.next_request_at = NEVER
 
     def _record_presence(self, message: Observation | Attestation, tick: Tick) -> None:
         if self._presence is None or self.tick_tracker is None:

@@ -36,6 +36,8 @@ class TickGate:
     _waiting: Claim | None = None
     _waits_from: int = 0
     """The first tick of the current wait that has not been counted as shed."""
+    _first_tick: int = 0
+    """The tick that was current when this node opened the attempt."""
     _clock_offset: float = 0.0
     _clock_read_at: float = -inf
 
@@ -57,6 +59,7 @@ class TickGate:
     def set_clock(self, tick_time: float, now: float) -> None:
         """Record a reading of the tick clock."""
         self._clock_offset, self._clock_read_at = tick_time - now, now
+        self._first_tick = self._first_tick or self.ticks.schedule.tick_at(tick_time)
 
     def skip_ended(self, opened: Container[Tick], tick_time: float, now: float) -> None:
         """Abandon the ticks that have ended without a place, and the earlier ticks for which there is no room."""
@@ -72,12 +75,14 @@ class TickGate:
                 self.shed += lost
                 self.shed_at = now
                 admission.record_shed(lost, 0, now)
-        is_replaceable = ticks.schedule.keeps_latest and is_running
-        if self.is_paced(now) or (is_replaceable and not admission.has_room_for_past_ticks):
+        lacks_room = ticks.schedule.keeps_latest and is_running and not admission.has_room_for_past_ticks
+        if self.is_paced(now) or lacks_room:
             ticks.abandoned.update(
                 tick
                 for tick in ticks.open_ticks_at(tick_time)
-                if tick not in opened and ticks.is_window_closed(tick, tick_time)
+                if tick not in opened
+                and ticks.is_window_closed(tick, tick_time)
+                and not self._must_recover(tick, tick_time)
             )
 
     def admit(self, opened: Container[Tick], tick_time: float, now: float) -> list[Tick]:
@@ -106,13 +111,17 @@ class TickGate:
         self.places.add(tick, claim)
         return True
 
-    def may_follow(self, tick: Tick, now: float) -> bool:
-        """Return True if this node holds back a recent tick, which another aggregator may have admitted."""
-        if len(self.ticks.terms.aggregators) < 2 and self._position is not None:
-            return False
+    def follow(self, tick: Tick, now: float) -> bool:
+        """Leave a recent tick of a paced stream to its leader, and return True if its signatures should be collected.
+
+        The caller has only an unverified attestation, which must not keep a leader from requesting its own tick.
+        """
         newest = self.ticks.schedule.tick_at(now + self._clock_offset + TOLERANCE_S)
         is_recent = newest - RETAINED_TICKS < tick <= newest and tick not in self.ticks.certified
-        return is_recent and (self.is_waiting or self.is_paced(now))
+        if not is_recent or self._may_ask(tick, now):
+            return False
+        self.ticks.abandoned.add(tick)
+        return True
 
     def stop_waiting(self, now: float) -> None:
         """Give up the claim for the next place."""
@@ -132,6 +141,12 @@ class TickGate:
         self.places.add(tick, self._waiting)
         self._waiting = None
         return True
+
+    def _must_recover(self, tick: Tick, tick_time: float) -> bool:
+        """Return True if the tick may have been certified before a restart, and no later tick replaces it."""
+        schedule = self.ticks.schedule
+        may_be_alarm = self._urgency is Urgency.ALARM and tick_time < schedule.alarm_expiry(tick)
+        return tick <= self._first_tick and (may_be_alarm or not schedule.keeps_latest)
 
     def _is_clock_stale(self, now: float) -> bool:
         """Return True if ticks may have passed unnoticed, because the session has waited without a timer."""

@@ -13,7 +13,10 @@ from aggregator.sources.phases import PhaseSource
 from aggregator.sources.port import OpenWork, WorkSource
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.transactions.pricing import TransactionCause
+from hourglass.errors import ChainError
+from hourglass.reasons import Reason
 from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.identifiers import Address, ExecutionId
 from hourglass.workflow.phases import PLANS
 
 SIGNING_S = 5.0
@@ -43,6 +46,13 @@ def phase_urgency(definition: WorkflowDefinition, index: int) -> Urgency:
     return Urgency.ALARM if Urgency.ALARM in map(tick_urgency, streams) else Urgency.LATER_PHASE
 
 
+async def _read_sponsor(source: PhaseSource, execution_id: ExecutionId) -> Address | None:
+    """Return the workflow's creator, or None if a third party started the execution. Raises ChainError."""
+    if (sponsorship := await source.causes.sponsorship_of(execution_id)) is None:
+        raise ChainError(Reason.ENDPOINT_LAGS, "The execution's sponsor has not been read yet.")
+    return sponsorship.creator if sponsorship.cause is TransactionCause.CREATOR else None
+
+
 @dataclass(slots=True)
 class PhaseTicket:
     """One attempt's passage through admission control."""
@@ -61,30 +71,36 @@ class PhaseTicket:
 
     async def prepare(self, source: WorkSource, is_backup: bool, is_speculative: bool) -> None:
         """Take a place if one is free, and otherwise find the attempt's position in the queue. Raises ChainError."""
-        started, admission = self.work.started, self.pace.load.admission
+        started = self.work.started
         claim = Claim(Owner(None, started.operator_set), Urgency.PHASE, None)
-        phases = source if isinstance(source, PhaseSource) else None
-        execution = None if phases is None else phases.history.executions.get(started.execution_id)
         has_ticks = False
-        if phases is not None and execution is not None:
-            workflow = await phases.workflow(execution.workflow_id)
-            has_ticks = PLANS[workflow.definition.phases[started.phase_index].phase_type].ticks
-            if workflow.definition.phases[started.phase_index].is_stream:
-                return  # Only sponsored streams run.
-            urgency = phase_urgency(workflow.definition, started.phase_index)
-            claim = Claim(Owner(workflow.creator, started.operator_set), urgency, execution.workflow_id)
-        elif phases is not None:
+        if not isinstance(source, PhaseSource):
+            self._try_admit(claim, is_speculative)
+        elif (execution := source.history.executions.get(started.execution_id)) is None:
             return  # The attempt is older than the known events, which is usual only for a stream.
-        if is_speculative:
-            admission.admit(claim, loop_time())  # The execution's other certificates wait for this phase.
-        elif (has_ticks or not admission.try_admit(claim, loop_time())) and phases is not None:
-            sponsorship = await phases.causes.sponsorship_of(started.execution_id)
-            if sponsorship is not None and sponsorship.cause is not TransactionCause.CREATOR:
-                claim.owner = Owner(None, started.operator_set)
+        else:
+            definition = (await source.workflow(execution.workflow_id)).definition
+            phase = definition.phases[started.phase_index]
+            if phase.is_stream:
+                return  # Only sponsored streams run.
+            has_ticks = PLANS[phase.phase_type].ticks
+            claim.urgency, claim.workflow = (
+                phase_urgency(definition, started.phase_index),
+                execution.workflow_id,
+            )
+            # Finding any other sponsor takes requests, so until it must wait, its work counts as a third party's.
+            claim.owner = Owner(source.creator_if_initiator(started.execution_id), started.operator_set)
+            if has_ticks or not self._try_admit(claim, is_speculative):
+                claim.owner = Owner(await _read_sponsor(source, started.execution_id), started.operator_set)
         if is_backup and claim.urgency is not Urgency.ALARM:
             claim.urgency = Urgency.BACKUP
-        self.owner = claim.owner
-        self.claim = None if has_ticks else claim
+        self.owner, self.claim = claim.owner, None if has_ticks else claim
+
+    def _try_admit(self, claim: Claim, is_speculative: bool) -> bool:
+        admission = self.pace.load.admission
+        if is_speculative:
+            admission.admit(claim, loop_time())  # The execution's other certificates wait for this phase.
+        return is_speculative or admission.try_admit(claim, loop_time())
 
     async def wait(self, left_s: float, seen_s: float) -> None:
         """Return once the attempt has its place. A shed attempt waits until it is cancelled."""

@@ -295,6 +295,8 @@ class PhaseWork(Work[OpenAttempt]):
             if attempt.driver is not None:
                 attempt.needs_restart = True
                 attempt.driver.close()
+            elif attempt.ticket is not None and attempt.ticket.is_shed:
+                attempt.end()  # The scheduler starts it again.
 
     def _has_missed_events(self, behind_s: float) -> bool:
         """Return True if the RPC endpoint seems to have omitted the event that ended an attempt.

@@ -42,6 +42,8 @@ from hourglass.testing.memory_settings import (
 from hourglass.testing.virtual_time import VirtualTimeLoop
 from hourglass.workflow.execution.events import PhaseCompleted
 from hourglass.workflow.identifiers import Address, ChainId, OperatorSetId
+from hourglass.workflow.streams.latest import StreamValue
+from messages.wire import decode
 
 CORE = ContextVar("core", default=None)
 BUS_DELAY_S, ENDPOINT_DELAY_S = 0.02, 0.02
@@ -170,7 +172,9 @@ class LoadedNetwork:
         self.epoch = self.ledger.head.timestamp - self.loop.time()
         self.consumers, self.sent, self.started = {}, Counter(), 0
         self.values = {}
-        """For each stream and timestamp, when an aggregator first had the value, and the value's count."""
+        """For each stream and timestamp, when an aggregator first had the value."""
+        self.counts = {}
+        """For each attempt, the signed count of each tick that has a certificate on the bus."""
         self.signers = [Signer(MemoryJournal(), keys) for keys in self.keys]
         self.agents, self.aggregators = [Core() for _ in self.keys], [Core() for _ in self.submitters]
         self.loop.cores += [*self.agents, *self.aggregators]
@@ -193,13 +197,13 @@ class LoadedNetwork:
     def ages(self, name, since):
         """Return, for each of the workflow's streams, the ages at which its values since this time arrived."""
         ages = {}
-        for (stream, due), (at, _) in self.values.items():
+        for (stream, due), at in self.values.items():
             if at >= since and self.workflows[name][0] in stream:
                 ages.setdefault(stream, []).append(at - due)
         return ages
 
     def count_values(self, since):
-        return sum(at >= since for at, _ in self.values.values())
+        return sum(at >= since for at in self.values.values())
 
     def completed(self, name):
         """Return the block times at which phases of the workflow completed."""
@@ -217,7 +221,10 @@ class LoadedNetwork:
         await asyncio.sleep(self.ledger.head.timestamp + self.block_s - self.now + 0.001)
 
     def store(self, subject, data):
-        self.sent[subject.partition(".")[0]] += 1
+        self.sent[verb := subject.partition(".")[0]] += 1
+        if verb == "tick":
+            tick = (message := decode(data)).certified
+            self.counts.setdefault(message.slot, {})[tick.tick] = StreamValue.decode(tick.value).count
         for subjects, queue, arrived in self.consumers.values():
             if subject_matches_any(subjects, subject):
                 queue.append((subject, data, self.loop.time()))
@@ -241,7 +248,7 @@ class LoadedNetwork:
         )
 
         def record(stream, value):
-            self.values.setdefault((stream, value.time), (self.now, value.proof.signed.count))
+            self.values.setdefault((stream, value.time), self.now)
 
         def follow(node):
             core.node = node

@@ -7,6 +7,8 @@ import pytest
 from simulation.loaded_network import LoadedNetwork, account, run_loaded
 
 from hourglass import Context, Workflow, stake_weighted_median
+from hourglass.workflow.identifiers import Tick
+from messages.subjects import subject_of
 from messages.types import Attestation, PhaseRequest
 from messages.wire import decode, encode
 
@@ -30,12 +32,12 @@ def stream(name, interval=1, handler_s=0.0, timeout="7d"):
     return workflow
 
 
-def monitor(name):
+def monitor(name, interval=KEEPER_S, alarms=()):
     async def is_unhealthy(ctx: Context) -> bool:
-        return False
+        return bool(alarms)
 
     workflow = Workflow(name, **TERMS)
-    workflow.continuous(timeout="7d", interval=KEEPER_S, keep="latest", until=True)(is_unhealthy)
+    workflow.continuous(timeout="7d", interval=interval, keep="latest", until=True)(is_unhealthy)
     return workflow
 
 
@@ -76,10 +78,14 @@ def admission_of(network):
     return network.aggregators[0].node.turns.pace.load.admission
 
 
+def gates_of(network, aggregator=0):
+    return [driver.session.gate for driver in network.aggregators[aggregator].node.phases.drivers.values()]
+
+
 def assert_lost_no_tick(network, name, since, streams=1):
     """Check that every tick since this time has a value, and that the latest came before the next was due."""
     ticks = {}
-    for (key, due), (at, _) in network.values.items():
+    for (key, due), at in network.values.items():
         if network.workflows[name][0] in key and since <= due <= network.now - KEEPER_S:
             ticks.setdefault(key, {})[due] = at - due
     assert len(ticks) == streams
@@ -138,9 +144,7 @@ def test_excess_ticks_cost_neither_the_capacity_nor_another_creator(load, slow, 
         assert admission.shed_ticks > 0
         assert slow == "both" or admission.is_own_limit == (slow == "aggregators")
         # The count is what the author pays for.
-        for key in network.ages("load", began):
-            counts = [count for (known, _), (_, count) in network.values.items() if known == key]
-            assert max(counts) <= len(counts)
+        assert all(max(counts.values()) <= len(counts) for counts in network.counts.values())
 
     run_loaded(scenario())
 
@@ -224,7 +228,7 @@ def test_third_parties_cannot_use_up_a_creators_share():
     async def scenario():
         network = LoadedNetwork([[phase("load")]], block_s=4)
         await limit_phases(network, "agents")
-        network.execute("load", 200, initiator=account("stranger"))
+        network.execute("load", 400, initiator=account("stranger"))
         await asyncio.sleep(12)
         network.execute("load")
         await asyncio.sleep(16)
@@ -295,5 +299,60 @@ def test_values_are_fresh_soon_after_an_outage_ends(node):
         getattr(network, f"start_{node}")(0)
         await asyncio.sleep(RECOVERY_S)
         assert_fresh(network, "steady", 5)
+
+    run_loaded(scenario())
+
+
+def test_a_burst_is_not_held_back_for_agents_that_report_no_handler_time():
+    async def scenario():
+        workflow = Workflow("load", **TERMS)
+        workflow.immediate(timeout=12)(handler(1.8))
+        network = LoadedNetwork([[workflow]], block_s=4)
+        for core in network.agents:
+            core.rewrite = as_release_0_8
+        network.execute("load", 110)
+        await asyncio.sleep(24)
+        assert len(network.completed("load")) == 110
+
+    run_loaded(scenario())
+
+
+def test_brief_alarms_of_many_monitors_survive_a_restart():
+    async def scenario():
+        alarms = []
+        network = LoadedNetwork([[monitor("guard", 2, alarms)]], block_s=4)
+        network.execute("guard", 6)
+        await asyncio.sleep(20.5)
+        alarms.append(True)
+        while not all(gate.ticks.has_alarm for gate in gates_of(network)):
+            await asyncio.sleep(0.005)
+        alarms.clear()
+        await network.kill(network.aggregators[0])
+        await asyncio.sleep(3)
+        network.start_aggregator(0)
+        await asyncio.sleep(20)
+        assert len(network.completed("guard")) == 6
+
+    run_loaded(scenario())
+
+
+def test_an_unverified_attestation_does_not_silence_the_leader_of_a_paced_stream():
+    async def scenario():
+        network = LoadedNetwork([[stream("keeper", 2)]], operators=4, aggregators=2, block_s=4)
+        sent = []
+        network.agents[0].rewrite = lambda data: sent.append(decode(data)) or data
+        network.execute("keeper")
+        await asyncio.sleep(7.5)
+        for number in (0, 1):
+            (gate,) = gates_of(network, number)
+            gate.shed_at = network.loop.time()
+        *_, old = (message for message in sent if isinstance(message, Attestation))
+        began = network.now
+        for _ in range(50):
+            following = Tick(gate.ticks.schedule.tick_at(network.now + 0.9))
+            forged = replace(old, slot=old.slot._replace(tick=following))
+            network.store(str(subject_of(forged)), encode(forged))
+            await asyncio.sleep(0.2)
+        assert network.count_values(began) >= 5
 
     run_loaded(scenario())
