@@ -30,7 +30,6 @@ from hourglass.chain.transactions.batches import MAX_BATCH_CALLS
 from hourglass.chain.transactions.measured_gas import max_certificate_gas
 from hourglass.common.keccak import keccak
 from hourglass.devtools.bench import gas as bench_gas
-from hourglass.devtools.bench import gas_meter
 from hourglass.extensions.delivery.contracts.reimbursement import Reimbursements
 from hourglass.extensions.delivery.contracts.remote_deliveries import EvmRemoteDeliveries
 from hourglass.extensions.delivery.contracts.reports import EvmReports
@@ -205,14 +204,14 @@ async def test_ready_made_consumers_fit_the_limits_that_deploy_suggests(
     on_fork: Fork, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     on_fork("amsterdam")
-    measure = gas_meter.DeliveryMeter._measure
+    measure = bench_gas.DeliveryMeter._measure
 
     async def with_its_limit(meter: Any, name: str, *rest: Any) -> None:
         limit = STARTER_GAS if name == "WorkflowStarter" else DEFAULT_CONSUMER_GAS
-        monkeypatch.setattr(gas_meter, "CONSUMER_GAS", limit)
+        monkeypatch.setattr(bench_gas, "CONSUMER_GAS", limit)
         await measure(meter, name, *rest)
 
-    monkeypatch.setattr(gas_meter.DeliveryMeter, "_measure", with_its_limit)
+    monkeypatch.setattr(bench_gas.DeliveryMeter, "_measure", with_its_limit)
     delivered = {row["transaction"] for row in await bench_gas.measure(None)}
     assert {f"deliver, to {name}" for name in ("PriceFeed", "FixedCall", "WorkflowStarter")} <= delivered
 

@@ -17,11 +17,11 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.devtools.bench import action_blocks
-from hourglass.devtools.bench.monthly_gas import ACTION_GOAL
 from hourglass.devtools.bench.template_service import GWEI, GasMarket, open_template_service
 from hourglass.extensions.delivery.contracts.measured_gas import ACTION
 from hourglass.testing.story import LocalChain
 from hourglass.workflow.identifiers import Address, BlockNumber
+from tests.support.projects.gas_goals import ACTION_GOAL
 
 pytestmark = [pytest.mark.network, pytest.mark.timeout(4 * TIMEOUT_S)]
 

@@ -24,7 +24,7 @@ from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.transactions.account import load_account
 from hourglass.cli.app import app
 from hourglass.cli.common.network import load_network
-from hourglass.devtools.bench.gas_meter import NO_OP_CONSUMER_BYTECODE
+from hourglass.devtools.bench.gas import NO_OP_CONSUMER_BYTECODE
 from hourglass.extensions.fees.earlier.vault import EarlierVault
 from hourglass.runtime.process_group import child_process_group
 from hourglass.workflow.identifiers import Address, BlockNumber, PhaseIndex

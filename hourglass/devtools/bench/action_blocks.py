@@ -19,7 +19,7 @@ from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import open_silent_payer
 from hourglass.cli.local.project_network import start_project_network
 from hourglass.client import Client
-from hourglass.devtools.bench.gas_meter import FIRST_PHASE
+from hourglass.devtools.bench.gas import FIRST_PHASE
 from hourglass.devtools.bench.monthly_gas import open_auction
 from hourglass.devtools.bench.template_service import cover_consumer
 from hourglass.localnet.anvil import Anvil

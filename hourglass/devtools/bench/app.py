@@ -54,8 +54,15 @@ def peers(
     Both methods process the same attestations. The upstream aggregator makes two contract calls per attestation and
     verifies each signature individually.
     """
-    sizes, title = _parse_int_list(operators, "--operators"), _import_benchmark("peers").COMPARED
-    _show(output, title.format(runs=runs), "Building certificates with both methods", "peers", sizes, runs)
+    sizes, title = _parse_int_list(operators, "--operators"), _import_benchmark("certify").COMPARED
+    _show(
+        output,
+        title.format(runs=runs),
+        "Building certificates with both methods",
+        "certify.measure_peers",
+        sizes,
+        runs,
+    )
 
 
 @app.command()
@@ -86,7 +93,14 @@ def answers(
 ) -> None:
     """Measure an aggregator's latency from PhaseStarted to calldata when all operators respond immediately."""
     sizes = _parse_int_list(operators, "--operators")
-    _show(output, "From PhaseStarted to calldata", "Processing attestations", "answers", sizes, runs)
+    _show(
+        output,
+        "From PhaseStarted to calldata",
+        "Processing attestations",
+        "certify.measure_answers",
+        sizes,
+        runs,
+    )
 
 
 @app.command()
@@ -117,7 +131,15 @@ def blocks(
 ) -> None:
     """Measure the blocks and gas that sequential phases take, with and without speculative execution."""
     title = f"{phases} IMMEDIATE phases in a row, a block every {block_time} s"
-    _show(output, title, "Running phases on a chain with slow blocks", "blocks", block_time, phases, runs)
+    _show(
+        output,
+        title,
+        "Running phases on a chain with slow blocks",
+        "phase.measure_blocks",
+        block_time,
+        phases,
+        runs,
+    )
 
 
 @app.command()
@@ -130,7 +152,14 @@ def delivery(
 ) -> None:
     """Measure the delay from a certified result to its delivery to a consumer contract, on a local network."""
     block_times = [int(parse_seconds(text, whole=True)) for text in blocks.split(",")]
-    _show(output, "Deliveries", "Delivering results on a local network", "delivery", block_times, runs)
+    _show(
+        output,
+        "Deliveries",
+        "Delivering results on a local network",
+        "phase.measure_delivery",
+        block_times,
+        runs,
+    )
 
 
 @app.command()
@@ -251,19 +280,19 @@ def stream(
                 f"With {absent} of {operators} operators absent, there is no quorum.", param_hint="--absent"
             )
         agents_s = trips_ms[0] / 1_000, trips_ms[-1] / 1_000
-        _show(output, "Streams", virtual, "stream_distance", agents_s, operators, absent, seconds)
+        _show(
+            output, "Streams", virtual, "distant_network.measure_stream", agents_s, operators, absent, seconds
+        )
     elif keys is not None:
         sizes, room = _parse_int_list(keys, "--keys"), keys_that_fit(operators, has_tolerance=True)
         if max(sizes) > room:
             raise typer.BadParameter(
                 f"{operators} operators have room for 1 to {room} keys.", param_hint="--keys"
             )
-        bench = _import_benchmark("stream")
         if readers is None:
-            keyed = bench.measure_keyed(sizes, *common)
+            _show(output, "Streams", local, "stream.measure_keyed", sizes, *common)
         else:
-            keyed = bench.measure_readers(readers, max(sizes), *common)
-        print_rows(output, "Streams", _run_benchmark(local, keyed))
+            _show(output, "Streams", local, "stream.measure_readers", readers, max(sizes), *common)
     else:
         bench = _import_benchmark("stream")
         rows = _run_benchmark(local, bench.measure(_parse_int_list(streams, "--streams"), *common))
@@ -378,7 +407,7 @@ def overhead(
 ) -> None:
     """Measure the overhead of metrics and tracing by running the same phases with and without them."""
     label = "Running phases alternately on two networks"
-    _show(output, "Monitoring overhead", label, "overhead", operators, runs)
+    _show(output, "Monitoring overhead", label, "phase.measure_overhead", operators, runs)
 
 
 @app.command()
@@ -417,7 +446,7 @@ def rpc(
         _show(output, "RPC requests", "Running idle nodes on virtual time", "rpc", hours)
     else:
         counts, title = _parse_int_list(monitors, "--monitors"), "An aggregator's RPC requests"
-        _show(output, title, "Running monitors on virtual time", "monitor_requests", counts, hours)
+        _show(output, title, "Running monitors on virtual time", "rpc.measure_monitors", counts, hours)
 
 
 @app.command()
@@ -467,10 +496,11 @@ def _import_benchmark(name: str) -> Any:
 
 
 def _show(output: Format, title: str, progress_label: str, benchmark: str, *arguments: object) -> None:
-    """Print the rows of the benchmark's `measure`. On virtual time, it is synchronous and runs its own loop."""
+    """Print the rows of `module.function`, by default `measure`. On virtual time, it runs its own event loop."""
+    module, _, function = benchmark.partition(".")
     set_up_logs(logging.ERROR)
     with show_progress(progress_label):
-        result = _import_benchmark(benchmark).measure(*arguments)
+        result = getattr(_import_benchmark(module), function or "measure")(*arguments)
         rows = _run_benchmark(progress_label, result) if asyncio.iscoroutine(result) else result
     print_rows(output, title, rows)
 

@@ -14,9 +14,8 @@ from typing import Any
 
 from hourglass.cli.common.network import NETWORK_ENV_VAR
 from hourglass.cli.workflow.executing import start_execution
-from hourglass.devtools.bench.network import start_bench_network
+from hourglass.devtools.bench.network import python_interpreters, start_bench_network
 from hourglass.devtools.bench.phase import WORKFLOW
-from hourglass.devtools.bench.versions import python_interpreters
 from hourglass.localnet.node_processes import READY_LINE
 
 EMPTY_PROGRAM = "python -c pass"

@@ -36,7 +36,7 @@ from hourglass.certificate.ecdsa_table import EcdsaOperator, EcdsaOperatorTable
 from hourglass.cli.common.log_setup import set_up_logs
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import TIMEOUT_S, build_phase_definition
-from hourglass.testing.network import MemoryNetwork, memory_network
+from hourglass.testing.network import memory_network
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import MAX_PHASES, WorkflowDefinition
 from hourglass.workflow.execution.events import PhaseCompleted, PhaseStarted, WorkflowExecutionStarted
@@ -98,7 +98,9 @@ async def measure(executions: int, visits: int) -> list[dict[str, Any]]:
     """Return one row per page, with the time from the request to the last byte of the response."""
     set_up_logs(logging.CRITICAL)
     async with memory_network(steps) as network:
-        latest = [await _run_execution(network, b"%d" % number) for number in range(REAL_EXECUTIONS)][-1]
+        for number in range(REAL_EXECUTIONS):
+            latest = await network.execute(b"%d" % number)
+            await network.ended(latest)
         node = network.aggregator_nodes[0]
         assert isinstance(node.phases.source, PhaseSource)
         history = node.phases.source.history
@@ -134,12 +136,6 @@ def largest_execution_pages(execution: ExecutionId) -> dict[str, str]:
         "status": "status",
         "metrics": "metrics",
     }
-
-
-async def _run_execution(network: MemoryNetwork, payload: bytes) -> ExecutionId:
-    execution = await network.execute(payload)
-    await network.ended(execution)
-    return execution
 
 
 def _pad_history(history: History, template: ExecutionId, count: int) -> None:

@@ -14,9 +14,10 @@ import os
 import pickle
 import secrets
 import sys
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
+from itertools import islice, repeat
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from types import ModuleType
@@ -58,7 +59,7 @@ from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution.events import LoggedEvent, WorkflowCompleted
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.handler.context import Context
-from hourglass.workflow.identifiers import Address, ChainId, ExecutionId, OperatorSetId, WorkflowId
+from hourglass.workflow.identifiers import Address, ChainId, OperatorSetId, WorkflowId
 from hourglass.workflow.streams.latest import StreamValue
 from messages.subjects import PHASES
 from messages.types import TickCertificate
@@ -89,23 +90,6 @@ class AcceptAllBackend(CachingBackend):
         return True
 
 
-@dataclass(frozen=True, slots=True)
-class ExecutionTemplate:
-    """A completed execution whose events serve as a template for synthetic executions."""
-
-    execution_id: ExecutionId
-    events: bytes
-
-    def copy_events(self) -> list[LoggedEvent]:
-        """Return a deep copy of the events with a new execution ID.
-
-        The copies share no objects with the template, just as events decoded from RPC responses would not.
-        """
-        execution_id = secrets.token_bytes(len(self.execution_id))
-        found: list[LoggedEvent] = pickle.loads(self.events.replace(self.execution_id, execution_id))
-        return found
-
-
 @dataclass(slots=True)
 class PruningLedger(LongLedger):
     """An in-memory chain that retains only recent blocks and executions."""
@@ -116,8 +100,11 @@ class PruningLedger(LongLedger):
         """Simulate the call without the pending transactions, which are independent of each other here."""
         return LongLedger.simulate(self, call, sender, at, False, gas_price_wei)
 
-    def latest_execution(self) -> "ExecutionTemplate":
-        """Return the most recently completed execution."""
+    def copies_of_latest_execution(self) -> Iterator[list[LoggedEvent]]:
+        """Return endless copies of the most recently completed execution's events, each with a new execution ID.
+
+        The copies share no objects, just as events decoded from RPC responses would not.
+        """
         events = [logged for block in self._blocks for logged in block.events]
         latest = next(
             logged.event for logged in reversed(events) if isinstance(logged.event, WorkflowCompleted)
@@ -125,7 +112,10 @@ class PruningLedger(LongLedger):
         execution_events = [
             logged for logged in events if getattr(logged.event, "execution_id", None) == latest.execution_id
         ]
-        return ExecutionTemplate(latest.execution_id, pickle.dumps(execution_events))
+        template, old_id = pickle.dumps(execution_events), latest.execution_id
+        return (
+            pickle.loads(template.replace(old_id, secrets.token_bytes(len(old_id)))) for _ in repeat(None)
+        )
 
     def append_events(self, executions: Sequence[Sequence[LoggedEvent]]) -> None:
         """Append these executions' events to the head block."""
@@ -185,10 +175,10 @@ class Nodes:
         for _ in range(DRAIN_S // BLOCK_S):
             await self._mine_next_block()
         self.executions += worked
-        template = self.ledger.latest_execution()
+        copies = self.ledger.copies_of_latest_execution()
         while self.executions < executions:
             others = min(EXECUTIONS_PER_BLOCK, executions - self.executions)
-            await self._mine_next_block([template.copy_events() for _ in range(others)])
+            await self._mine_next_block(list(islice(copies, others)))
             self.executions += others
 
     async def _mine_next_block(self, others: Sequence[Sequence[LoggedEvent]] = ()) -> None:

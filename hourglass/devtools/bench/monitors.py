@@ -8,7 +8,6 @@ import asyncio
 import statistics
 import time
 from contextlib import AsyncExitStack
-from dataclasses import dataclass
 from typing import Any
 
 from agent.sandbox.quota import MIB
@@ -17,7 +16,7 @@ from hourglass.cli.common.screen import print_note
 from hourglass.devtools.bench.endpoint_proxy import EndpointProxy, endpoint_proxy
 from hourglass.devtools.bench.figures import memory_mib
 from hourglass.devtools.bench.network import set_endpoint
-from hourglass.devtools.bench.stream_network import (
+from hourglass.devtools.bench.stream import (
     StreamNetwork,
     Ticks,
     count_ticks,
@@ -60,55 +59,48 @@ async def measure(
 
         code = {"monitor": WORKFLOW.format(interval_s=interval_s)}
         async with start_stream_network(code, operators, block_s, prepare=add_proxies) as network:
-            bench = _Bench(network, interval_s, proxies)
             columns = {
-                f"{number:,} monitors": await bench.measure(number, seconds) for number in sorted(monitors)
+                f"{number:,} monitors": await _measure_column(network, proxies, number, interval_s, seconds)
+                for number in sorted(monitors)
             }
     labels = next(iter(columns.values()))
     return [{"": label} | {title: cells[label] for title, cells in columns.items()} for label in labels]
 
 
-@dataclass(slots=True)
-class _Bench:
-    network: StreamNetwork
-    interval_s: int
-    proxies: dict[str, EndpointProxy]
-
-    async def measure(self, number: int, seconds: int) -> dict[str, object]:
-        """Add monitors until `number` are running, and measure them for a whole number of intervals."""
-        print_note(f"Measuring monitors: {number:,} …")
-        monitors, started_at = await self.network.grow_to(number), list(self.network.started.values())
-        await asyncio.sleep(started_at[-1] + WARM_UP_TICKS * self.interval_s - time.time())
-        ticks = max(1, seconds // self.interval_s)
-        seconds, before = ticks * self.interval_s, self.network.cpu_ms()
-        for proxy in self.proxies.values():
-            proxy.request_counts.clear()
-        await asyncio.sleep(seconds)
-        used = {role: total - before[role] for role, total in self.network.cpu_ms().items()}
-        self.proxies["agent"].request_counts.pop(HANDLER_METHOD, None)
-        requests = {role: proxy.request_counts.total() for role, proxy in self.proxies.items()}
-        missed, due = count_missed_ticks(monitors, started_at, time.time(), self.interval_s)
-        cells: dict[str, object] = {"missed ticks since the start": f"{missed:,} of {due:,}"}
-        for role, nodes in nodes_by_role(self.network.nodes).items():
-            cells[f"{role}: CPU (% of a core)"] = round(used[role] / seconds / 10, 1)
-            cells[f"{role}: CPU per tick (ms)"] = round(used[role] / ticks / number, 2)
-            cells[f"{role}: memory (MiB)"] = round(
-                statistics.mean(memory_mib(node.process.pid) for node in nodes)
-            )
-        cells["agent: RPC requests a day, without the handlers'"] = requests["agent"] * DAY_S // seconds
-        # An aggregator reads each new stream's setup once, so its first minutes say nothing about a day.
-        cells[f"aggregator: RPC requests in these {seconds} s (for a day, see `bench rpc --monitors`)"] = (
-            requests["aggregator"]
+async def _measure_column(
+    network: StreamNetwork, proxies: dict[str, EndpointProxy], number: int, interval_s: int, seconds: int
+) -> dict[str, object]:
+    """Add monitors until `number` are running, and measure them for a whole number of intervals."""
+    print_note(f"Measuring monitors: {number:,} …")
+    monitors, started_at = await network.grow_to(number), list(network.started.values())
+    await asyncio.sleep(started_at[-1] + WARM_UP_TICKS * interval_s - time.time())
+    ticks = max(1, seconds // interval_s)
+    seconds, before = ticks * interval_s, network.cpu_ms()
+    for proxy in proxies.values():
+        proxy.request_counts.clear()
+    await asyncio.sleep(seconds)
+    used = {role: total - before[role] for role, total in network.cpu_ms().items()}
+    proxies["agent"].request_counts.pop(HANDLER_METHOD, None)
+    requests = {role: proxy.request_counts.total() for role, proxy in proxies.items()}
+    missed, due = count_missed_ticks(monitors, started_at, time.time(), interval_s)
+    cells: dict[str, object] = {"missed ticks since the start": f"{missed:,} of {due:,}"}
+    for role, nodes in nodes_by_role(network.nodes).items():
+        cells[f"{role}: CPU (% of a core)"] = round(used[role] / seconds / 10, 1)
+        cells[f"{role}: CPU per tick (ms)"] = round(used[role] / ticks / number, 2)
+        cells[f"{role}: memory (MiB)"] = round(
+            statistics.mean(memory_mib(node.process.pid) for node in nodes)
         )
-        stored_mib = await self._stored_bytes() / MIB
-        return cells | {
-            "bus: stored (MiB)": round(stored_mib, 1),
-            "bus: stored per tick (KiB)": round(1_024 * stored_mib / due, 1),
-        }
-
-    async def _stored_bytes(self) -> int:
-        infos = [await self.network.bus.fetch_stream_info(spec.name, BUS_TIMEOUT_S) for spec in STREAMS]
-        return sum(info["state"]["bytes"] for info in infos if info is not None)
+    cells["agent: RPC requests a day, without the handlers'"] = requests["agent"] * DAY_S // seconds
+    # An aggregator reads each new stream's setup once, so its first minutes say nothing about a day.
+    cells[f"aggregator: RPC requests in these {seconds} s (for a day, see `bench rpc --monitors`)"] = (
+        requests["aggregator"]
+    )
+    infos = [await network.bus.fetch_stream_info(spec.name, BUS_TIMEOUT_S) for spec in STREAMS]
+    stored_mib = sum(info["state"]["bytes"] for info in infos if info is not None) / MIB
+    return cells | {
+        "bus: stored (MiB)": round(stored_mib, 1),
+        "bus: stored per tick (KiB)": round(1_024 * stored_mib / due, 1),
+    }
 
 
 def count_missed_ticks(

@@ -10,7 +10,7 @@ from typing import Any
 from hourglass.chain.fees.pools import PAYOUT_DAYS, PUBLIC_DAYS
 from hourglass.chain.transactions.measured_gas import GasCost
 from hourglass.chain.transactions.storage_costs import AMSTERDAM, read_storage_prices
-from hourglass.devtools.bench.gas_meter import ETHER
+from hourglass.devtools.bench.gas import ETHER
 from hourglass.devtools.bench.template_service import (
     GWEI,
     PROTOCOL_RECIPIENT,
@@ -30,8 +30,6 @@ from hourglass.workflow.streams.series import sends_calls
 
 MILLION, HOUR_S = 10**6, 3_600
 FEED_UPDATES_PER_DAY = 48
-ACTION_GOAL = 350_000
-"""The most gas that the keeper's action may take on average before the Amsterdam fork, with its upkeep."""
 BASE_FEES_GWEI = 0.05, 5, 100
 """The range in which every party must gain."""
 Provocation = Callable[[LocalChain, Mapping[str, Address], int], Awaitable[None]]
@@ -47,8 +45,6 @@ class Scenario:
     goal: int
     """The most gas that the month may take before the Amsterdam fork."""
     goal_after_fork: int
-    goal_ether: float
-    """The most that the month may cost the author, at 0.5 gwei before the fork."""
     alarm_gaps_s: tuple[int, ...] = ()
     """The times between alarms, which repeat throughout the month. Each must be within the stream's timeout."""
     provoke: Provocation | None = None
@@ -72,13 +68,12 @@ async def _swap_rates(chain: LocalChain, contracts: Mapping[str, Address], numbe
 
 
 SCENARIOS = (
-    Scenario("security-monitor", "no alarm", 7 * MILLION, 11 * MILLION, 0.19),
+    Scenario("security-monitor", "no alarm", 7 * MILLION, 11 * MILLION),
     Scenario(
         "keeper",
         "one upkeep a day",
         17 * MILLION,
         22 * MILLION,
-        0.035,
         provoke=open_auction,
         call_gap_s=DAY_S,
         has_small_pools=True,
@@ -88,7 +83,6 @@ SCENARIOS = (
         "48 updates a day",
         490 * MILLION,
         565 * MILLION,
-        0.43,
         feed_updates_per_day=FEED_UPDATES_PER_DAY,
     ),
     Scenario(
@@ -96,7 +90,6 @@ SCENARIOS = (
         "four moves, four checkpoints",
         18 * MILLION,
         32 * MILLION,
-        0.02,
         (84 * HOUR_S, 96 * HOUR_S),
         _swap_rates,
     ),

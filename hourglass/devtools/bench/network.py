@@ -1,8 +1,10 @@
-"""The local network on which benchmarks run their workflows."""
+"""The local network on which benchmarks run their workflows, and the versions that they compare."""
 
 import asyncio
+import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
+from pathlib import Path
 from typing import Any
 
 import yaml
@@ -22,6 +24,7 @@ from hourglass.localnet.local_network import (
 )
 from hourglass.operations.payer import Payer
 from hourglass.project.workflow_files import load_workflow
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import ExecutionId
 
 PrepareHook = Callable[[LocalNetwork], Awaitable[None]]
@@ -71,3 +74,15 @@ def set_endpoint(network: LocalNetwork, node: LocalNode, url: str) -> None:
     settings["chain"]["rpc_url"] = url
     del settings["chain"]["poll_interval_s"]
     file.write_text(yaml.safe_dump(settings), "utf-8")
+
+
+def python_interpreters(against: Path | None) -> dict[str, Path]:
+    """Return the path of each version's Python interpreter, this version's first. Raises ConfigError."""
+    versions = {"this version": Path(sys.executable)}
+    if against is not None:
+        versions["the other"] = against.resolve() / ".venv/bin/python"
+        if not versions["the other"].exists():
+            raise invalid_config_error(
+                f"--against: {versions['the other']} does not exist. Install that version into its own .venv."
+            )
+    return versions

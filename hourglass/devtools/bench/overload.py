@@ -14,8 +14,8 @@ from hourglass.cli.common.arguments import require_latest_workflow
 from hourglass.cli.common.screen import print_note
 from hourglass.cli.common.sending import create_silent_payer
 from hourglass.cli.workflow.executing import start_execution
-from hourglass.devtools.bench.stream import WORKFLOW
-from hourglass.devtools.bench.stream_network import (
+from hourglass.devtools.bench.stream import (
+    WORKFLOW,
     StreamNetwork,
     Ticks,
     count_ticks,

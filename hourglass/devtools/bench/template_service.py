@@ -36,7 +36,7 @@ from hourglass.chain.fees.pools import PAGE_SIZE, Pools, PoolTable
 from hourglass.chain.port import PhaseView
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import SpendingLimits as SenderLimits
-from hourglass.devtools.bench.gas_meter import ETHER, FIRST_PHASE, ROUND_0, read_new_slots
+from hourglass.devtools.bench.gas import ETHER, FIRST_PHASE, ROUND_0, read_new_slots
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.forwarder import OVERHEAD_GAS

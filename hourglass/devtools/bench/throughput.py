@@ -27,7 +27,7 @@ from hourglass.chain.endpoints.http import Rpc, open_rpc
 from hourglass.chain.endpoints.rpc import RpcConnection
 from hourglass.chain.loop_time import loop_time
 from hourglass.devtools.bench.figures import cpu_ms
-from hourglass.devtools.bench.versions import python_interpreters
+from hourglass.devtools.bench.network import python_interpreters
 from hourglass.errors import ChainError
 from hourglass.localnet.local_network import temporary_folder
 from hourglass.project.workflow_files import load_workflow

@@ -12,9 +12,8 @@ from support.projects.margins import CHEAPEST, MOST_EXPENSIVE, assert_everybody_
 from hourglass.chain.fees.measured_gas import SPONSORED_START
 from hourglass.chain.transactions.measured_gas import STORE_HASHES
 from hourglass.chain.transactions.storage_costs import STANDARD_SLOT_GAS
-from hourglass.devtools.bench.gas import measure
-from hourglass.devtools.bench.gas_meter import count_new_slots
-from hourglass.devtools.bench.monthly_gas import ACTION_GOAL, SCENARIOS, Scenario, measure_month
+from hourglass.devtools.bench.gas import count_new_slots, measure
+from hourglass.devtools.bench.monthly_gas import SCENARIOS, Scenario, measure_month
 from hourglass.devtools.bench.template_service import GWEI, GasMarket, Step
 from hourglass.errors import ConfigError
 from hourglass.extensions.costs.executions import ASSUMED_TARIFF, MONTH_DAYS, MONTH_S, estimate_month
@@ -22,6 +21,7 @@ from hourglass.extensions.delivery.contracts.measured_gas import ACTION, DELIVER
 from hourglass.extensions.schedules.contracts.measured_gas import SCHEDULED_START
 from hourglass.operations.project.templates import TEMPLATES
 from hourglass.project.workflow_files import load_workflow
+from tests.support.projects.gas_goals import ACTION_GOAL, MONTH_GOALS_ETHER
 
 
 @pytest.fixture(autouse=True)
@@ -72,7 +72,7 @@ async def test_a_templates_month_meets_its_goal_and_the_estimate_of_validate(sce
     assert_everybody_gains_but_not_by_sending(month)
     # Hashing a message to the curve takes a varying number of tries, at 5,000 gas each.
     assert month.total().gas <= scenario.goal * 1.02
-    assert -month.as_balances()["author"] <= scenario.goal_ether
+    assert -month.as_balances()["author"] <= MONTH_GOALS_ETHER[scenario.template]
 
     # The second half of the month creates no storage that later executions would reuse.
     sent = {step: costs[len(costs) // 2 :] for step, costs in month.sent.items()}

@@ -46,7 +46,6 @@ UNTIL_KEEPER = replace(
     KEEPER,
     goal=42 * MILLION,
     goal_after_fork=65 * MILLION,
-    goal_ether=0.05,
     alarm_gaps_s=(DAY_S,),
     call_gap_s=0,
     has_small_pools=False,
