@@ -8,7 +8,7 @@ from simulation.test_at_cost_payments import SCRIPT, SEED
 
 from hourglass.chain.calls import RegisterWorkflow
 from hourglass.devtools.simulator import simulate as simulation
-from hourglass.devtools.simulator.adversary import admission as adversary
+from hourglass.devtools.simulator.adversary import ticks as adversary
 from hourglass.devtools.simulator.faults import clear_faults, inject_fault
 from hourglass.devtools.simulator.network import ADMIN, BLOCK_S, SimulatedNetwork
 from hourglass.devtools.simulator.paid_streams import Script

@@ -33,11 +33,10 @@ from hourglass.chain.calls import (
 from hourglass.chain.fees.covers import VaultCovers
 from hourglass.chain.tasks.values import TaskHash, TaskStatus
 from hourglass.devtools.simulator.adversary.actions import ActionRelayer
-from hourglass.devtools.simulator.adversary.admission import attack_admission
 from hourglass.devtools.simulator.adversary.aggregator import ByzantineAggregator
 from hourglass.devtools.simulator.adversary.coalition import ByzantineOperator, Coalition, Outgoing
 from hourglass.devtools.simulator.adversary.moves import Mutator
-from hourglass.devtools.simulator.adversary.ticks import TickAdversary
+from hourglass.devtools.simulator.adversary.ticks import TickAdversary, attack_admission
 from hourglass.devtools.simulator.cached_pairings import CachingBackend
 from hourglass.devtools.simulator.consumers import Consumers, registration_calls
 from hourglass.devtools.simulator.crashes import (

@@ -7,8 +7,7 @@
 | `coalition` | the adversary's keys, the signatures it has collected, and re-signing |
 | `chain_requests` | the requests that anybody can build from chain state |
 | `aggregator`, `operators` | the Byzantine nodes |
-| `ticks` | their choices among valid messages, recipients and timings in a tick |
-| `admission` | their false signals of load during an overload |
+| `ticks` | their choices among valid messages, recipients and timings in a tick, and false signals of load |
 | `actions` | the false actions of a `watch`, and a relayer of its ticks |
 
 New fields and message types are covered automatically. A new kind of signature must be added to

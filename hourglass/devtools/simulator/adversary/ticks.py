@@ -5,7 +5,7 @@ of observations, rounds, recipients and timing. Each of these choices is drawn a
 """
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from random import Random
 from typing import NamedTuple
@@ -18,6 +18,7 @@ from hourglass.devtools.simulator.adversary.actions import falsify_action
 from hourglass.devtools.simulator.adversary.coalition import Coalition, Outgoing, encode_outgoing
 from hourglass.devtools.simulator.adversary.keyed import falsify_keyed_observation
 from hourglass.devtools.simulator.oracle.values import stream_value_count
+from hourglass.reasons import Reason
 from hourglass.testing.fakes.bus import MemoryHub
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.execution.aggregator_order import round_leader
@@ -26,13 +27,14 @@ from hourglass.workflow.phases import PLANS
 from hourglass.workflow.streams.series import TickValue, decode_continuous_metadata, sends_calls
 from hourglass.workflow.streams.unanimity import with_count
 from messages.subjects import PHASES, RESPONSES
-from messages.types import Attestation, Observation, Proposal, ShortProposal
-from messages.wire import decode
+from messages.types import Attestation, Observation, PhaseRequest, Proposal, Refusal, ShortProposal
+from messages.wire import Message, decode
 
 KEEP_STRATEGY_PROBABILITY = 0.6
 """The probability that a tick has the previous tick's strategy. Some attacks work only if they are sustained."""
 MUTATE_PROBABILITY = 0.2
 SHORT_PROBABILITY = 0.4
+REFUSAL_REASONS = (Reason.STILL_WORKING, Reason.ENDPOINT_LAGS, Reason.HANDLER_TIMED_OUT)
 EXTREME_WORDS = (bytes(WORD_BYTES), b"\x7f" * WORD_BYTES, b"\x80" * WORD_BYTES)
 
 
@@ -225,3 +227,22 @@ class TickAdversary:
     def _publish(self, stream: str, messages: Outgoing) -> None:
         for subject, data in messages if self.hub.up else ():
             self.hub.store(stream, subject, data)
+
+
+def attack_admission(coalition: Coalition, hub: MemoryHub, data: bytes) -> None:
+    """Publish false signals of load before an honest message. Some name a nearby tick, which may have been shed."""
+    for false in _forge(coalition, decode(data)) if hub.up else ():
+        hub.store((PHASES if isinstance(false, PhaseRequest) else RESPONSES).name, *encode_outgoing(false)[0])
+
+
+def _forge(coalition: Coalition, honest: Message) -> Iterator[Message]:
+    random, slot = coalition.random, honest.slot
+    nearby = slot._replace(tick=Tick(slot.tick and max(1, slot.tick + random.choice((-1, 0, 0, 1)))))
+    if isinstance(honest, PhaseRequest):
+        yield replace(honest, slot=nearby, paced=None if honest.paced else 1)
+    for operator in coalition.operators:
+        if isinstance(honest, PhaseRequest):
+            yield Refusal(honest.slot, honest.operator_set, operator, random.choice(REFUSAL_REASONS).code, "")
+        elif isinstance(honest, Attestation):
+            code_ms = random.choice((None, 0, 2**32 - 1))
+            yield coalition.re_sign_message(replace(honest, slot=nearby, operator=operator, code_ms=code_ms))
