@@ -180,7 +180,7 @@ def ignore_daily_limit(patch: pytest.MonkeyPatch) -> None:
 
 
 def renew_twice(renew: Any, call: RenewalCall, original: Any) -> None:
-    renewed_under = call._account.renewed_under
+    renewed_under = call._record.renewed_under
     renew(call, original)
     call._update(renewed_under=renewed_under)
     renew(call, original)
