@@ -71,6 +71,8 @@ AT_RISK = define_metric(
     "predicts too little stake. Excludes CONTINUOUS phases. A phase that waits for a condition counts only if "
     "too many operators are silent or report `below_watermark`.",
 )
+SHED = define_metric("shed_total", COUNTER, "Work shed in an overload, by kind: `tick` or `phase`.", "kind")
+OVERLOADED = define_metric("overloaded", GAUGE, "1 while work is shed or delayed, otherwise absent.", "limit")
 INBOX = define_metric("inbox_events", GAUGE, "Events queued in the inboxes of open sessions.")
 FOLLOWED_BLOCK = define_metric("followed_block", GAUGE, "The latest block whose events have been read.")
 EVIDENCE = define_metric("evidence", GAUGE, "Stored evidence entries against operators that double-signed.")
@@ -186,7 +188,7 @@ OPERATOR_NAMES = define_metric(
 METRICS = (
     *COMMON.all_metrics,
     *(MESSAGES, OPERATOR_MESSAGES, OPERATOR_BYTES, OPERATOR_IGNORED),
-    *(REFUSALS, PHASES, STEPS, OPEN, AT_RISK, INBOX, FOLLOWED_BLOCK, EVIDENCE, EVIDENCE_AT),
+    *(REFUSALS, PHASES, STEPS, OPEN, AT_RISK, SHED, OVERLOADED, INBOX, FOLLOWED_BLOCK, EVIDENCE, EVIDENCE_AT),
     *(TRANSACTIONS, GAS, SPENT, CREDITED, UNSPONSORED_SPEND, UNCOVERED, BALANCE),
     *(PARTICIPATION, STAKE, THRESHOLD, TABLE, STALE, TABLE_DUE, TABLE_REJECTED),
     *(STREAMS, STREAM_PROBLEMS, ABSENT_OPERATORS, WORKFLOW_NAMES, OPERATOR_NAMES),

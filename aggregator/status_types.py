@@ -173,6 +173,8 @@ class AggregatorStatus(TypedDict):
     open_tasks: list[AttemptStatus]
     streams: list[StreamStatus]
     """The running streams. Stalled streams come first."""
+    shedding: NotRequired[str | None]
+    """While work is shed or delayed, a sentence that names the limiting nodes."""
     refused: dict[str, int]
     """The number of responses rejected before reaching a session, by reason code."""
     features: list[str]

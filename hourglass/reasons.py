@@ -407,6 +407,12 @@ class Reason(Enum):
         "The operator's agent is down or disconnected, or its data source hangs or fails.",
         "Ask the operator to run `hourglass doctor agent` and to check the handler's data sources.",
     )
+    WORK_SHED = (
+        "work_shed", Fault.AGGREGATOR,
+        "The nodes are overloaded, so an aggregator delays or sheds work.",
+        "More ticks and phases are due than the aggregator or the operators can certify. Shed work has no fee.",
+        "Run fewer executions or lengthen their intervals, or ask the AVS's team for more CPU on the limiting nodes.",
+    )
     MISSING_TICKS = (
         "missing_ticks", Fault.OPERATOR,
         "This operator is missing a stream's ticks.",

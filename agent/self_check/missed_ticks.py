@@ -28,7 +28,7 @@ GRACE_S = 10
 """Seconds' worth of ticks that must be missing for a warning. Twice as many ticks are examined."""
 MIN_MISSES = 2
 """The minimum number of missed ticks for a warning. A single miss may be incidental."""
-FORGET_S = 600
+FORGET_S = 30
 """Seconds without any work on a stream, beyond two intervals, after which it may have ended unnoticed."""
 HANDLER_REASONS = frozenset(
     {
@@ -80,6 +80,8 @@ class _Stream:
     is_expected: bool = False
     """True if the operator or a quorum serves the stream. Anyone can start a stream that nobody serves."""
     problem: tuple[Reason, float] | None = None
+    begun: set[int] = field(default_factory=set)
+    """The ticks that the agent has worked on. It is never asked for those that the aggregators shed."""
     observed: set[int] = field(default_factory=set)
     signed: set[int] = field(default_factory=set)
     certified: set[int] = field(default_factory=set)
@@ -93,7 +95,8 @@ class _Stream:
 
     def add(self, ticks: set[int], tick: int, now: float) -> None:
         ticks.add(tick)
-        self.is_expected, self.active_at = True, now
+        self.is_expected |= ticks is not self.begun
+        self.active_at = now
         if len(ticks) > 3 * self.window:
             ticks.difference_update(sorted(ticks)[: self.window])
 
@@ -103,7 +106,8 @@ class _Stream:
         is_over = current > schedule.tick_count or now - self.active_at > FORGET_S + 2 * schedule.interval_s
         if is_over or not self.is_expected:
             return None
-        closed = set(range(max(self.first_tick, current - self.window), current))
+        asked = sorted(tick for tick in self.begun | self.certified if self.first_tick <= tick < current)
+        closed = set(asked[-self.window :])
         unobserved = closed - self.observed - (self.empty - self.certified)
         unsigned = (closed & self.observed & self.certified) - self.signed
         missed = len(unobserved) + len(unsigned)
@@ -142,7 +146,8 @@ class MissedTicks:
         if stream is None or stream.schedule.started_at != snapshot.view.started_at:
             workflow = "0x" + snapshot.view.workflow_id.hex()
             stream = _Stream(workflow, snapshot.phase.name, snapshot.schedule, slot.tick)
-        stream.clock_offset, stream.active_at = snapshot.tick_time - now, now
+        stream.clock_offset = snapshot.tick_time - now
+        stream.add(stream.begun, slot.tick, now)
         self._streams.put_most_recent(series, stream)
 
     def record_response(self, response: Observation | Attestation | Refusal) -> None:
@@ -165,7 +170,8 @@ class MissedTicks:
         if stream is None or reason in UNINFORMATIVE_REASONS or reason.fault is Fault.PEER:
             return
         now = self.clock()
-        stream.problem, stream.active_at = (reason, now), now
+        stream.problem = reason, now
+        stream.add(stream.begun, slot.tick, now)
         stream.is_expected |= reason in HANDLER_REASONS
         if reason is Reason.NO_VALUES:
             stream.add(stream.empty, slot.tick, now)

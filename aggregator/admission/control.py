@@ -34,6 +34,8 @@ LIGHT_USAGE_DIVISOR = 2
 """An owner that uses less than half as much as the busiest one is within its share, and may exceed the window."""
 BUSY_LAG_S = TARGET_S / 8
 """The event loop's lag from which this node is the limit. A round trip passes the loop about eight times."""
+NOTICE_S, RECENTLY_SHED_S = 5.0, 15.0
+"""The wait from which work is reported, and the time for which shed work is. Shorter waits are normal in a burst."""
 RECENT_SAMPLES = 32
 """The number of periods and of round trips from which the limiting node is found."""
 
@@ -107,6 +109,13 @@ class Admission:
     def slowest_operators(self) -> list[Address]:
         """The operators whose signatures recent quorums have waited for, most frequent first."""
         return [operator for operator, _ in Counter(self._last_signers).most_common()]
+
+    def describe_limit(self) -> str:
+        """Return a sentence that names the limiting nodes."""
+        if self.is_own_limit:
+            return "The aggregator is the limit."
+        slowest = ", ".join(map(str, self.slowest_operators[:3])) or "not known yet"
+        return f"The operators are the limit (slowest: {slowest})."
 
     @property
     def has_room_for_past_ticks(self) -> bool:

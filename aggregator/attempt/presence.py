@@ -15,16 +15,21 @@ class Presence:
 
     members: Set[Address]
     _latest: dict[Address, Tick] = field(default_factory=dict)
+    _ticks: tuple[int, int] = (0, 0)
+    """The latest two ticks with any response. The ticks between them may have been shed."""
 
     def record(self, operator: Address, tick: Tick) -> None:
         """Record a response. Until they have missed a tick, all members are presumed present."""
         if operator in self.members:
             self._latest = self._latest or dict.fromkeys(self.members, tick)
             self._latest[operator] = max(self._latest[operator], tick)
+            if tick > self._ticks[1]:
+                self._ticks = self._ticks[1], tick
 
     def absent_at(self, tick: Tick) -> set[Address]:
-        """Return the members that have responded neither to this tick nor to the previous one."""
-        return {operator for operator, latest in self._latest.items() if latest < tick - 1}
+        """Return the members that have responded neither to this tick nor to the previous one with a response."""
+        previous = max((each for each in self._ticks if each < tick), default=tick - 1)
+        return {operator for operator, latest in self._latest.items() if latest < previous}
 
 
 @dataclass(frozen=True, slots=True)

@@ -35,10 +35,10 @@ def is_quorum_failing(session: PhaseSession, answers: ResponseTimes, opened_at: 
         return False
     if terms.is_speculative or terms.started.waiting or terms.phase.is_stream:
         return False
-    tally, interval_s = (
-        collector.tally,
-        session.tick_tracker.schedule.interval_s if session.tick_tracker else 0,
-    )
+    if session.gate is not None and session.gate.is_paced(now):
+        return False  # Operators are silent about the ticks that were shed.
+    tally = collector.tally
+    interval_s = session.tick_tracker.schedule.interval_s if session.tick_tracker else 0
 
     def may_sign(operator: Address) -> bool:
         response, at = answers.latest.get(operator, (None, opened_at))

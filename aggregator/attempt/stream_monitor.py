@@ -1,7 +1,8 @@
 """Decides whether a stream is stalled, which of its keys are stale and which operators are absent. Performs no I/O.
 
 `health`, `doctor`, `why`, the console and the alerts all display this module's result. Silence is measured in event
-loop time, because the tick clock stops when the node cannot see the chain.
+loop time, because the tick clock stops when the node cannot see the chain. The monitor's clock pauses while
+admission control holds back the ticks, because operators are then asked for nothing.
 """
 
 from collections import Counter, defaultdict
@@ -11,6 +12,7 @@ from dataclasses import dataclass, field
 from functools import cache
 from heapq import nsmallest
 
+from aggregator.admission.control import NOTICE_S
 from aggregator.attempt.events import (
     AttestationReceived,
     Decision,
@@ -37,6 +39,8 @@ from hourglass.workflow.streams.series import TickSchedule
 
 GRACE_S = 10
 """Seconds for which a value, key or operator may be overdue. A stream with a longer interval gets one interval."""
+MAX_SHED_S = 120
+"""Further seconds without a value after which a stream is stalled, even if its ticks were shed."""
 FORGET_KEY_S = 3_600
 """Seconds after which a key that operators no longer report counts as retired."""
 VAGUE_REASONS = (
@@ -93,6 +97,10 @@ class StreamMonitor:
     _tick: int = 0
     _signers: tuple[Address, ...] = ()
     _value_at: float = field(init=False)
+    _value_loop_time: float = field(init=False)
+    _paused_at: float | None = None
+    """The event loop time since which the clock is paused. Other times are on the monitor's clock."""
+    _paused_s: float = 0.0
     _heard_at: float = field(init=False)
     """The time of the latest observation or refusal from any member."""
     _idle_at: float = float("-inf")
@@ -103,7 +111,7 @@ class StreamMonitor:
     _outsiders: BoundedCache[Address, float] = field(default_factory=lambda: BoundedCache(MAX_OUTSIDERS))
 
     def __post_init__(self) -> None:
-        self._value_at = self._heard_at = self.opened_at
+        self._value_at = self._value_loop_time = self._heard_at = self.opened_at
         members = self.session.terms.table.operators
         self._operators = {member.address: _Attendance(self.opened_at) for member in members}
 
@@ -115,8 +123,10 @@ class StreamMonitor:
             return None
         return cls(session, ticks.schedule, now)
 
-    def record(self, events: Iterable[Event], effects: Effects, now: float) -> None:
+    def record(self, events: Iterable[Event], effects: Effects, loop_time: float) -> None:
         """Record a batch of events that the session has processed, and the effects that it returned."""
+        now = self._read_clock(loop_time)
+        self._pause_or_resume(loop_time)
         for event in events:
             match event:
                 case ObservationReceived(message):
@@ -140,13 +150,15 @@ class StreamMonitor:
             match effect:
                 case PublishStreamValue(decision, tree) if decision.slot.tick > self._tick:
                     self._record_value(decision, None if tree is None else tree.keys, now)
+                    self._value_loop_time = loop_time
                 case RecordProblem(operator, reason) if operator is not None:
                     self._record_problem(operator, reason, now)
 
-    def health(self, now: float) -> StreamHealth | None:
+    def health(self, loop_time: float) -> StreamHealth | None:
         """Return the stream's health, or None once nothing depends on further values."""
-        session, ticks = self.session, self.session.tick_tracker
-        assert ticks is not None
+        session, gate = self.session, self.session.gate
+        assert gate is not None
+        ticks, now, silent_s = gate.ticks, self._read_clock(loop_time), loop_time - self._value_loop_time
         is_over = WHOLE_PHASE in session.collections or self._tick >= self.schedule.tick_count
         if self.schedule.until:
             # An alarm must reach the chain. If it expires first, the stream ticks again.
@@ -158,6 +170,9 @@ class StreamMonitor:
         is_idle = self._idle_at > self._value_at and now - self._idle_at <= self._limit_s
         closing_s = CLOSING_S + (0 if session.decision is None else LAG_BLOCKS * session.pace.block_s)
         is_overdue = now - max(self._value_at, self._idle_at) > (closing_s if is_closing else self._limit_s)
+        is_delayed = gate.is_waiting and loop_time > (self._paused_at or loop_time) + NOTICE_S
+        is_shed = is_delayed or loop_time <= gate.shed_at + self._limit_s
+        is_overdue |= is_shed and not (is_idle or is_closing) and silent_s > self._limit_s + MAX_SHED_S
         if is_overdue and (self._tick or not self._awaits_first_quorum(now)):
             state = "stalled" if self._tick else "not_started"
         stale = [(id, key) for id, key in self._missing.items() if self._gap_s(key) >= self._grace_s]
@@ -169,7 +184,7 @@ class StreamMonitor:
         asked_at = now if session.decision is None else self._value_at
         health: StreamHealth = {
             "state": state,
-            "silent_s": int(now - self._value_at),
+            "silent_s": int(silent_s),
             "tick": self._tick,
             "signers": [str(signer) for signer in self._signers],
             "threshold_bps": session.terms.phase.consensus_threshold,
@@ -178,6 +193,8 @@ class StreamMonitor:
             "stale_key_count": len(stale),
             "stale_keys": [self._describe_key(id, key, lists, reports) for id, key in listed],
         }
+        if is_shed:
+            health["shed"] = gate.places.admission.describe_limit()
         if is_idle:
             health["idle"] = True
         elif dropped := self._explain_dropped_keys(now):
@@ -191,6 +208,17 @@ class StreamMonitor:
     def live_outsiders(self) -> set[Address]:
         """Return the operators whose agents answer, although the stream's table lacks them or their current key."""
         return {name for name, at in self._outsiders.items() if at >= self._value_at - self._limit_s}
+
+    def _read_clock(self, loop_time: float) -> float:
+        return (loop_time if self._paused_at is None else self._paused_at) - self._paused_s
+
+    def _pause_or_resume(self, loop_time: float) -> None:
+        gate, collectors = self.session.gate, self.session.collections.values()
+        is_held = gate is not None and (gate.is_waiting or gate.is_paced(loop_time))
+        if is_held and all(collector.decision is not None for collector in collectors):
+            self._paused_at = self._paused_at or loop_time
+        elif self._paused_at is not None:
+            self._paused_s, self._paused_at = self._paused_s + loop_time - self._paused_at, None
 
     @property
     def _grace_s(self) -> int:

@@ -59,11 +59,15 @@ def build_progress(
     for report in reports:
         if time := since.get((report["execution"], report["phase"])):
             report["calls_since"] = time
-    reports += [
-        _describe_attempt(driver)
-        for driver in drivers
-        if not (driver.session.terms.phase.is_stream or driver.session.terms.is_speculative)
-    ]
+    delayed = phases.delayed_attempts()
+    for slot in (slot for slot in delayed if slot.execution_id in executions):
+        shed = PhaseProblem(reason=Reason.WORK_SHED.code, detail=f"An overload delays it. {delayed[slot]}")
+        label, phase = "0x" + slot.execution_id.hex(), slot.phase_index
+        reports.append({"execution": label, "phase": phase, "checked_s_ago": None, "problems": [shed]})
+    for driver in drivers:
+        terms = driver.session.terms
+        if not (terms.phase.is_stream or terms.is_speculative or terms.slot in delayed):
+            reports.append(_describe_attempt(driver))
     progress: Progress = {"chain_time": None if head is None else head.timestamp, "phases": reports}
     if given_up := {f"0x{id.hex()}": sorted(own) for id in executions if (own := phases.given_up_phases(id))}:
         progress["permanent_errors"] = given_up
@@ -93,9 +97,8 @@ def _describe_stream(status: StreamStatus, schedule: TickSchedule, head: Block |
     if chains := ", ".join(map(str, status["rejected_on"])):
         detail = f"The stream's proofs fail on chain {chains}."
         problems.append({"reason": Reason.STREAM_TABLE_REJECTED.code, "detail": detail})
-    problems += [
-        {"reason": each.reason.code, "detail": each.summary} for each in describe_problems(health, {})
-    ]
+    for finding in describe_problems(health, {}):
+        problems.append({"reason": finding.reason.code, "detail": finding.summary})
     # After a restart, the node recovers an old tick, so the time of its arrival says too little.
     age_s = 0 if head is None else head.timestamp - schedule.due_time(health["tick"])
     return {

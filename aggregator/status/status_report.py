@@ -11,6 +11,7 @@ from typing import Any
 
 from prometheus_client.metrics_core import Metric as Family
 
+from aggregator.admission.control import RECENTLY_SHED_S
 from aggregator.attempt.quorum_health import is_quorum_failing
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.snapshot import build_attempt_status, iter_tick_statuses
@@ -27,8 +28,10 @@ from aggregator.metrics import (
     FOLLOWED_BLOCK,
     MIN_PHASE_SAMPLES,
     OPERATOR_NAMES,
+    OVERLOADED,
     PARTICIPATION,
     PARTICIPATION_WINDOW,
+    SHED,
     STAKE,
     TABLE,
     THRESHOLD,
@@ -138,6 +141,7 @@ class NodeReport:
             ],
             "open_tasks": [attempt_status async for _, attempt_status in attempt_statuses(tasks, share)],
             "streams": self.streams(),
+            "shedding": next((warning.detail for warning in self._overload_warnings()), None),
             "refused": {reason.code: count for reason, count in node.answers.refused.items()},
             "features": list(FEATURES),
         }
@@ -202,24 +206,28 @@ class NodeReport:
 
     def warnings(self) -> list[HourglassError]:
         """Return the problems that need attention, although the node is ready."""
-        return [*self.node.outlook.warnings(), *stream_warnings(self.streams())]
+        return [*self.node.outlook.warnings(), *self._overload_warnings(), *stream_warnings(self.streams())]
+
+    def _overload_warnings(self) -> Iterator[HourglassError]:
+        node, admission = self.node, self.node.turns.pace.load.admission
+        has_shed = node.phases.now < admission.shed_at + RECENTLY_SHED_S
+        if has_shed or any(work.delayed_attempts() for work in node.sessions):
+            yield HourglassError(Reason.WORK_SHED, admission.describe_limit())
 
     def evidence(self) -> list[dict[str, Any]]:
         """Return all stored equivocation evidence, in the same format as the evidence files."""
-        return [
-            _evidence_to_json(equivocation) for equivocation in tuple(self.node.accusations.found.values())
-        ]
+        return list(map(_evidence_to_json, tuple(self.node.accusations.found.values())))
 
     def alert_cause(self, label: str, value: str) -> HourglassError | None:
-        """Return the error to show in an alert about an operator or a workflow's streams, or None for other labels.
+        """Return the error to show in an alert about an operator, a workflow's streams or an overload, or else None.
 
         The error omits names and the operator's own explanation, because alerts must not contain untrusted text.
         """
+        if label == "limit":
+            return next(self._overload_warnings(), None)
         if label == "workflow":
-            return next(
-                iter(stream_warnings(stream for stream in self.streams() if stream["workflow"] == value)),
-                None,
-            )
+            streams = (stream for stream in self.streams() if stream["workflow"] == value)
+            return next(iter(stream_warnings(streams)), None)
         if label != "operator" or value == OTHER_LABEL:
             return None
         for stream in self.streams():
@@ -261,6 +269,12 @@ class NodeReport:
         status: dict[str, object] = {
             "execution": "0x" + execution_id.hex(),
             "phases": attempt_details(matching),
+            "shed": [
+                {"phase": slot.phase_index, "attempt": slot.attempt, "limit": limit}
+                for work in self.node.sessions
+                for slot, limit in (*work.shed.items(), *work.delayed_attempts().items())
+                if slot.execution_id == execution_id
+            ],
         }
         for extension in self.node.extensions:
             status.update(extension.execution_status(execution_id))
@@ -292,6 +306,10 @@ class NodeReport:
         yield from operator_table_metrics([driver for work in node.sessions for driver in work.all_drivers()])
         yield from node.outlook.metric_families()
         yield from stream_metrics(self.streams())
+        admission = node.turns.pace.load.admission
+        limit = "aggregator" if admission.is_own_limit else "operators"
+        yield OVERLOADED.with_samples({(limit,): 1} if any(self._overload_warnings()) else {})
+        yield SHED.with_samples({("tick",): admission.shed_ticks, ("phase",): admission.shed_phases})
         yield OPERATOR_NAMES.with_names(names)
         yield FOLLOWED_BLOCK.with_value(None if node.head is None else node.head.number)
         yield EVIDENCE.with_value(len(node.accusations.found))

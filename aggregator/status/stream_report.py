@@ -99,7 +99,8 @@ def _warnings_of(stream: StreamStatus) -> Iterator[HourglassError]:
     if chains := ", ".join(map(str, stream["rejected_on"])):
         yield HourglassError(Reason.STREAM_TABLE_REJECTED, f"{subject}: its proofs fail on chain {chains}.")
     for finding in describe_problems(stream["health"], {}):
-        yield HourglassError(finding.reason, f"{subject}: {finding.summary}")
+        if finding.reason is not Reason.WORK_SHED:  # The node has one warning for all shed work.
+            yield HourglassError(finding.reason, f"{subject}: {finding.summary}")
 
 
 def stream_metrics(streams: Sequence[StreamStatus]) -> Iterator[Family]:

@@ -15,6 +15,7 @@ from typing import Any
 
 import structlog
 
+from aggregator.admission.control import NOTICE_S, RECENTLY_SHED_S
 from aggregator.attempt.events import ConflictProven, ResultDelivered, SessionOpened
 from aggregator.attempt.session import WHOLE_PHASE, PhaseSession
 from aggregator.attempt.terms import AttemptContext
@@ -37,8 +38,8 @@ from hourglass.workflow.execution.events import PhaseCompleted
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, ExecutionId, OperatorSetId, Tick
 from messages.types import Attestation
 
-MAX_GIVEN_UP = 4_096
-"""Maximum number of executions whose `PermanentError` is remembered. A forgotten execution may be restarted."""
+MAX_GIVEN_UP = MAX_SHED = 4_096
+"""Maximum remembered shed attempts, and executions with a `PermanentError`. A forgotten execution may be restarted."""
 MAX_CLOSED_SESSIONS = 256
 """Maximum closed sessions kept for the status API and for late responses."""
 CLOSED_SESSION_TTL_S = 7 * 86_400
@@ -100,6 +101,14 @@ class OpenAttempt:
             is_on_its_way and replace(work.started, deadline=self.work.started.deadline) == self.work.started
         )
 
+    def is_delayed(self, now: float) -> bool:
+        """Return True if the attempt waits for a place, or is a series that sheds ticks. Streams have a monitor."""
+        if self.driver is None:
+            return self.ticket is not None and self.ticket.is_waiting and now > self.progress.since + NOTICE_S
+        if (gate := self.driver.session.gate) is None or gate.ticks.schedule.keeps_latest:
+            return False
+        return now < gate.shed_at + RECENTLY_SHED_S
+
     def end(self) -> None:
         """Stop the session, because the attempt has closed or was replaced by a trigger or a reorg."""
         if self.driver is not None:
@@ -133,6 +142,8 @@ class PhaseWork(Work[OpenAttempt]):
     chain_time: ChainTime | None = None
     """The chain time at the head block, or None before the first block."""
     failover: FailoverTracker = field(default_factory=FailoverTracker)
+    shed: BoundedCache[ObservationSlot, str] = field(default_factory=lambda: BoundedCache(MAX_SHED))
+    """The attempts whose time ran out while they waited, each with the sentence that named the limiting nodes."""
     _remembered_by_set: Counter[OperatorSetId] = field(default_factory=Counter)
     _given_up: BoundedCache[ExecutionId, set[int]] = field(default_factory=lambda: BoundedCache(MAX_GIVEN_UP))
 
@@ -377,6 +388,8 @@ class PhaseWork(Work[OpenAttempt]):
             await attempt.driver.run()
         finally:
             ticket.release()
+            if ticket.is_shed:
+                self.shed[slot] = self.turns.pace.load.admission.describe_limit()
             is_decided = attempt.driver is not None and attempt.driver.session.decision is not None
             spans.end(is_decided)
             if attempt.driver is not None:
@@ -517,6 +530,11 @@ class PhaseWork(Work[OpenAttempt]):
             for slot, driver in self.drivers.items()
             if slot.execution_id == execution_id and _has_given_up(driver.session)
         }
+
+    def delayed_attempts(self) -> dict[ObservationSlot, str]:
+        """Return the open attempts that an overload delays, each with a sentence that names the limiting nodes."""
+        now, limit = self.now, self.turns.pace.load.admission.describe_limit()
+        return {slot: limit for slot, attempt in self.attempts.items() if attempt.is_delayed(now)}
 
     def all_drivers(self) -> Iterator[SessionDriver]:
         """Yield the drivers of the remembered closed sessions, then those of the running sessions."""

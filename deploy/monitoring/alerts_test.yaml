@@ -682,7 +682,17 @@ tests:
         values: "0x1 2x4"
       - series: hourglass_agent_streams_missing_ticks{instance="agent-1", workflow="0x01"}
         values: "0x1 1x4"
+      - series: hourglass_aggregator_overloaded{instance="aggregator-1", limit="operators"}
+        values: "_x2 1x4"
     alert_rule_test:
+      - {eval_time: 30s, alertname: HourglassWorkShed, exp_alerts: []}
+      - eval_time: 150s
+        alertname: HourglassWorkShed
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: aggregator-1, limit: operators}
+            exp_annotations:
+              summary: "aggregator-1 sheds or delays work. The limit is the operators."
+              description: "Give the limiting nodes more CPU, or reduce the load. `hourglass health URL` names the slowest operators."
       - {eval_time: 30s, alertname: HourglassAgentMissesTicks, exp_alerts: []}
       - eval_time: 90s
         alertname: HourglassAgentMissesTicks

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from hourglass.bus.port import StreamReader
 from hourglass.certificate.operator_table import CurveType
 from hourglass.errors import BusError
-from hourglass.monitoring.status_client import fetch_phases, fetch_readiness, fetch_status
+from hourglass.monitoring.status_client import fetch_phases, fetch_readiness, fetch_records, fetch_status
 from hourglass.reasons import Reason
 from hourglass.records.answers import (
     NOTHING_KNOWN,
@@ -111,6 +111,10 @@ class Sources:
                 reported.code == problem.code for part in parts for reported in part.aggregator_problems
             ):
                 parts.append(OperatorResponses(aggregator_problems=(problem,), is_complete=False))
+        # An aggregator with a session has not shed the phase, but it may have shed ticks.
+        may_be_shed = attempt.plan.ticks or not snapshots_for_attempt(snapshots, attempt)
+        if may_be_shed and attempt.status is not PhaseStatus.COMPLETED and not attempt.phase.is_stream:
+            parts.append(await self._fetch_shedding(attempt))
         verdict = explain(attempt, merge_responses(parts))
         if attempt.schedule is not None and not attempt.waiting:
             verdict = await self._add_ticks(verdict, snapshots, on_bus)
@@ -149,6 +153,17 @@ class Sources:
         queries = [asyncio.to_thread(_fetch_problems, url, self.token, attempt) for url in self.aggregators]
         problems = [problem for reported in await asyncio.gather(*queries) for problem in reported]
         return OperatorResponses(aggregator_problems=tuple(problems), is_complete=False)
+
+    async def _fetch_shedding(self, attempt: PhaseAttempt) -> OperatorResponses:
+        slot, urls = attempt.slot, [url for url in self.aggregators if url not in self._silent]
+        fetch = partial(fetch_records, "shed", execution_id=slot.execution_id, token=self.token, is_slow=True)
+        problems = tuple(
+            Problem(Reason.WORK_SHED.code, Source.AGGREGATOR, each["limit"])
+            for records in await asyncio.gather(*(asyncio.to_thread(fetch, url) for url in urls))
+            for each in records or ()
+            if (each["phase"], each["attempt"]) == (slot.phase_index, slot.attempt)
+        )
+        return OperatorResponses(aggregator_problems=problems, is_complete=False)
 
     # ── The bus ───────────────────────────────────────────────────────────────────────────────────────
 
@@ -230,11 +245,7 @@ def _fetch_problems(url: str, token: str, attempt: PhaseAttempt) -> list[Problem
         Problem(check["reason"], Source.AGGREGATOR, check["says"]) for check in checks if not check["passes"]
     ]
     read_to = (fetch_status(url, token) or {}).get("chain_time")
-    if (
-        read_to is not None
-        and read_to < attempt.started_at
-        and attempt.as_of - read_to > MAX_AGGREGATOR_LAG_S
-    ):
+    if read_to is not None and read_to < min(attempt.started_at, attempt.as_of - MAX_AGGREGATOR_LAG_S):
         detail = f"an aggregator has read the chain up to {attempt.as_of - read_to} s ago"
         problems.append(Problem(Reason.ENDPOINT_LAGS.code, Source.AGGREGATOR, detail))
     return problems

@@ -96,6 +96,8 @@ class StreamHealth(TypedDict):
     """The IDs of the chains that would reject the action on an alarm."""
     action_lacks: NotRequired[list[str]]
     """The silent operators of the latest table, if the action on an alarm would have no quorum without them."""
+    shed: NotRequired[str]
+    """Present while the aggregator sheds or delays the ticks: a sentence that names the limiting nodes."""
 
 
 class StreamFinding(NamedTuple):
@@ -142,7 +144,7 @@ def describe_problems(health: StreamHealth, names: Mapping[str, str]) -> list[St
     if silent := [names.get(operator, operator) for operator in health.get("action_lacks", ())]:
         summary = (
             "The action on an alarm would use the latest operator table, which has no quorum without an answer from "
-            f"{_join(silent, len(silent))}. Restarting the execution does not help."
+            f"{join_labels(silent, len(silent))}. Restarting the execution does not help."
         )
         findings.append(StreamFinding(Reason.STREAM_DISARMED, summary))
     if is_alarm_uncleared(health):
@@ -155,6 +157,8 @@ def describe_problems(health: StreamHealth, names: Mapping[str, str]) -> list[St
             f"A quorum's handlers return no keys, so there has been no value for {health['silent_s']:,} s."
         )
         findings.append(StreamFinding(Reason.NO_VALUES, summary))
+    if limit := health.get("shed"):
+        findings.append(StreamFinding(Reason.WORK_SHED, f"Ticks are shed or delayed by an overload. {limit}"))
     if dropped := health.get("dropped"):
         findings.append(StreamFinding(Reason.KEYS_DROPPED, Reason.KEYS_DROPPED.summary, (dropped,)))
     if count := health["stale_key_count"]:
@@ -168,7 +172,7 @@ def describe_problems(health: StreamHealth, names: Mapping[str, str]) -> list[St
             f"{names.get(absence['operator'], absence['operator'])} (no {absence['missing']}: {absence['reason']})"
             for absence in absent
         ]
-        summary = f"{_join(labels, len(labels))} {'is' if len(labels) == 1 else 'are'} absent."
+        summary = f"{join_labels(labels, len(labels))} {'is' if len(labels) == 1 else 'are'} absent."
         findings.append(StreamFinding(Reason.OPERATOR_ABSENT, f"Operator{'s' * (len(labels) > 1)} {summary}"))
     return findings
 
@@ -215,7 +219,9 @@ def _describe_stall(health: StreamHealth) -> str:
         )
     since = "" if health["tick"] else ", since the aggregator opened the stream"
     observing, needed = health["observing_bps"], health["threshold_bps"]
-    if not observing:
+    if "shed" in health and not health["absent"]:
+        cause = "The nodes are overloaded."
+    elif not observing:
         cause = "No operator's observations reach the aggregator."
     elif observing < needed:
         cause = (
@@ -231,14 +237,14 @@ def _describe_key(key: StaleKey, threshold_bps: int, names: Mapping[str, str]) -
     if not reported:
         cause = "no operator reports it, so its source is down or the handler drops it"
     elif dispute := key.get("dispute"):
-        others = _join([names.get(each, each) for each in dispute["distant"]], dispute["distant_count"])
+        others = join_labels([names.get(each, each) for each in dispute["distant"]], dispute["distant_count"])
         cause = (
             f"its observations range from {dispute['lowest']} to {dispute['highest']}, and only "
             f"{_percent(dispute['agreeing_bps'])} of the stake is within {dispute['tolerance']} of the median "
             f"{dispute['median']}, of {_percent(threshold_bps)} needed (not {others})"
         )
     elif reported < threshold_bps:
-        others = _join(
+        others = join_labels(
             [names.get(operator, operator) for operator in key["not_reported_by"]], key["not_reported_count"]
         )
         cause = f"only {_percent(reported)} of the stake reports it, of {_percent(threshold_bps)} needed (not {others})"
@@ -250,7 +256,8 @@ def _describe_key(key: StaleKey, threshold_bps: int, names: Mapping[str, str]) -
     return f"{key['key']!r} has had no value for {key['missing_s']:,} s: {cause}."
 
 
-def _join(labels: Sequence[str], total: int) -> str:
+def join_labels(labels: Sequence[str], total: int) -> str:
+    """List the first `MAX_NAMES` labels, and count the rest of `total`."""
     shown = [*labels[:MAX_NAMES], *([f"{total - MAX_NAMES} more"] if total > MAX_NAMES else [])]
     return " and ".join(filter(None, (", ".join(shown[:-1]), *shown[-1:])))
 

@@ -8,7 +8,7 @@ from hourglass.certificate.stake_tally import FULL_BASIS_POINTS
 from hourglass.reasons import Reason, reason_by_code
 from hourglass.records.answers import Problem, Source
 from hourglass.records.result_text import LATEST, SERIES, decode_for_display
-from hourglass.records.stream_health import describe_problems, describe_state
+from hourglass.records.stream_health import MAX_NAMES, describe_problems, describe_state, join_labels
 from hourglass.records.verdict import UncountedOperator, Verdict
 from hourglass.workflow.execution.state import PhaseStatus
 from hourglass.workflow.identifiers import Address
@@ -16,8 +16,6 @@ from hourglass.workflow.streams.phase_tolerance import describe_spread
 
 MAX_REASONS = 4
 """Maximum number of reasons in the summary sentence. The detail rows list all reasons."""
-MAX_NAMES = 3
-"""Maximum number of operators listed by name for one reason."""
 MAX_DETAIL = 60
 """Maximum length of a detail in the summary sentence. Longer details appear only in the detail rows."""
 MAX_TICK_SENTENCES = 3
@@ -190,11 +188,8 @@ class VerdictText:
     def _describe_group(self, group: Sequence[UncountedOperator]) -> str:
         """Describe a group of operators that have the same problem."""
         operators, problem = [miss.operator for miss in group], group[0].problem
-        labels = [self.operator_name(operator) for operator in operators[:MAX_NAMES]]
-        if len(operators) > MAX_NAMES:
-            labels.append(f"{len(operators) - MAX_NAMES} more")
-        label_list = labels[0] if len(labels) == 1 else f"{', '.join(labels[:-1])} and {labels[-1]}"
-        subject = f"{label_list} ({self._format_stake_share(operators)})"
+        labels = join_labels([self.operator_name(operator) for operator in operators], len(operators))
+        subject = f"{labels} ({self._format_stake_share(operators)})"
         phrases = {**ENDED_PHRASES, **OPEN_PHRASES} if self.verdict.attempt.is_open else ENDED_PHRASES
         verb_phrase = phrases.get(problem.code, ("did not sign", "did not sign"))[len(group) > 1]
         if problem.results and problem.code != Reason.CONFLICTING.code:

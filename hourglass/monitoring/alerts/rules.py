@@ -171,6 +171,14 @@ RULES = (
         "The operator's agent is down, disconnected or refusing to sign. `hourglass status` shows the reason.",
     ),
     Rule(
+        "HourglassWorkShed",
+        MetricSeries("hourglass_aggregator_overloaded") > 0,
+        30,
+        AlertSeverity.WARNING,
+        "{{ $labels.instance }} sheds or delays work. The limit is the {{ $labels.limit }}.",
+        "Give the limiting nodes more CPU, or reduce the load. `hourglass health URL` names the slowest operators.",
+    ),
+    Rule(
         "HourglassStreamStalled",
         _has_stream_problem("stream_stalled"),
         STREAM_ALERT_S,

@@ -38,8 +38,8 @@ EVIDENCE_S = 300
 """The time for which a result on the chain shows that operators and an aggregator are running."""
 HARMLESS = frozenset({Reason.OPERATOR_ABSENT, Reason.KEYS_DROPPED})
 """The problems of a stream that leave it working. The AVS's own alerts cover them."""
-LESSER = {Reason.KEY_STALE: AT_RISK, Reason.NO_VALUES: UNKNOWN}
-"""A stale key leaves the rest of a stream working, and a stream without keys may be a closed market."""
+LESSER = {Reason.KEY_STALE: AT_RISK, Reason.WORK_SHED: AT_RISK, Reason.NO_VALUES: UNKNOWN}
+"""A stale key or an overload leaves the rest working, and a stream without keys may be a closed market."""
 
 
 def current_reports(facts: ServiceFacts) -> list[Progress]:
@@ -57,8 +57,9 @@ def has_check(phase: PhaseProgress) -> bool:
 def report_open_phases(facts: ServiceFacts) -> list[tuple[Run, PhaseProgress]]:
     """Return the best report on each phase that is open on the chain. One working aggregator is enough."""
 
-    def rank(phase: PhaseProgress) -> tuple[bool, int]:
-        return not has_check(phase), phase["checked_s_ago"] or 0
+    def rank(phase: PhaseProgress) -> tuple[bool, int, bool]:
+        is_shed = any(each["reason"] == Reason.WORK_SHED.code for each in phase["problems"])
+        return not has_check(phase), phase["checked_s_ago"] or 0, is_shed
 
     reported = [phase for report in current_reports(facts) for phase in report["phases"]]
     found = []
@@ -117,7 +118,7 @@ def judge_open_phases(open_phases: Sequence[tuple[Run, PhaseProgress]]) -> Itera
                     AT_RISK if covered_by else LESSER.get(reason, UNHEALTHY),
                     reason,
                     detail,
-                    why_advice(run.label),
+                    reason.advice if reason is Reason.WORK_SHED else why_advice(run.label),
                 )
 
 
