@@ -84,6 +84,15 @@ groups:
           summary: "Operator {{ $labels.operator }} signs fewer than 10% of phases."
           description: "The operator's agent is down, disconnected or refusing to sign. `hourglass status` shows the reason."
 
+      - alert: HourglassWorkShed
+        expr: >-
+          hourglass_aggregator_overloaded > 0
+        for: 30s
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} sheds or delays work. The limit is the {{ $labels.limit }}."
+          description: "Give the limiting nodes more CPU, or reduce the load. `hourglass health URL` names the slowest operators."
+
       - alert: HourglassStreamStalled
         expr: >-
           hourglass_aggregator_stream_problems{problem=~"stream_stalled"} > 0

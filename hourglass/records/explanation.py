@@ -15,9 +15,9 @@ from hourglass.records.names import NO_NAMES, Names
 from hourglass.records.sources import Sources
 from hourglass.records.status_answers import best_snapshot_per_phase, describe_progress
 from hourglass.records.story import Gate
-from hourglass.records.stream_health import absent_operators
+from hourglass.records.stream_health import MAX_NAMES, absent_operators
 from hourglass.records.verdict import Verdict
-from hourglass.records.verdict_text import MAX_NAMES, VerdictText, format_duration, inline_summary
+from hourglass.records.verdict_text import VerdictText, format_duration, inline_summary
 from hourglass.workflow.definition import FailurePolicy
 from hourglass.workflow.execution.after_deadline import DeadlineAction, action_after_deadline
 from hourglass.workflow.execution.events import PhaseFailed, PhaseSkipped, WorkflowEvent, WorkflowFailed
