@@ -80,8 +80,9 @@ class StepTimes:
 
     @property
     def quorum_latency_s(self) -> tuple[float, ...]:
-        """The time from the first request to quorum as a 1-tuple, or an empty tuple before quorum."""
-        return (self.at[Step.QUORUM] - self.at[Step.ASKED],) if Step.QUORUM in self.at else ()
+        """The time from the first request to quorum as a 1-tuple, or an empty tuple if either is missing."""
+        at = self.at
+        return (at[Step.QUORUM] - at[Step.ASKED],) if Step.QUORUM in at and Step.ASKED in at else ()
 
     def seconds_per_step(self) -> dict[str, float]:
         """Return the seconds from the session's opening to each step that it reached."""

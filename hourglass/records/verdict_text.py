@@ -211,11 +211,8 @@ class VerdictText:
         if problem is None:
             return ""
         detail = self._format_values(problem.results) if problem.results else problem.detail.rstrip(".")
-        parts = [
-            part
-            for part in (detail if len(detail) <= MAX_DETAIL else "", format_time_of_day(problem.at))
-            if part
-        ]
+        shown = detail if len(detail) <= MAX_DETAIL else ""
+        parts = [part for part in (shown, format_time_of_day(problem.at)) if part]
         return f" ({', '.join(parts)})" if parts else ""
 
     def _format_values(self, results: Sequence[bytes]) -> str:
