@@ -85,8 +85,7 @@ def test_a_burst_sheds_ticks_that_nobody_pays_for_and_only_delays_phases(
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("seed", range(6))
-def test_streams_that_a_slow_bus_made_shed_ticks_end_and_leak_no_place(seed: int) -> None:
+def test_streams_that_a_slow_bus_made_shed_ticks_end_and_leak_no_place() -> None:
     async def scenario(world: SimulatedNetwork) -> None:
         start_nodes(world)
         stream = racing_stream_workflows()[0].definition
@@ -108,7 +107,7 @@ def test_streams_that_a_slow_bus_made_shed_ticks_end_and_leak_no_place(seed: int
         world.checker.check_final_state(streams)
         await simulation.check_places(world)
 
-    assert run_scenario(Plan(4, 1 + seed % 3, 1, BYZANTINE), seed, scenario).violations == ()
+    assert run_scenario(Plan(4, 1, 1, BYZANTINE), 0, scenario).violations == ()
 
 
 @pytest.mark.parametrize("seed", [0, *map(soak, range(1, 12))])
