@@ -287,6 +287,7 @@ class AgentNode:
                     self.io.outdated_peers.record_request(message)
                     if message.slot.tick:
                         self.invitations.record(message, loop_time())
+                        self.io.missed_ticks.paced_at = self.invitations.paced_at
                 await self._dispatch(message, len(delivery.data))
             elif isinstance(message, ReportRequest):
                 self.io.metrics.record_message(message)

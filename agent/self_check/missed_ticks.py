@@ -28,7 +28,7 @@ GRACE_S = 10
 """Seconds' worth of ticks that must be missing for a warning. Twice as many ticks are examined."""
 MIN_MISSES = 2
 """The minimum number of missed ticks for a warning. A single miss may be incidental."""
-FORGET_S = 30
+FORGET_S = 600
 """Seconds without any work on a stream, beyond two intervals, after which it may have ended unnoticed."""
 HANDLER_REASONS = frozenset(
     {
@@ -100,14 +100,16 @@ class _Stream:
         if len(ticks) > 3 * self.window:
             ticks.difference_update(sorted(ticks)[: self.window])
 
-    def report(self, slot: ObservationSlot, now: float) -> AgentStream | None:
+    def report(self, slot: ObservationSlot, paced_at: float, now: float) -> AgentStream | None:
         schedule = self.schedule
         current = int((now + self.clock_offset - schedule.started_at) // schedule.interval_s) + 1
         is_over = current > schedule.tick_count or now - self.active_at > FORGET_S + 2 * schedule.interval_s
         if is_over or not self.is_expected:
             return None
-        asked = sorted(tick for tick in self.begun | self.certified if self.first_tick <= tick < current)
-        closed = set(asked[-self.window :])
+        closed = set(range(max(self.first_tick, current - self.window), current))
+        if now < paced_at + self.window * schedule.interval_s:
+            asked = sorted(tick for tick in self.begun | self.certified if self.first_tick <= tick < current)
+            closed = set(asked[-self.window :])
         unobserved = closed - self.observed - (self.empty - self.certified)
         unsigned = (closed & self.observed & self.certified) - self.signed
         missed = len(unobserved) + len(unsigned)
@@ -136,6 +138,8 @@ class MissedTicks:
     is_running: Callable[[ObservationSlot], bool]
     """Returns False once the chain has shown that a stream has ended."""
     clock: Callable[[], float]
+    paced_at: float = float("-inf")
+    """The time of the latest request from an aggregator that sheds ticks."""
     _streams: BoundedCache[ObservationSlot, _Stream] = field(
         default_factory=lambda: BoundedCache(MAX_STREAMS)
     )
@@ -182,7 +186,9 @@ class MissedTicks:
         """Return the operator's part in each running stream, those with a warning first."""
         now = self.clock()
         reports = (
-            stream.report(slot, now) for slot, stream in self._streams.items() if self.is_running(slot)
+            stream.report(slot, self.paced_at, now)
+            for slot, stream in self._streams.items()
+            if self.is_running(slot)
         )
         return sorted(filter(None, reports), key=lambda report: report["missing"] is None)
 

@@ -22,16 +22,16 @@ class Invitations:
     """The ticks that aggregators are known to want. A request that is not paced also invites the following tick."""
 
     _latest: BoundedCache[ObservationSlot, int] = field(default_factory=lambda: BoundedCache(MAX_ATTEMPTS))
-    _paced_at: float = -inf
+    paced_at: float = -inf
 
     def record(self, request: PhaseRequest, now: float) -> None:
         """Record an aggregator's request for a tick."""
         attempt, tick = request.slot.at_tick(Tick(0)), request.slot.tick
         if request.paced:
-            self._paced_at = now
+            self.paced_at = now
         invited = tick if request.paced else max(tick + 1, self._latest.get(attempt, 0))
         self._latest.put_most_recent(attempt, invited)
 
     def may_begin(self, slot: ObservationSlot, now: float) -> bool:
         """Return True if the agent may begin this tick unasked."""
-        return now > self._paced_at + PACED_S or slot.tick <= self._latest.get(slot.at_tick(Tick(0)), 0)
+        return now > self.paced_at + PACED_S or slot.tick <= self._latest.get(slot.at_tick(Tick(0)), 0)

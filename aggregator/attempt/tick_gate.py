@@ -53,8 +53,11 @@ class TickGate:
         return self._waiting is not None
 
     def is_paced(self, now: float) -> bool:
-        """Return True if the stream has recently shed a tick."""
-        return now < self.shed_at + self.ticks.schedule.interval_s + CALM_S
+        """Return True if the stream has recently shed a tick, or is still waiting for one that has ended."""
+        schedule = self.ticks.schedule
+        if self.is_waiting and schedule.tick_at(now + self._clock_offset) > self._waits_from:
+            return True
+        return now < self.shed_at + schedule.interval_s + CALM_S
 
     def set_clock(self, tick_time: float, now: float) -> None:
         """Record a reading of the tick clock."""
@@ -161,10 +164,8 @@ class TickGate:
 
     def _is_ready(self, now: float) -> bool:
         tick_time, schedule = now + self._clock_offset, self.ticks.schedule
-        tick = schedule.tick_at(tick_time)
-        # A stream that has waited into the next tick is about to be paced. An ended one must wake to finish.
-        is_first = tick == self._waits_from and not self.is_paced(now)
-        return is_first or self._leads(tick) or tick_time >= schedule.last_window_end
+        # An ended stream must wake to finish.
+        return self._may_ask(schedule.tick_at(tick_time), now) or tick_time >= schedule.last_window_end
 
     def _may_ask(self, tick: Tick, now: float) -> bool:
         return self._leads(tick) or not self.is_paced(now)

@@ -1,9 +1,10 @@
-"""Shed work is reported as such, and is blamed on nobody. Runs on virtual time.
+"""Shed work is reported as such, is blamed on nobody, and costs nothing. Runs on virtual time.
 
 The tests withhold places instead of loading the nodes, so that they choose which work is shed.
 """
 
 import asyncio
+from math import inf
 from types import SimpleNamespace
 
 import pytest
@@ -14,8 +15,12 @@ from simulation.virtual_http import on_virtual_time_with_http
 
 from aggregator.admission.control import Admission
 from aggregator.attempt.presence import Presence
+from aggregator.extensions.delivery.audit.witness import Witness
+from aggregator.extensions.fees.records import FeeRecords
+from aggregator.extensions.fees.tick_recorder import TickRecorder
 from aggregator.work.ticking_streams import TickingStreams
 from hourglass import Context, Workflow
+from hourglass.extensions.delivery.contracts.feed_events import FeedValue
 from hourglass.extensions.services.rules.phases import judge_open_phases
 from hourglass.monitoring.alerts.alert_group import AlertGroup
 from hourglass.monitoring.alerts.expressions import MetricHistory
@@ -23,6 +28,7 @@ from hourglass.monitoring.alerts.rules import RULES
 from hourglass.reasons import Reason
 from hourglass.records.stream_health import describe_problems
 from hourglass.testing.network import memory_network
+from hourglass.workflow.streams.latest import Latest
 
 PRICE, GAP_S = 500_100, 20
 
@@ -79,9 +85,10 @@ def service_problems(progress, definition):
     return list(judge_open_phases([(run, phase) for phase in progress["phases"]]))
 
 
-def test_a_paced_stream_is_reported_as_shed_and_nobody_is_blamed(places) -> None:
+@pytest.mark.parametrize("aggregators", [1, 2])
+def test_a_paced_stream_is_reported_as_shed_and_nobody_is_blamed(places, aggregators) -> None:
     async def scenario():
-        network = await start_paced_stream(places)
+        network = await start_paced_stream(places, aggregators)
         await asyncio.sleep(GAP_S + 4)
         nodes = [core.node for core in network.aggregators]
         for _ in range(2 * GAP_S):
@@ -122,6 +129,35 @@ def test_shedding_hides_neither_absent_operators_nor_a_long_silence(places, monk
         await asyncio.sleep(30)
         (stream,) = node.report.streams()
         assert [each["operator"] for each in stream["health"]["absent"]] == [str(network.keys[0].operator)]
+
+    run_loaded(scenario())
+
+
+def test_both_aggregators_bill_and_audit_exactly_the_certified_ticks(places) -> None:
+    async def scenario():
+        network = await start_paced_stream(places, aggregators=2)
+        recorders, witnesses = [], []
+        for core in network.aggregators:
+            recorder = TickRecorder(FeeRecords(origin=b"vault"), core.node.edges, watching_since=0)
+            core.node.streams.attested.connect(recorder.add_attestation)
+            core.node.streams.decided.connect(recorder.add_decision)
+            recorders.append((recorder, asyncio.create_task(recorder.record_forever())))
+            witnesses.append(Witness(core.node.streams, tuple))
+        await asyncio.sleep(4 * GAP_S + 8)
+        places.is_free = lambda _now: False
+        await asyncio.sleep(GAP_S)  # A tick's signers are recorded once late ones can have arrived.
+        times, due = sorted(time for _, time in network.values), 4 * GAP_S
+        assert 4 <= len(times) < due / 4
+        for (recorder, _), witness in zip(recorders, witnesses, strict=True):
+            (record,), (source,) = recorder.records.streams.values(), witness.record.streams
+            assert (record.proven_ticks, record.seen, record.missed) == (len(times), len(times), {}), (
+                times,
+                record,
+            )
+            record.add_result(Latest(due, len(times), times[-1], b""))
+            charge = SimpleNamespace(ticks=due, due_ticks=due, tick_price=7, lower_until=inf)
+            assert record.change(charge, int(network.now), 0) == -7 * (due - len(times))
+            assert all(witness.record.is_certified(source, FeedValue(PRICE, time)) for time in times)
 
     run_loaded(scenario())
 
