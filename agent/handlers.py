@@ -7,8 +7,7 @@ from functools import partial
 
 from agent.performers.code_files import CodeFiles
 from agent.performers.port import Performer, PerformerCall, Reduction
-from agent.reading.call_chains import CallChains
-from agent.reading.chain_reads import ChainReads
+from agent.reading.chain_reads import CallChains, ChainReads
 from agent.reading.other_chains import OtherChains
 from agent.reading.read_point import ReadPoint
 from agent.releases.port import Releases

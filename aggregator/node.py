@@ -17,9 +17,8 @@ from typing import Any
 
 import structlog
 
-from aggregator.api.public_streams import serve_public_streams
-from aggregator.api.server import serve_status
-from aggregator.api.stream_readers import StreamReaders
+from aggregator.api.server import serve_public_streams, serve_status
+from aggregator.api.stream_routes import StreamReaders
 from aggregator.api.table_routes import TableRoutes
 from aggregator.approvals import Approvals
 from aggregator.attempt.terms import AttemptContext
@@ -48,8 +47,7 @@ from aggregator.streams.history import RETENTION_S
 from aggregator.streams.latest import SequenceNumberReader, Streams
 from aggregator.streams.tables import StreamTables
 from aggregator.supervision import supervise
-from aggregator.tables.needs import list_running_needs
-from aggregator.tables.outlook import TableOutlook
+from aggregator.tables.outlook import TableOutlook, list_running_needs
 from aggregator.work.phase_admission import review_forever
 from aggregator.work.phases import PhaseWork
 from aggregator.work.speculation import SpeculativeExecutor

@@ -2,17 +2,19 @@
 
 import asyncio
 import time
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Collection, Iterable, Mapping
 
 import structlog
 from tenacity import AsyncRetrying, RetryCallState, retry_if_exception_type, wait_exponential
 
+from agent.journal.local_time import LocalTime
+from agent.journal.pruning import Change
 from agent.signer.port import MAX_CLOCK_SKEW_S, OperatorSigner
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Chain
 from hourglass.errors import ChainError, HourglassError, SignerError
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import ChainTime
+from hourglass.workflow.identifiers import ChainTime, OperatorSetId
 
 HEARTBEAT_INTERVAL_S = 10.0
 """Seconds between the heartbeats that the agent writes to its journal. At startup, a heartbeat older than
@@ -25,6 +27,24 @@ read.
 """
 RETRY_S = 0.1
 RETRY_CEILING_S = 5.0
+
+
+CREATE_HEARTBEAT_CLOCK = """
+CREATE TABLE IF NOT EXISTS local_time (
+    alive INTEGER NOT NULL, unix INTEGER NOT NULL, boot_id TEXT NOT NULL, uptime_s INTEGER NOT NULL
+) STRICT;
+"""
+"""Earlier releases ignore this table, so it needs no new schema version."""
+SELECT_HEARTBEAT_CLOCK = "SELECT unix, boot_id, uptime_s FROM local_time JOIN times USING (alive)"
+"""Finds no row if the last heartbeat comes from an import or an earlier release."""
+
+
+CREATE_OPERATOR_SETS = (
+    "CREATE TABLE IF NOT EXISTS operator_sets "
+    "(avs BLOB NOT NULL, set_number INTEGER NOT NULL, since INTEGER NOT NULL) STRICT;"
+)
+"""Earlier releases ignore this table, so it needs no new schema version."""
+
 
 log = structlog.get_logger(__name__)
 
@@ -124,3 +144,34 @@ def _log_retry(state: RetryCallState) -> None:
     error = state.outcome.exception() if state.outcome is not None else None
     if isinstance(error, HourglassError):
         log.warning("waiting before anything is signed", reason=error.reason.code, detail=error.detail)
+
+
+def replace_heartbeat_clock(alive: int, clock: LocalTime | None) -> Change:
+    """Return the statement that stores the local time of the heartbeat at chain time `alive`."""
+    rows = [] if clock is None else [(alive, *clock)]
+    return "REPLACE INTO local_time (rowid, alive, unix, boot_id, uptime_s) VALUES (1, ?, ?, ?, ?)", rows
+
+
+def plan_set_watermarks(
+    recorded: Mapping[OperatorSetId, ChainTime],
+    signed: Iterable[OperatorSetId],
+    served: Collection[OperatorSetId],
+    since: ChainTime,
+) -> dict[OperatorSetId, ChainTime]:
+    """Return the watermark of each served set. A set that is no longer served is dropped, so it is new if it returns.
+
+    An operator with several agents has several journals, each with a recent heartbeat. If a set moves from one agent to
+    another, or two journals are swapped, the journal looks up to date but lacks that set's signatures.
+
+    Args:
+        recorded: The watermarks so far. Empty for a new journal, and for a journal or an import of an earlier release.
+        signed: The sets of the journal's attestations. Read only if nothing is recorded: the journal then protects all
+            served sets, unless its attestations are all for other sets.
+        served: The sets for which the signer has keys.
+        since: The watermark of a set that is new to the journal.
+    """
+    if not recorded:
+        signed_sets = set(signed)
+        if not signed_sets or not signed_sets.isdisjoint(served):
+            return dict.fromkeys(served, ChainTime(0))
+    return {operator_set: recorded.get(operator_set, since) for operator_set in served}

@@ -17,7 +17,7 @@ Three mechanisms prevent equivocation (double-signing) after an operational mist
    chain time to the journal every few seconds as a heartbeat. If the journal is new or its heartbeat is old at startup,
    the watermark is raised to the current chain time, and attempts that started earlier get no new attestations. Pruning
    also raises the watermark (`agent.journal.pruning`). An operator set that is new to the journal gets a watermark
-   of its own (`agent.journal.operator_sets`).
+   of its own (`agent.journal.freshness`).
 """
 
 import os
@@ -38,13 +38,14 @@ from agent.journal.deferrals import (
     read_deferrals,
     scope_key,
 )
-from agent.journal.heartbeat_clock import (
+from agent.journal.freshness import (
     CREATE_HEARTBEAT_CLOCK,
+    CREATE_OPERATOR_SETS,
     SELECT_HEARTBEAT_CLOCK,
+    plan_set_watermarks,
     replace_heartbeat_clock,
 )
 from agent.journal.local_time import LocalTime
-from agent.journal.operator_sets import CREATE_OPERATOR_SETS, plan_set_watermarks
 from agent.journal.port import RETAINED_TICKS, Deferrals, DeferralScope, JournalEntry, PrunedAttempt
 from agent.journal.pruning import (
     CREATE_CHECKPOINTS,

@@ -1,4 +1,4 @@
-"""Keeps one creator's bundles and installations on disk, within the creator's limits. Runs none of their code."""
+"""Downloads and keeps one creator's bundles and installations, within the creator's limits. Runs none of their code."""
 
 import asyncio
 import shutil
@@ -13,22 +13,25 @@ from typing import Any, TypeVar
 
 import structlog
 
+from agent.host.client import Host
 from agent.releases import seal
 from agent.releases.bytecode import compile_packages
 from agent.releases.config import CreatorConfig
 from agent.releases.folder import CreatorFolder, write_atomically
 from agent.releases.policy import Decision, evictions
 from agent.sandbox.confinement import Confinement
+from hourglass.bus.fetch import fetch_bundle
+from hourglass.bus.mirrors import create_mirror_guard
+from hourglass.bus.store import BundleStore
 from hourglass.chain.contracts.releases import Announcement
 from hourglass.errors import ReleaseError
 from hourglass.reasons import Reason
-from hourglass.releases.bundle import Bundle, open_bundle, unpack
+from hourglass.releases.bundle import STAGING_PREFIX, Bundle, open_bundle, unpack
 from hourglass.releases.index_requests import RequestIndex
 from hourglass.releases.install import InstallLimits, install_dependencies
 from hourglass.releases.limits import MAX_BUNDLE_BYTES, MIB
 from hourglass.releases.manifest import Dependency, Manifest
-from hourglass.releases.staging import STAGING_PREFIX
-from hourglass.runtime.work_budget import WorkBudget
+from hourglass.runtime.work_budget import Work, WorkBudget
 
 T = TypeVar("T")
 Download = Callable[[Announcement], Awaitable[bytes]]
@@ -40,7 +43,36 @@ THREADS = 3
 delays it.
 """
 
+
 log = structlog.get_logger(__name__)
+
+
+class Downloader:
+    """Fetches one creator's bundles. Raises ConfigError if the creator's `ca_file` is unusable.
+
+    Without a `host`, as in commands, this process requests the mirrors.
+    """
+
+    def __init__(self, config: CreatorConfig, store: BundleStore | None, host: Host | None = None) -> None:
+        egress = config.egress
+        self._guard = create_mirror_guard(
+            config.private_mirrors, egress.ca_file, egress.allowed_hosts, egress.proxy
+        )
+        self._store, self._download = store, None if host is None else host.download_from_mirror
+
+    async def download(self, announcement: Announcement, work: Work | None = None) -> bytes:
+        """Download and return the bundle of an announced release. Raises RefusedError."""
+        return await fetch_bundle(
+            announcement.creator,
+            announcement.digest,
+            announcement.size,
+            announcement.mirrors,
+            self._store,
+            max_bytes=MAX_BUNDLE_BYTES,
+            guard=self._guard,
+            work=work,
+            download=self._download,
+        )
 
 
 @dataclass(frozen=True, slots=True)

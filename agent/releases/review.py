@@ -10,8 +10,8 @@ from agent.egress.gateway import Gateway
 from agent.releases import policy
 from agent.releases.acceptance import Acceptance
 from agent.releases.config import CreatorConfig, ReleasesConfig
-from agent.releases.downloader import Downloader
 from agent.releases.folder import CreatorFolder
+from agent.releases.installer import Downloader
 from agent.releases.port import ReleaseReport
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.nats_store import NatsStore

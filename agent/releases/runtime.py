@@ -11,12 +11,10 @@ from agent.host.client import Host, SharedHistories
 from agent.host.messages import HostSettings
 from agent.performers.python import PythonPerformer
 from agent.releases.config import CreatorConfig
-from agent.releases.downloader import Downloader
-from agent.releases.installer import Installation
+from agent.releases.installer import Downloader, Installation
 from agent.releases.loading import load_release
 from agent.sandbox.confinement import Confinement, protected_paths
-from agent.sandbox.quota import Quota
-from agent.sandbox.shared_slots import SharedSlots
+from agent.sandbox.quota import Quota, SharedSlots
 from hourglass import __version__
 from hourglass.bus.store import BundleStore
 from hourglass.chain.config import ConnectionConfig

@@ -11,9 +11,9 @@ from typing import Any, Protocol
 from aiohttp import web
 
 from aggregator.approvals import Approvals
-from aggregator.change_signal import ChangeSignal
 from aggregator.console.delivery_notes import DeliveryNote
 from aggregator.session_driver import SessionDriver
+from aggregator.signals import ChangeSignal
 from aggregator.sources.phases import PhaseSource
 from aggregator.status_types import StreamStatus
 from hourglass.chain.port import Block

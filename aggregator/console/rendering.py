@@ -1,8 +1,12 @@
-"""Renders pages as HTML. Jinja escapes every value, without exceptions."""
+"""Renders pages as HTML, and loads their static files. Jinja escapes every value, without exceptions."""
 
-from collections.abc import Iterable, Iterator
+from base64 import b64encode
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import cache
+from hashlib import sha256
+from importlib.resources import files
 from pathlib import Path
 from typing import Any
 from unicodedata import category
@@ -11,7 +15,6 @@ from jinja2 import Environment, PackageLoader, StrictUndefined, Template
 from markupsafe import Markup
 
 from aggregator.console.formats import format_percent, format_seconds, shorten_hex
-from aggregator.console.static_files import assets
 from hourglass.common.timestamps import MAX_TIMESTAMP
 from hourglass.secrets.redaction import redact
 from hourglass.workflow.execution.speculation import format_round
@@ -21,6 +24,40 @@ FRAGMENTS_PER_CHUNK = 200
 """Number of pieces of template output that are rendered together as one chunk."""
 INVISIBLE = ("Cc", "Cf")
 """The Unicode categories of control and format characters."""
+
+
+ASSET_CONTENT_TYPES = {
+    "console.css": "text/css",
+    "console.js": "text/javascript",
+    "theme.js": "text/javascript",
+    "icon.svg": "image/svg+xml",
+}
+"""The content type of every static asset, by file name."""
+
+
+@dataclass(frozen=True, slots=True)
+class Asset:
+    """A static file that console pages load."""
+
+    content: bytes
+    content_type: str
+
+    @property
+    def version(self) -> str:
+        """A content hash for cache busting, which lets browsers cache the asset indefinitely."""
+        return sha256(self.content).hexdigest()[:12]
+
+    @property
+    def source(self) -> str:
+        """The asset's hash in Content-Security-Policy format. Browsers need the hash to accept an inlined asset."""
+        return f"'sha256-{b64encode(sha256(self.content).digest()).decode()}'"
+
+
+@cache
+def assets() -> Mapping[str, Asset]:
+    """Return the static assets by file name."""
+    folder = files(__package__) / "assets"
+    return {name: Asset((folder / name).read_bytes(), kind) for name, kind in ASSET_CONTENT_TYPES.items()}
 
 
 def render_page(template: str | Path, **values: Any) -> str:

@@ -22,12 +22,12 @@ from typing import TYPE_CHECKING
 
 from aiohttp import web
 
-from aggregator.change_signal import ChangeSignal
 from aggregator.config import ConsoleConfig
 from aggregator.console.access import HEADERS, SESSION_S, AccessDecision, ConsoleAccess
 from aggregator.console.formats import OperatorNames
 from aggregator.console.node_data import ConsoleData, ConsolePage, ConsoleSection
-from aggregator.console.static_files import assets
+from aggregator.console.rendering import assets
+from aggregator.signals import ChangeSignal
 from hourglass.monitoring.status_server import RequestHandler, reject_dns_rebinding
 from hourglass.workflow.identifiers import ExecutionId, WorkflowId
 

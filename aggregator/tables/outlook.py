@@ -11,9 +11,15 @@ from typing import NamedTuple
 import structlog
 from prometheus_client.metrics_core import Metric as Family
 
+from aggregator.attempt.terms import AttemptContext
 from aggregator.metrics import STALE, TABLE_DUE, TABLE_REJECTED
+from aggregator.sources.phases import PhaseSource
+from aggregator.streams.latest import StreamKey
+from aggregator.streams.tables import StreamTables
+from aggregator.work.phases import PhaseWork
 from hourglass.certificate.table_rule import TableFacts, TableFault, TableLimits, TableVerdict, judge_table
 from hourglass.chain.tables.acceptance import LATEST, TableCheck, TableId
+from hourglass.common.keccak import keccak
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ChainError, HourglassError
 from hourglass.reasons import Reason
@@ -25,6 +31,11 @@ SHORT_NOTICE_S = 6 * 3_600
 """The notice of a table's expiry on a chain whose tables have no known interval."""
 MAX_SETS = 64
 """The most operator sets in the forecast. Those of running phases come first."""
+
+
+IDLE_AFTER_S = 3_600
+"""Seconds without a phase after which an operator set needs no table, unless a schedule uses it."""
+
 
 log = structlog.get_logger(__name__)
 
@@ -189,3 +200,34 @@ class TableOutlook:
 
 def _earliest(times: Iterable[int | None]) -> int | None:
     return min((time for time in times if time is not None), default=None)
+
+
+async def list_running_needs(
+    works: Iterable[PhaseWork], source: PhaseSource, tables: StreamTables
+) -> list[TableNeed]:
+    """Return the needs of recent phases, of the phases that follow open ones, and of feeds. Raises ChainError."""
+    needs, streams = list[TableNeed](), dict[StreamKey, list[AttemptContext]]()
+    for driver in [driver for work in works for driver in work.all_drivers()]:
+        terms = driver.session.terms
+        if terms.is_declined or driver.seconds_since_close >= IDLE_AFTER_S:
+            continue
+        needs.append(TableNeed(terms.operator_set, "A new phase"))
+        if driver.closed_at is None and (execution := source.history.executions.get(terms.slot.execution_id)):
+            index = terms.slot.phase_index
+            needs += needs_to_start(await source.workflow(execution.workflow_id), index + 1)
+            streams.setdefault((execution.workflow_id, index, keccak(terms.payload)), []).append(terms)
+    for key, attempts in streams.items():
+        needs += _list_feed_needs(key, max(attempts, key=lambda terms: terms.started.deadline), tables)
+    return needs
+
+
+def _list_feed_needs(key: StreamKey, last: AttemptContext, tables: StreamTables) -> Iterator[TableNeed]:
+    """Yield the needs of a stream's feeds. `last` is the attempt that ends last."""
+    table = TableId(last.operator_set, last.started.reference_timestamp)
+    for chain_id, feed in tables.feeds_of(key).items():
+        verdict = tables.judge(table, chain_id, key)
+        expiry = None if verdict is None else verdict.valid_until
+        stops_at = expiry if expiry is not None and expiry < last.started.deadline else None
+        yield TableNeed(
+            last.operator_set, f"The feed of workflow 0x{key[0].hex()}", feed.limits, chain_id, stops_at
+        )

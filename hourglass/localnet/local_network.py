@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Literal
 
-from hourglass.avs.direct.mailbox import TaskTerms
+from hourglass.avs.direct.local_tables import TaskTerms
 from hourglass.chain.calls import Account
 from hourglass.localnet.anvil import DEFAULT_CHAIN_ID, Anvil
 from hourglass.localnet.deployment import (

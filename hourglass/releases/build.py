@@ -12,7 +12,6 @@ from hourglass.project.contract_addresses import PROJECT
 from hourglass.project.contract_objects import requested_abi_files
 from hourglass.project.workflow_files import find_module_file, load_workflow, resolve_module_name
 from hourglass.reasons import Reason
-from hourglass.releases.build_rules import ALL_RULES, CURRENT_RULES, BuildRules
 from hourglass.releases.bundle import Bundle, pack_bundle
 from hourglass.releases.config import ReleaseConfig
 from hourglass.releases.lock_files import LOCK_FILES
@@ -23,7 +22,7 @@ from hourglass.releases.manifest import (
     Manifest,
     WorkflowEntry,
 )
-from hourglass.releases.selection import read_lock, read_project
+from hourglass.releases.selection import ALL_RULES, CURRENT_RULES, BuildRules, read_lock, read_project
 from hourglass.releases.source_checks import Use, find_uses
 from hourglass.releases.text import escaped, quoted
 from hourglass.workflow.authoring.workflow import Workflow

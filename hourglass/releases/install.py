@@ -23,10 +23,10 @@ from packaging.markers import Marker
 
 from hourglass.errors import ReleaseError
 from hourglass.reasons import Reason
+from hourglass.releases.bundle import Staging
 from hourglass.releases.index_requests import RequestIndex, request_index
 from hourglass.releases.limits import MIB
 from hourglass.releases.manifest import Dependency
-from hourglass.releases.staging import Staging
 from hourglass.releases.text import quoted
 from hourglass.releases.wheel_index import (
     INDEX_DISCOUNT,

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from hourglass.chain.fees.recounts import MAX_RECOUNT_TICKS, Charge, SignedTick
+from hourglass.chain.fees.pools import MAX_RECOUNT_TICKS, Charge, SignedTick
 from hourglass.workflow.streams.latest import RETAINED_TICKS, Latest
 from hourglass.workflow.streams.series import TickSchedule
 

@@ -4,7 +4,7 @@ from dataclasses import astuple
 
 from hourglass.avs.deployment import MANAGER, AvsDeployment
 from hourglass.avs.planning.changes import Change, Findings, Note, Target
-from hourglass.avs.planning.slashing_contracts import build_terms
+from hourglass.avs.planning.discovery import build_terms
 from hourglass.avs.slashing.slasher import ACCUSER_ROLE, ADMIN_ROLE, SLASHER, VETOER_ROLE
 from hourglass.avs.steps.contracts import describe_creation
 from hourglass.workflow.identifiers import Address

@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
-from hourglass.chain.encoding.receipts import rollup_fee
+from hourglass.chain.encoding.decoding import rollup_fee
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason

@@ -17,7 +17,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.tables.acceptance import LATEST, TableChecker, TableId
 from hourglass.chain.tables.operator_sets import operator_set_state, read_earlier_tables, require_table
-from hourglass.checks.avs.slashing import (
+from hourglass.checks.avs.roles import (
     describe_keyed_forgery,
     describe_tolerances,
     find_free_forgery,

@@ -18,7 +18,7 @@ from hourglass.checks.node.chain import (
     check_state_machine,
     check_stream_feeds,
 )
-from hourglass.checks.node.handlers import check_performer, check_sandbox, check_workflows
+from hourglass.checks.node.handlers import check_performer, check_releases, check_sandbox, check_workflows
 from hourglass.checks.node.journal import check_journal
 from hourglass.checks.node.keys import (
     check_bls_backend,
@@ -30,7 +30,6 @@ from hourglass.checks.node.keys import (
 )
 from hourglass.checks.node.missing_settings import check_missing_contract_settings
 from hourglass.checks.node.operator_sets import check_operator_sets
-from hourglass.checks.node.releases import check_releases
 from hourglass.checks.node.resources import (
     NodeResources,
     OpenedResource,

@@ -8,9 +8,8 @@ import typer
 from hourglass.avs.applying import next_turn
 from hourglass.avs.deployment import AvsDeployment, AvsSite
 from hourglass.avs.planning.changes import Change
-from hourglass.avs.planning.costs import estimate_costs
+from hourglass.avs.planning.costs import estimate_costs, list_permanent_choices
 from hourglass.avs.planning.discovery import list_modules
-from hourglass.avs.planning.permanent import list_permanent_choices
 from hourglass.avs.planning.preflight import check_applicable
 from hourglass.avs.steps import Plan, make_plan
 from hourglass.avs.steps.fees import describe_newer_vault

@@ -12,7 +12,7 @@ from typing import Annotated, Any
 
 import typer
 
-from hourglass.avs.direct.mailbox import MAILBOX, read_hook_and_sla, submit_task
+from hourglass.avs.direct.local_tables import MAILBOX, read_hook_and_sla, submit_task
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.encoding.decoding import decode_log
 from hourglass.cli.common.exit_codes import Exit

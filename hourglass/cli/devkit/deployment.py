@@ -18,11 +18,14 @@ from hourglass.avs.direct.local_tables import (
     TABLE,
     LocalTables,
     TableMember,
+    TaskTerms,
+    configure_tasks,
+    deploy_local_mailbox,
     deploy_tables,
     publish_bn254_set,
     publish_ecdsa_set,
+    read_hook_and_sla,
 )
-from hourglass.avs.direct.mailbox import TaskTerms, configure_tasks, deploy_local_mailbox, read_hook_and_sla
 from hourglass.avs.networks import EigenLayerAddresses
 from hourglass.avs.planning.direct import DirectSetup
 from hourglass.bls.signatures import SecretKey

@@ -5,8 +5,8 @@ from contextlib import AbstractContextManager, nullcontext
 from copy import copy
 from dataclasses import dataclass, field, fields
 
+from agent.journal.freshness import plan_set_watermarks
 from agent.journal.local_time import LocalTime
-from agent.journal.operator_sets import plan_set_watermarks
 from agent.journal.port import RETAINED_TICKS, Deferrals, DeferralScope, JournalEntry, PrunedAttempt
 from hourglass.certificate.slots import ObservationSlot, Slot
 from hourglass.workflow.identifiers import ChainTime, Digest, OperatorSetId, Round, Tick

@@ -43,7 +43,7 @@ from agent.releases.port import ReleaseId
 from agent.releases.runtime import ConfinedRuntime
 from agent.rules.checks import ChainSnapshot, Rejection
 from agent.sandbox.confinement import Confinement
-from agent.sandbox.shared_slots import SharedSlots
+from agent.sandbox.quota import SharedSlots
 from hourglass import HttpRefusedError
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason

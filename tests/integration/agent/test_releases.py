@@ -35,8 +35,7 @@ from support.waiting import TIMEOUT_S, eventually
 
 from agent.host.client import Host
 from agent.host.supervisor import Supervisor
-from agent.reading.call_chains import CallChains
-from agent.reading.chain_reads import ChainReads
+from agent.reading.chain_reads import CallChains, ChainReads
 from agent.reading.read_point import ReadBlock, ReadPoint
 from agent.releases import installer, policy, reporting
 from agent.releases.config import ReleasesConfig
@@ -48,8 +47,7 @@ from agent.releases.runtime import ConfinedRuntime, ConfinedRuntimes
 from agent.releases.state import Sources
 from agent.rules.checks import Rejection
 from agent.sandbox import confinement
-from agent.sandbox.quota import Quota
-from agent.sandbox.shared_slots import SharedSlots
+from agent.sandbox.quota import Quota, SharedSlots
 from agent.telemetry.metrics import UNAPPLIED_SETTINGS, release_families, sandbox_families
 from hourglass.bus import fetch
 from hourglass.certificate.slots import ContractKind
@@ -59,7 +57,7 @@ from hourglass.chain.contracts.releases import Announcement
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.http import open_rpc
 from hourglass.chain.loop_time import loop_time
-from hourglass.checks.node.releases import _check_directory
+from hourglass.checks.node.handlers import _check_directory
 from hourglass.checks.results import CheckStatus
 from hourglass.cli.common.output import Format
 from hourglass.cli.nodes import agent_releases

@@ -10,13 +10,13 @@ from support.chain.transported_tables import SET, keys, operator
 from support.servers.faulty_endpoint import faulty_endpoint
 
 from aggregator.sources.tasks import TaskResultSender
-from hourglass.avs.direct.mailbox import TaskTerms
+from hourglass.avs.direct.local_tables import TaskTerms
 from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.certification import signers_of
 from hourglass.certificate.digests import task_message_hash
 from hourglass.certificate.operator_table import OperatorTable
-from hourglass.chain.anvil.installation import find_anvil
+from hourglass.chain.anvil.process import find_anvil
 from hourglass.chain.calls import CallContract, SubmitTaskResult
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig

@@ -6,8 +6,7 @@ from collections import Counter
 import pytest
 
 from agent.sandbox.config import SandboxLimits
-from agent.sandbox.quota import CHAIN_READ_SLOTS, Quota
-from agent.sandbox.shared_slots import SharedSlots
+from agent.sandbox.quota import CHAIN_READ_SLOTS, Quota, SharedSlots
 
 
 @pytest.mark.parametrize("authors", [1, 2, 5])

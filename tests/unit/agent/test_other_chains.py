@@ -15,12 +15,11 @@ from support.cases.release_samples import release, source
 from support.waiting import on_virtual_time
 
 from agent.duty import UNPUBLISHED_REASONS
-from agent.host.chain_budget import open_budgeted_rpc
+from agent.host.service import open_budgeted_rpc
 from agent.performers.python import PythonPerformer
 from agent.performers.python_calls import MAX_CONCURRENT_CALLS, CallServer
 from agent.performers.python_messages import Call
-from agent.reading.call_chains import CallChains
-from agent.reading.chain_reads import ChainReads
+from agent.reading.chain_reads import CallChains, ChainReads
 from agent.reading.other_chains import MAX_HEAD_AGE_S, OtherChain
 from agent.reading.other_endpoints import connect_other_chains, other_chain
 from agent.reading.read_limits import MAX_READS
@@ -28,8 +27,7 @@ from agent.reading.read_point import ReadBlock, ReadPoint
 from agent.releases import policy
 from agent.releases.review import new_permissions
 from agent.sandbox.confinement import Confinement
-from agent.sandbox.quota import Quota
-from agent.sandbox.shared_slots import SharedSlots
+from agent.sandbox.quota import Quota, SharedSlots
 from hourglass.chain.config import AgentChainConfig, ChainConfig, check_watched_chains, destinations_of
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Block

@@ -332,7 +332,7 @@ async def test_an_ancient_event_is_refused_without_a_log_search(
     insurer: Insurer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     event = await insurer.emit()
-    monkeypatch.setattr("agent.reading.retries.find_first_execution", None)
+    monkeypatch.setattr("agent.reading.causes.find_first_execution", None)
     await insurer.world.advance(MAX_RETRY_AGE_S + 1)
     assert await insurer.verdict(await insurer.start(event), event) is Reason.EVENT_TOO_OLD
 

@@ -1,6 +1,6 @@
 """Who is told that something has changed."""
 
-from aggregator.change_signal import ChangeSignal
+from aggregator.signals import ChangeSignal
 from hourglass.workflow.identifiers import ExecutionId
 
 ONE, OTHER = ExecutionId(b"\x01" * 32), ExecutionId(b"\x02" * 32)

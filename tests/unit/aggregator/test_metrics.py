@@ -18,7 +18,7 @@ from aggregator.metrics import MIN_PHASE_SAMPLES, PARTICIPATION_WINDOW
 from aggregator.sending.account_balance import AccountBalance
 from aggregator.status.phases_at_risk import open_phase_metrics
 from aggregator.status.status_report import NodeReport, operator_table_metrics, participation_metrics
-from aggregator.tables.needs import IDLE_AFTER_S, list_running_needs
+from aggregator.tables.outlook import IDLE_AFTER_S, list_running_needs
 from aggregator.work.phases import CLOSED_SESSION_TTL_S, MAX_CLOSED_SESSIONS, PhaseWork
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.monitoring.readiness import CHECK_TIMEOUT_S

@@ -6,9 +6,9 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 from aggregator.approvals import Approvals
-from aggregator.change_signal import ChangeSignal
 from aggregator.console.node_data import READ_TIMEOUT_S, ConsoleData, ConsoleNode
 from aggregator.leader_rotation import LeaderRotation
+from aggregator.signals import ChangeSignal
 from aggregator.sources.phases import PhaseSource
 from hourglass.chain.port import Chain
 from hourglass.testing.virtual_time import run_simulated

@@ -3,7 +3,7 @@
 import pytest
 
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.chain.encoding.receipts import decode_receipt
+from hourglass.chain.encoding.decoding import decode_receipt
 from hourglass.workflow.identifiers import ZERO_ADDRESS
 
 GAS, PRICE = 21_000, 7

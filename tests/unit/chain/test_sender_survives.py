@@ -21,7 +21,7 @@ from hourglass.chain.calls import (
     SubmitPhaseResult,
 )
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.chain.encoding.receipts import decode_receipt
+from hourglass.chain.encoding.decoding import decode_receipt
 from hourglass.chain.transactions.nonces import NonceTracker
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.chain.transactions.sender import TransactionSender

@@ -24,7 +24,7 @@ from hourglass import (
     vote_counts,
 )
 from hourglass.avs.slashing.offences import Kind, find_excuse
-from hourglass.checks.avs.slashing import describe_keyed_forgery
+from hourglass.checks.avs.roles import describe_keyed_forgery
 from hourglass.errors import DefinitionError
 from hourglass.operations.policies.objections import describe_weakening
 from hourglass.testing.handlers import agreed

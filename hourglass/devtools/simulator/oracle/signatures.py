@@ -19,11 +19,13 @@ from hourglass.common.keccak import keccak
 from hourglass.devtools.simulator.oracle.actions import ActionOracle
 from hourglass.devtools.simulator.oracle.causes import check_cause, is_authorized
 from hourglass.devtools.simulator.oracle.history import ChainHistory, RecordedBlock
-from hourglass.devtools.simulator.oracle.keyed import HEADER_BYTES, check_keyed_observation, check_keyed_root
 from hourglass.devtools.simulator.oracle.values import (
     AWAITED_DELIVERIES,
+    HEADER_BYTES,
     TickTimetable,
     allowed_distance,
+    check_keyed_observation,
+    check_keyed_root,
     claimed_ticks,
     computed_result,
     decode_alarm,
