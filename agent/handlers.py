@@ -12,9 +12,10 @@ from agent.reading.other_chains import OtherChains
 from agent.reading.read_point import ReadPoint
 from agent.releases.port import Releases
 from agent.rules.checks import ChainSnapshot
-from agent.ticks.keyed_ticks import KeyedTicks, check_vector
 from agent.ticks.stream_values import (
+    KeyedTicks,
     as_tick_observations,
+    check_vector,
     decode_stream_observations,
     encode_signed_value,
     encode_stream_observation,

@@ -13,7 +13,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from agent.host.client import HostedRpc
-from agent.reading.other_endpoints import other_chain
+from agent.reading.other_chains import other_chain
 from agent.releases import policy
 from agent.releases.acceptance import ACCEPTED_AUTOMATICALLY
 from agent.releases.config import CreatorConfig, ReleasesConfig

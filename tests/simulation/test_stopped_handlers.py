@@ -11,7 +11,7 @@ from simulation.injected.stage import Stage
 from simulation.virtual_http import on_virtual_time_with_http
 from support.waiting import eventually
 
-from agent.reading.abandoned_phases import CHECK_INTERVAL_S
+from agent.reading.slot_reader import CHECK_INTERVAL_S
 from aggregator.attempt.collection import GIVEN_UP_BACKOFF
 from hourglass import (
     ChainReadError,

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from hourglass.avs.deployment import AvsDeployment
 from hourglass.avs.planning.changes import Change, Note, Step
-from hourglass.avs.steps import contracts, eigenlayer, fees, mistakes, ownership, slashing
+from hourglass.avs.steps import contracts, eigenlayer, fees, mistakes, ownership
 
 STEPS: tuple[Step, ...] = (
     contracts.deploy_contracts,
@@ -14,9 +14,9 @@ STEPS: tuple[Step, ...] = (
     contracts.configure_state_machine,
     fees.configure_fees,
     eigenlayer.publish_metadata,
-    slashing.configure_slasher,
+    eigenlayer.configure_slasher,
     eigenlayer.create_operator_sets,
-    slashing.connect_slasher,
+    eigenlayer.connect_slasher,
     eigenlayer.admit_operators,
     eigenlayer.request_tables,
     ownership.configure_timelocks,

@@ -6,7 +6,6 @@ from pathlib import Path
 
 import typer
 
-from agent.bus_identity import resolve_bus_config
 from agent.conditions.event_search import DestinationChain, WatchedChains
 from agent.config import AgentConfig
 from agent.handlers import Handlers
@@ -16,7 +15,7 @@ from agent.node import run as run_agent
 from agent.node_io import Connections
 from agent.performers.code_files import CodeFiles
 from agent.performers.opening import open_performer
-from agent.reading.other_endpoints import connect_other_chains
+from agent.reading.other_chains import connect_other_chains
 from agent.releases.config import ReleasesConfig
 from agent.releases.opening import find_local_waiver, follow_releases
 from agent.self_check.watch import run_self_checks
@@ -24,8 +23,11 @@ from agent.self_check.workers import WorkerCheck
 from agent.signer.opening import open_signer
 from agent.slashing.watch import warn_if_bus_ends_watch
 from hourglass.bls.signatures import default_backend
+from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
+from hourglass.bus.nats_client import has_credentials
 from hourglass.bus.nats_store import NatsStore
+from hourglass.bus.permissions import node_inbox_prefix
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import destinations_of
 from hourglass.chain.contracts.initiators import EvmInitiators
@@ -37,7 +39,7 @@ from hourglass.cli.nodes.node_start import prepare_node, register_secrets_for_re
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.schedules.contracts.client import open_schedules
 from hourglass.settings.loading import load_node_settings
-from hourglass.workflow.identifiers import ChainId
+from hourglass.workflow.identifiers import Address, ChainId
 
 app = typer.Typer()
 
@@ -167,3 +169,17 @@ def _open_block_log(config: AgentConfig) -> BlockLog:
     if config.journal is not None:
         return BlockLog(block_log_of(config.journal))
     return BlockLog(None if config.releases is None else block_log_of(config.releases.directory / "ticks"))
+
+
+def resolve_bus_config(config: AgentConfig) -> BusConfig:
+    """Return the agent's bus settings, with an inbox that tells it apart from the operator's agents for other AVSs.
+
+    A consumer is named after the operator and the inbox, and a bus key determines the inbox. On a bus without
+    authentication, the AVS takes the key's place. An agent with `operator_key` keeps the name that earlier releases
+    use, because they can run with the same settings and look for a second agent only under that name.
+    """
+    bus = config.bus
+    avss = {Address.parse(operator_set.avs) for operator_set in config.operator_sets}
+    if has_credentials(bus) or bus.inbox_prefix or config.operator_key is not None or len(avss) != 1:
+        return bus
+    return bus.model_copy(update={"inbox_prefix": node_inbox_prefix(avss.pop().hex())})

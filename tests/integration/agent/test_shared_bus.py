@@ -20,12 +20,12 @@ from support.servers.secured_bus import (
 )
 from support.waiting import TIMEOUT_S, eventually
 
-from agent.bus_identity import resolve_bus_config
 from agent.config import AgentConfig
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.port import Delivery
 from hourglass.bus.secured_bus import BusMember
+from hourglass.cli.nodes.agent import resolve_bus_config
 from hourglass.localnet.nats_server import NatsServer
 from hourglass.operations.releases.readiness import read_agent_notes
 from hourglass.workflow.identifiers import Address, OperatorSetId

@@ -24,8 +24,7 @@ from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.encoding.submitted_certificate import decode_verified_certificate
 from hourglass.chain.port import Block
 from hourglass.chain.tasks.mailbox import EvmTaskMailbox, open_mailbox
-from hourglass.chain.tasks.open_tasks import TaskIndex
-from hourglass.chain.tasks.values import TaskCreated, TaskHash, TaskStatus, TaskVerified
+from hourglass.chain.tasks.values import TaskCreated, TaskHash, TaskIndex, TaskStatus, TaskVerified
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import ChainError, RevertedError
 from hourglass.localnet.anvil import Anvil

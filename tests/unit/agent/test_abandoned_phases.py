@@ -8,7 +8,7 @@ import pytest
 from support import samples
 from support.waiting import on_virtual_time
 
-from agent.reading.abandoned_phases import CHECK_INTERVAL_S, MAX_CHECKS_PER_S, AbandonedPhases
+from agent.reading.slot_reader import CHECK_INTERVAL_S, MAX_CHECKS_PER_S, AbandonedPhases
 
 
 @pytest.mark.parametrize(

@@ -8,8 +8,8 @@ from support import samples
 from support.nodes.duty_driver import Operator
 
 from agent.rules.checks import ChainSnapshot
-from agent.ticks.keyed_ticks import KeyedTicks
 from agent.ticks.stream_values import (
+    KeyedTicks,
     decode_stream_observations,
     encode_stream_observation,
     value_count_after_tick,
