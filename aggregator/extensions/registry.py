@@ -5,7 +5,6 @@ from functools import partial
 from typing import Any
 
 from aggregator.extension import ExtensionFactory, NodeCore
-from aggregator.extensions.delivery.audit.metrics import METRICS as AUDIT_METRICS
 from aggregator.extensions.delivery.extension import DeliveryExtension, DeliveryPayers, DestinationChain
 from aggregator.extensions.delivery.metrics import METRICS as DELIVERY_METRICS
 from aggregator.extensions.fees.extension import FeesExtension
@@ -23,7 +22,7 @@ from hourglass.extensions.fees.earlier.meter import Meters
 from hourglass.extensions.schedules.contracts.port import Schedules
 from hourglass.extensions.schedules.contracts.renewals import RenewalAccounts
 
-METRICS = (*CORE_METRICS, *DELIVERY_METRICS, *AUDIT_METRICS, *SCHEDULE_METRICS, *FEE_METRICS)
+METRICS = (*CORE_METRICS, *DELIVERY_METRICS, *SCHEDULE_METRICS, *FEE_METRICS)
 """The definitions of all aggregator metrics, including the extensions'. The documentation is generated from this list.
 """
 

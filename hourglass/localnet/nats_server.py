@@ -14,7 +14,7 @@ import socket
 import sys
 from collections import deque
 from collections.abc import AsyncIterator, Iterable, Mapping
-from contextlib import AbstractAsyncContextManager, ExitStack, asynccontextmanager, suppress
+from contextlib import ExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
@@ -196,17 +196,6 @@ def _release_ports() -> None:
 HOSTS = ("localhost", "127.0.0.1")
 CLI_BUS_USER = "observer-commands"
 """The bus user name of CLI commands such as `hourglass why`, `logs` and `operator score`."""
-
-
-def start_secured_server(
-    folder: Path,
-    port: int,
-    operators: Mapping[Address, tuple[OperatorSetId, ...]],
-    aggregators: Iterable[Address],
-) -> AbstractAsyncContextManager[NatsServer]:
-    """Start a secured server that authorizes the given operators, the given aggregators and the CLI commands."""
-    authorize_nodes(folder, port, operators, aggregators)
-    return NatsServer.start(folder, port, secured=True)
 
 
 def authorize_nodes(

@@ -6,12 +6,12 @@ from dataclasses import dataclass, replace
 from hourglass.chain.calls import CallContract
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
+from hourglass.extensions.delivery.contracts.consumer_errors import estimate_delivery_gas
 from hourglass.extensions.delivery.contracts.consumers import build_set_consumer_call, require_deliveries
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments, DeliveryRefusal, RefusalOutcome
 from hourglass.extensions.delivery.contracts.remote_deliveries import EvmRemoteDeliveries
 from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.extensions.delivery.contracts.reports_port import is_delivery_complete
-from hourglass.extensions.delivery.contracts.simulation import estimate_delivery_gas
 from hourglass.operations.arguments import fetch_execution_workflow, resolve_phase
 from hourglass.operations.payer import Payer
 from hourglass.operations.progress import Progress

@@ -11,9 +11,10 @@ from hourglass.chain.encoding.calldata import encode_calldata
 from hourglass.chain.fees.vault import FeeVault, Price
 from hourglass.chain.tables.operator_sets import table_limits
 from hourglass.errors import ConfigError
-from hourglass.extensions.delivery.contracts.consumers import deliveries_client_or_none, set_consumers
-from hourglass.extensions.delivery.contracts.remote_consumers import (
+from hourglass.extensions.delivery.contracts.consumers import (
+    deliveries_client_or_none,
     reports_client_or_none,
+    set_consumers,
     set_remote_consumers,
 )
 from hourglass.operations.aggregator_features import check_aggregators

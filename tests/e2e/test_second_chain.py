@@ -34,8 +34,7 @@ from hourglass.extensions.delivery.contracts.remote_deliveries import (
 )
 from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.extensions.delivery.status_client import fetch_remote_deliveries, fetch_report
-from hourglass.localnet.local_network import NetworkPlan, OperatorPlan, start_local
-from hourglass.localnet.second_chain import SecondChain
+from hourglass.localnet.local_network import NetworkPlan, OperatorPlan, SecondChain, start_local
 from hourglass.operations.payer import Payer, ReportingSender
 from hourglass.operations.registration import register
 from hourglass.project.workflow_files import load_workflow

@@ -6,7 +6,7 @@ from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.common.keccak import keccak
 from hourglass.extensions.delivery.contracts.measured_gas import ACTION
-from hourglass.operations.review.action_costs import CONSUMER_GAS
+from hourglass.operations.review.forecast import CONSUMER_GAS
 from hourglass.testing.fakes.chain.rules import revert_error
 from hourglass.workflow.streams.actions import decode_action
 from life.feed import Feed, encode_view

@@ -654,7 +654,7 @@ MUTANTS = (
     Mutant(
         "watch: an idle tick erases a failure",
         "a keeper whose every call reverts is healthy between needs",
-        "aggregator/extensions/delivery/jobs/call_record.py",
+        "aggregator/extensions/delivery/jobs/tracked_forwarder.py",
         "            self.add_miss(error)\n",
         "",
         test="tests/unit/aggregator/extensions/delivery/test_call_record.py::test_needs_without_an_action_are_counted_until_one_acts",

@@ -16,7 +16,7 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.common.keccak import keccak
 from hourglass.extensions.schedules.contracts.calls import build_create_for_events_call
 from hourglass.extensions.schedules.contracts.port import SpendingLimits, StartRejection
-from hourglass.extensions.schedules.contracts.upstream import check_upstream
+from hourglass.extensions.schedules.contracts.skips import check_upstream
 from hourglass.testing.fakes.chain.schedule_state import SCHEDULES
 from hourglass.testing.fakes.chain.schedules import MemorySchedules
 from hourglass.testing.network import ADMIN, MemoryNetwork, memory_network

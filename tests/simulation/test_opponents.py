@@ -7,8 +7,8 @@ import pytest
 
 from hourglass.devtools.simulator.plan import ECONOMIC_ATTACKS, FaultKind, Plan, schedule_faults
 from hourglass.devtools.simulator.simulate import MIN_FAULT_PERIOD_S, simulate
+from hourglass.extensions.schedules.contracts.events import EventRestarts
 from hourglass.extensions.schedules.contracts.port import StartRejection
-from hourglass.extensions.schedules.contracts.restarts import EventRestarts
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain import delivery_rules
 from hourglass.testing.fakes.chain.cover_rules import CoverCall

@@ -13,7 +13,7 @@ from hourglass.chain.port import Chain, ExecutionView, PhaseView
 from hourglass.cli.workflow import executing
 from hourglass.client.execution import Execution
 from hourglass.errors import ChainError
-from hourglass.extensions.schedules.contracts.restarts import _should_restart
+from hourglass.extensions.schedules.contracts.events import _should_restart
 from hourglass.operations.connection import Connection
 from hourglass.reasons import Reason
 from hourglass.testing.network import memory_network

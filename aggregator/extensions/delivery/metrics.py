@@ -1,18 +1,26 @@
-"""Metrics of deliveries and stream feeds."""
+"""Metrics of deliveries, stream feeds and their audit."""
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
 
 from prometheus_client.metrics_core import Metric as Family
 
+from aggregator.extensions.delivery.audit.job import FeedAuditWork
+from aggregator.extensions.delivery.audit.tick_record import Finding
 from aggregator.extensions.delivery.jobs.deliveries import DeliveryWork
-from aggregator.extensions.delivery.jobs.deposit_forecasts import DepositForecasts
 from aggregator.extensions.delivery.jobs.reports import ReportWork
 from aggregator.extensions.delivery.jobs.stream_feeds import StreamFeedWork
-from aggregator.extensions.delivery.jobs.tracked_feed import STATES
+from aggregator.extensions.delivery.jobs.tracked_feed import STATES, TrackedFeed
 from aggregator.leader_rotation import WorkState
 from aggregator.metrics import COUNTER, GAUGE, define_metric
+from aggregator.streams.latest import MAX_STREAMS
+from hourglass.common.bounded_cache import BoundedCache
+from hourglass.extensions.costs.gas_deposits import forecast_gas_deposit, spent_today_wei
 from hourglass.monitoring.metrics import bounded_label
+from hourglass.workflow.identifiers import Address
+from hourglass.workflow.schedules.runway import SpendingRate, measure_spending
+from hourglass.workflow.schedules.terms import DAY_S, RecentSpending
 
 DELIVERIES = define_metric(
     "deliveries",
@@ -86,6 +94,25 @@ GAS_DEPOSIT_END = define_metric(
     "chain",
     "creator",
 )
+SUSPECT_VALUES = define_metric(
+    "feed_suspect_values",
+    GAUGE,
+    "1 for a recent feed value that this node did not see certified. The verdict is `uncertified` or `unverified`.",
+    *Finding._fields,
+)
+UNCHECKED = define_metric(
+    "feed_unchecked_updates_total",
+    COUNTER,
+    "Feed updates that this node could not verify, and only logged.",
+    "chain",
+)
+GAPS = define_metric(
+    "feed_audit_gaps",
+    GAUGE,
+    "1 while a cause keeps this node from checking some feed values.",
+    "chain",
+    "cause",
+)
 METRICS = (
     DELIVERIES,
     GIVEN_UP,
@@ -99,8 +126,37 @@ METRICS = (
     UNAFFORDABLE_HALTS,
     GAS_DEPOSIT_DAYS,
     GAS_DEPOSIT_END,
+    *(SUSPECT_VALUES, UNCHECKED, GAPS),
 )
 MAX_CREATOR_LABELS = 100
+DELIVERY_STATES = (*(state.value for state in WorkState), "delivered")
+
+
+@dataclass(slots=True)
+class DepositForecasts:
+    """Remembers each deposit's last two days, because the contract forgets its spending at midnight.
+
+    The feeds' job reads the accounts anyway, so a forecast costs no request.
+    """
+
+    _spent: BoundedCache[tuple[int, Address], RecentSpending] = field(
+        default_factory=lambda: BoundedCache(MAX_STREAMS)
+    )
+
+    def update(self, work: StreamFeedWork, tracked: TrackedFeed) -> int | None:
+        """Record a feed's latest reading of its deposit, and return the time at which the deposit runs out."""
+        if (account := tracked.offer.account) is None:
+            return None
+        key, now = (work.chain.chain_id, tracked.value.creator), int(work.chain.clock())
+        spent = self._spent.get(key, RecentSpending())
+        reserved_wei = tracked.offer.reserve.all_reserves + tracked.offer.action_reserve
+        read_at = now - min(work.now - tracked.read_at, now)
+        if (day := int(read_at // DAY_S)) >= spent.day:
+            today_wei = max(spent.spent_on_day(day * DAY_S), spent_today_wei(account, reserved_wei))
+            spent = self._spent[key] = spent.with_day(day, today_wei)
+        # An alert needs only the end that the recorded spending already implies, however recent that is.
+        rate = SpendingRate(measure_spending(spent, now, payment_wei=0).daily_wei)
+        return forecast_gas_deposit(account, reserved_wei, rate, now).until
 
 
 def delivery_metric_families(work: DeliveryWork | None) -> Iterator[Family]:
@@ -108,9 +164,7 @@ def delivery_metric_families(work: DeliveryWork | None) -> Iterator[Family]:
     counted = Counter(
         () if work is None else (delivery.state for delivery in work.pending.deliveries.values())
     )
-    yield DELIVERIES.with_samples(
-        {(state,): counted[state] for state in (*(work_state.value for work_state in WorkState), "delivered")}
-    )
+    yield DELIVERIES.with_samples({(state,): counted[state] for state in DELIVERY_STATES})
     yield GIVEN_UP.with_value(0 if work is None else work.given_up)
     yield UNPAID.with_value(0 if work is None else work.count_unpaid())
     yield SUBSIDIZED.with_value(0 if work is None else work.subsidized)
@@ -123,12 +177,11 @@ def remote_delivery_metric_families(works: Sequence[ReportWork]) -> Iterator[Fam
         for work in works
         for delivery in work.pending.deliveries.values()
     )
-    states = (*(work_state.value for work_state in WorkState), "delivered")
     yield REMOTE_DELIVERIES.with_samples(
         {
             (str(work.chain_id), state): counted[str(work.chain_id), state]
             for work in works
-            for state in states
+            for state in DELIVERY_STATES
         }
     )
     yield REMOTE_WAIT.with_samples({(str(work.chain_id),): work.longest_wait_s for work in works})
@@ -138,7 +191,9 @@ def feed_metric_families(
     works: Sequence[StreamFeedWork], forecasts: DepositForecasts | None = None
 ) -> Iterator[Family]:
     """Yield the stream feed metrics of all chains."""
-    counted = {str(work.chain.chain_id): work.count_by_state() for work in works}
+    counted = {
+        str(work.chain.chain_id): Counter(each.state for each in work.running_feeds()) for work in works
+    }
     yield FEEDS.with_samples(
         {(chain, state): found[state] for chain, found in counted.items() for state in STATES}
     )
@@ -173,3 +228,19 @@ def _gas_deposit_families(works: Sequence[StreamFeedWork], forecasts: DepositFor
     yield UNAFFORDABLE_HALTS.with_samples(unaffordable)
     yield GAS_DEPOSIT_DAYS.with_samples(days)
     yield GAS_DEPOSIT_END.with_samples(ends)
+
+
+def audit_metric_families(works: Sequence[FeedAuditWork]) -> Iterator[Family]:
+    """Yield the audit's metrics for all chains."""
+    by_chain = {str(work.logs.chain.chain_id): work for work in works}
+    yield SUSPECT_VALUES.with_samples(
+        {tuple(map(str, finding)): 1 for work in works for finding in work.findings.current(work.now)}
+    )
+    yield UNCHECKED.with_samples({(chain,): work.unchecked for chain, work in by_chain.items()})
+    yield GAPS.with_samples(
+        {
+            (chain, cause): int(applies)
+            for chain, work in by_chain.items()
+            for cause, applies in work.gaps().items()
+        }
+    )

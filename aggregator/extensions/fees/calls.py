@@ -1,4 +1,7 @@
-"""The transactions that an aggregator sends to an `AtCostVault`."""
+"""The transactions that an aggregator sends to an `AtCostVault`, or to the earlier stream meter.
+
+The meter reimburses its calls from an execution's deposit, up to the rate's gas allowance.
+"""
 
 from dataclasses import dataclass, field, replace
 from typing import Self
@@ -76,3 +79,22 @@ class CorrectAbsences(PaymentCall):
 @dataclass(frozen=True, slots=True)
 class ForfeitShares(VaultCall):
     """A `forfeit` call."""
+
+
+@dataclass(frozen=True, slots=True)
+class SettlePeriod(VaultCall):
+    """A meter's `settle` call."""
+
+    is_essential = True
+
+
+@dataclass(frozen=True, slots=True)
+class CorrectPeriod(VaultCall):
+    """A meter's `correct` call."""
+
+    is_essential = True
+
+
+@dataclass(frozen=True, slots=True)
+class CloseBill(VaultCall):
+    """A meter's `close` call."""

@@ -12,7 +12,7 @@ from aggregator.attempt.session import PhaseSession
 from aggregator.extension import Extension, Job, NodeCore
 from aggregator.extensions.fees import calls
 from aggregator.extensions.fees.attendance import Attendance
-from aggregator.extensions.fees.earlier.calls import CloseBill, CorrectPeriod, SettlePeriod
+from aggregator.extensions.fees.calls import CloseBill, CorrectPeriod, SettlePeriod
 from aggregator.extensions.fees.earlier.refunds import RefundWork
 from aggregator.extensions.fees.earlier.settlements import SettlementWork
 from aggregator.extensions.fees.metrics import overdue_family

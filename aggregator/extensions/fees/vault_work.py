@@ -4,9 +4,9 @@ from collections.abc import Hashable
 from dataclasses import dataclass, field
 from typing import TypeVar
 
-from aggregator.extensions.fees.finality import last_final_block
 from aggregator.leader_rotation import RetryPolicy, RetryState
 from aggregator.work.base import Work
+from hourglass.chain.block_time import MAX_REWIND_SPAN, estimate_span_start_block
 from hourglass.chain.events.watcher import HeadAdvanced
 from hourglass.chain.fees.pools import DAY_S, HOUR_S
 from hourglass.chain.port import Chain
@@ -119,3 +119,15 @@ class VaultWork(Work[Item]):
 def backed_off_interval_s(waited_s: int) -> int:
     """Return the seconds between two checks of the gas price: an hour, and a day once work has waited four weeks."""
     return HOUR_S if waited_s < 28 * DAY_S else DAY_S
+
+
+async def last_final_block(chain: Chain) -> BlockNumber:
+    """Return the finalized block. Raises ChainError.
+
+    Only cross-chain reports require the `finalized` tag. If the endpoint does not serve it, the deepest reorg that an
+    aggregator can undo sets the limit instead.
+    """
+    try:
+        return await chain.finalized_block_number()
+    except ChainError:
+        return await estimate_span_start_block(chain, await chain.head(), MAX_REWIND_SPAN)

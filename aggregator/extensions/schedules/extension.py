@@ -8,12 +8,11 @@ from prometheus_client.metrics_core import Metric as Family
 from aggregator.console.node_data import ConsolePage
 from aggregator.extension import Extension, Job, NodeCore
 from aggregator.extensions.schedules.console_pages import SchedulePages
+from aggregator.extensions.schedules.jobs.forecasts import RenewalFunds, ScheduleNeeds
 from aggregator.extensions.schedules.jobs.payments import PaymentWork
-from aggregator.extensions.schedules.jobs.renewal_funds import RenewalFunds
 from aggregator.extensions.schedules.jobs.renewals import RenewalWork
 from aggregator.extensions.schedules.jobs.starts import StartWork
 from aggregator.extensions.schedules.metrics import schedule_metric_families
-from aggregator.extensions.schedules.table_needs import ScheduleNeeds
 from aggregator.sending.sponsorship import read_bool_with_timeout
 from hourglass.chain.calls import Call
 from hourglass.chain.executions.authorization import Authorization

@@ -4,12 +4,13 @@ import asyncio
 from collections.abc import Awaitable, Callable, Hashable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Any
+from itertools import chain, islice
+from typing import Any, NamedTuple
 
 import structlog
 
 from aggregator.config import AggregatorConfig
-from aggregator.extensions.services.console_listing import ServiceKey
+from aggregator.console.node_data import ConsoleData
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.initiators import EvmInitiators
 from hourglass.chain.endpoints.rpc import RpcConnection, isolated
@@ -31,7 +32,8 @@ from hourglass.extensions.services.sources import Destination, ServiceSources
 from hourglass.extensions.services.verdict import judge_service
 from hourglass.records.progress import Progress
 from hourglass.runtime.token_bucket import TokenBucket
-from hourglass.workflow.identifiers import ExecutionId
+from hourglass.workflow.execution.state import ExecutionState, ExecutionStatus
+from hourglass.workflow.identifiers import Address, ExecutionId, WorkflowId
 
 REQUESTS_PER_S, BURST_REQUESTS = 5.0, 2_000
 """The budget for all services, visitors and chains. A reading takes 60 to 150, so the burst covers a full page."""
@@ -50,9 +52,94 @@ FIRST_VIEW_WAIT_S = 2.0
 """The longest wait of a page view for services that it is the first to request. Later readings refresh the page."""
 MAX_READINGS = 256
 
-ReadService = Callable[[ServiceKey], Awaitable[tuple[ServiceHealth, Sequence[DayActivity] | None]]]
+MAX_SHOWN = 10
+RECENT_RUNS = 2
+"""A keeper's latest execution only watches, so its latest delivery belongs to the execution before."""
+MAX_WORKFLOW_READS = 50
+"""The most workflow versions that one page view reads. The node caches each, as for the list of executions."""
 
 log = structlog.get_logger(__name__)
+
+
+class ServiceKey(NamedTuple):
+    """The identity of a service across its versions."""
+
+    creator: Address
+    name: str
+
+
+ReadService = Callable[[ServiceKey], Awaitable[tuple[ServiceHealth, Sequence[DayActivity] | None]]]
+
+
+@dataclass(frozen=True, slots=True)
+class Listing:
+    """The services to show."""
+
+    revisions: dict[ServiceKey, Hashable]
+    """For each service, a value that changes when the node sees its schedules, executions or deliveries change."""
+    undelivered: frozenset[ServiceKey]
+    """The services whose latest executions have a failed delivery."""
+    has_more: bool
+    versions: dict[ServiceKey, WorkflowId]
+    """For each service that has run, the version of a recent execution."""
+
+
+async def list_services(data: ConsoleData, schedules: Sequence[ScheduleOverview], query: str) -> Listing:
+    """Return the services whose name contains `query`, or whose creator's address starts with it.
+
+    Services with an active schedule of their creator's come first, by their funds, because an execution is cheaper
+    to fake. Then follow those with a running execution, with any execution, and with an inactive schedule.
+    """
+    funded = sorted((each for each in schedules if each.is_creator_owned), key=lambda each: -each.funds_wei)
+    scheduled: dict[ServiceKey, list[ScheduleOverview]] = {}
+    for schedule in funded:
+        scheduled.setdefault(ServiceKey(schedule.creator, schedule.workflow), []).append(schedule)
+    executed = await _find_executed(data, query)
+    active = [key for key, overviews in scheduled.items() if any(each.is_active for each in overviews)]
+    matching = [key for key in dict.fromkeys((*active, *executed, *scheduled)) if _matches(key, query)]
+    shown = matching[:MAX_SHOWN]
+    notes = data.node.delivery_notes({run.execution_id for key in shown for run in executed.get(key, ())})
+    revisions: dict[ServiceKey, Hashable] = {
+        key: (
+            tuple((each.schedule, each.is_active, each.can_pay) for each in scheduled.get(key, ())),
+            tuple(
+                (run.execution_id, run.status, *(note.unfinished for note in notes.get(run.execution_id, ())))
+                for run in executed.get(key, ())
+            ),
+        )
+        for key in shown
+    }
+    failed = {execution_id for execution_id, own in notes.items() if any(note.is_problem for note in own)}
+    undelivered = frozenset(
+        key for key in shown if any(run.execution_id in failed for run in executed.get(key, ()))
+    )
+    versions = {key: executed[key][0].workflow_id for key in shown if key in executed}
+    return Listing(revisions, undelivered, len(matching) > len(shown), versions)
+
+
+async def _find_executed(data: ConsoleData, query: str) -> dict[ServiceKey, list[ExecutionState]]:
+    """Return the latest executions of each version of each service, running services first."""
+    latest: dict[WorkflowId, list[ExecutionState]] = {}
+    for execution in reversed(data.history.executions.values()):
+        if len(own := latest.setdefault(execution.workflow_id, [])) < RECENT_RUNS:
+            own.append(execution)
+    names, lowered = data.history.names, query.lower()
+    runs = sorted(
+        chain.from_iterable(latest.values()), key=lambda run: run.status is not ExecutionStatus.RUNNING
+    )
+    unread = [workflow_id for workflow_id in latest if data.source.known_workflow(workflow_id) is None]
+    unread.sort(key=lambda workflow_id: lowered not in names.get(workflow_id, "").lower())
+    await data.definitions(islice(unread, MAX_WORKFLOW_READS))
+    found: dict[ServiceKey, list[ExecutionState]] = {}
+    for run in runs:
+        if (workflow := data.source.known_workflow(run.workflow_id)) is not None:
+            found.setdefault(ServiceKey(workflow.creator, workflow.definition.name), []).append(run)
+    return found
+
+
+def _matches(key: ServiceKey, query: str) -> bool:
+    lowered = query.lower()
+    return lowered in key.name.lower() or key.creator.hex().startswith(lowered.removeprefix("0x"))
 
 
 @dataclass(frozen=True, slots=True)

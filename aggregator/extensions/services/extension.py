@@ -5,8 +5,13 @@ from pathlib import Path
 
 from aggregator.console.node_data import ConsoleData, ConsoleSection
 from aggregator.extension import Extension, NodeCore
-from aggregator.extensions.services.console_listing import ServiceKey, list_services
-from aggregator.extensions.services.console_sources import OpenSources, Reading, ServiceReadings
+from aggregator.extensions.services.console_sources import (
+    OpenSources,
+    Reading,
+    ServiceKey,
+    ServiceReadings,
+    list_services,
+)
 from aggregator.extensions.services.console_view import ServiceCard, build_card
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.services.activity import DayActivity

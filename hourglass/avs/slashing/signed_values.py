@@ -36,8 +36,14 @@ from hourglass.chain.encoding.submitted_certificate import (
 from hourglass.chain.port import PhaseView
 from hourglass.common.keccak import keccak
 from hourglass.errors import HourglassError
-from hourglass.extensions.delivery.contracts.feed_events import FeedIdentity, FeedValue, values_in
-from hourglass.extensions.delivery.contracts.feed_thresholds import find_streams, lower_to_feed, read_versions
+from hourglass.extensions.delivery.contracts.feed_events import (
+    FeedIdentity,
+    FeedValue,
+    find_streams,
+    lower_to_feed,
+    read_versions,
+    values_in,
+)
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow
 from hourglass.workflow.encoding import abi

@@ -18,7 +18,7 @@ from hourglass.chain.contracts.timelock import Timelock
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.checks.results import CheckResult, fails, passes, unclear, warns
 from hourglass.common.keccak import keccak
-from hourglass.extensions.delivery.contracts.receivers import accepts_results
+from hourglass.extensions.delivery.contracts.consumer_kinds import accepts_results
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow
 from hourglass.workflow.encoding.abi import decode
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, OperatorSetId, PhaseIndex

@@ -9,8 +9,7 @@ from hourglass.cli.common.screen import print_note
 from hourglass.common.timestamps import MAX_TIMESTAMP
 from hourglass.extensions.schedules.contracts.client import ScheduleView
 from hourglass.extensions.schedules.contracts.event_names import describe_filter
-from hourglass.extensions.schedules.contracts.holds import is_held
-from hourglass.extensions.schedules.contracts.port import OccurrenceOutcome, ScheduleOverview
+from hourglass.extensions.schedules.contracts.port import OccurrenceOutcome, ScheduleOverview, is_held
 from hourglass.extensions.schedules.contracts.status import (
     describe_schedule,
     foresee_obstacle,

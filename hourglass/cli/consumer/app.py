@@ -18,8 +18,9 @@ from hourglass.cli.common.progress import show_progress
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import ChainError, ConfigError, RevertedError
 from hourglass.extensions.delivery.contracts.consumer_kinds import ConsumerKind, identify_consumer
-from hourglass.extensions.delivery.contracts.forwarder import SHARED, decode_phases
-from hourglass.extensions.delivery.contracts.forwarder_history import (
+from hourglass.extensions.delivery.contracts.forwarder import (
+    SHARED,
+    decode_phases,
     read_action,
     read_action_logs,
     read_allowed_calls,

@@ -42,7 +42,7 @@ from hourglass.cli.local.plan import (
     serve_example_prices,
 )
 from hourglass.cli.local.project import LocalProject
-from hourglass.localnet.forked_nodes import preload
+from hourglass.localnet.node_processes import preload
 from hourglass.project.contract_addresses import FORK_CHAIN
 from hourglass.project.workflow_files import load_workflow
 from hourglass.runtime.library_imports import import_aiohttp

@@ -20,7 +20,7 @@ from hourglass.cli.common.delivery_states import VOID, VOID_ERROR, fetch_deliver
 from hourglass.cli.common.output import MAX_RESULT_CHARS
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.client import open_deliveries
-from hourglass.extensions.delivery.contracts.forwarder_history import read_action, read_action_logs
+from hourglass.extensions.delivery.contracts.forwarder import read_action, read_action_logs
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, Delivered
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.monitoring.status_client import fetch_records

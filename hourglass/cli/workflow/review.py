@@ -25,10 +25,15 @@ from hourglass.cli.workflow.serving_operators import check_serving_operators
 from hourglass.errors import ChainError, ConfigError, DefinitionError
 from hourglass.extensions.costs.executions import ASSUMED_TARIFF, Cost, MonthlyCosts, Tariff, estimate_month
 from hourglass.extensions.costs.loads import Service
-from hourglass.extensions.delivery.contracts.consumer_kinds import ConsumerKind, identify_consumer
-from hourglass.extensions.delivery.contracts.consumers import deliveries_client_or_none
-from hourglass.extensions.delivery.contracts.receivers import UNPROTECTED_CONSUMER_WARNING
-from hourglass.extensions.delivery.contracts.remote_consumers import reports_client_or_none
+from hourglass.extensions.delivery.contracts.consumer_kinds import (
+    UNPROTECTED_CONSUMER_WARNING,
+    ConsumerKind,
+    identify_consumer,
+)
+from hourglass.extensions.delivery.contracts.consumers import (
+    deliveries_client_or_none,
+    reports_client_or_none,
+)
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.operations.declared.needs import find_needs
@@ -45,9 +50,8 @@ from hourglass.operations.releases.building import definition_on_network
 from hourglass.operations.review.deployed_forwarders import review_deployed_forwarders
 from hourglass.operations.review.forecast import ASSUMED_BASE_FEE_WEI, Forecast, forecast
 from hourglass.operations.review.funding_review import FundingReview, format_count
-from hourglass.operations.review.idle_runs import format_gas, warn_about_idle_runs
 from hourglass.operations.review.network_checks import Costs, PlannedRegistration, RegistrationReview
-from hourglass.operations.review.offline import offline_findings
+from hourglass.operations.review.offline import format_gas, offline_findings, warn_about_idle_runs
 from hourglass.operations.review.project_review import PROJECT_RULE, review_project
 from hourglass.operations.schedules.creating import WorkflowStartRules
 from hourglass.operations.schedules.renewals import explain_missing_cover

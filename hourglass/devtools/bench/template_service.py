@@ -42,7 +42,7 @@ from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.forwarder import OVERHEAD_GAS
 from hourglass.extensions.delivery.contracts.port import DeliverResult, DeliveryArguments
 from hourglass.extensions.delivery.contracts.reimbursement import ReimbursedFeedUpdate
-from hourglass.extensions.delivery.contracts.stored_proofs import omit_stored_proofs
+from hourglass.extensions.delivery.contracts.stream_feed import omit_stored_proofs
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits
 from hourglass.extensions.schedules.contracts.port import Occurrence, StartOccurrence
 from hourglass.localnet.anvil import Anvil

@@ -9,7 +9,7 @@ from typing import Any
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.devtools.simulator.oracle.causes import TriggerEvent, is_authorized, trigger_events_in_block
 from hourglass.devtools.simulator.oracle.vault_books import read_entries
-from hourglass.extensions.schedules.contracts.restarts import MAX_PAID_STARTS
+from hourglass.extensions.schedules.contracts.events import MAX_PAID_STARTS
 from hourglass.testing.fakes.chain.ledger import Ledger, MinedBlock
 from hourglass.testing.fakes.chain.schedule_rules import DAY_S
 from hourglass.testing.fakes.chain.schedule_state import (

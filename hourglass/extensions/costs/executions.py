@@ -13,11 +13,9 @@ from typing import TYPE_CHECKING
 
 from hourglass.chain.fees.measured_gas import AT_COST_RESULT, AT_COST_STREAM, SPONSORED_START
 from hourglass.chain.fees.terms import Terms
-from hourglass.chain.transactions.measured_gas import PAID_RESULT, submission_gas
+from hourglass.chain.transactions.measured_gas import PAID_RESULT, GasCost, submission_gas
 from hourglass.chain.transactions.storage_costs import STANDARD_PRICES, StoragePrices
 from hourglass.extensions.delivery.contracts.measured_gas import ACTION, DELIVER, FEED_UPDATE
-from hourglass.extensions.fees.earlier.measured_gas import FIRST_SETTLEMENT, REFUND, SETTLEMENT
-from hourglass.extensions.schedules.contracts.measured_gas import EVENT_START, PAID_START, SCHEDULED_START
 from hourglass.workflow.conditions.trigger_encoding import decode
 from hourglass.workflow.conditions.trigger_rules import evaluate_from_results
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
@@ -37,6 +35,19 @@ if TYPE_CHECKING:
 
 MONTH_DAYS = 30
 MONTH_S = MONTH_DAYS * DAY_S
+# `hourglass bench gas` measures these costs of a schedule's starts, and of calls to the stream meter.
+SCHEDULED_START = GasCost(185_000, 2)
+"""A start on a network without fees."""
+EVENT_START = GasCost(805_000, 25)
+"""A sponsored schedule's first start for an event with 288 bytes of topics and data. The slots are an estimate."""
+PAID_START = GasCost(365_000, 6)
+"""A start that pays the fee vault for its phases and one stream. Without a stream, it takes a little less."""
+FIRST_SETTLEMENT = GasCost(535_000, 5)
+"""A stream's first settlement, which also stores the stream's terms."""
+SETTLEMENT = GasCost(380_000, 1)
+"""Each further settlement."""
+REFUND = GasCost(120_000, 0)
+"""The refund of the unused deposit."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -27,7 +27,7 @@ from hourglass.extensions.delivery.contracts.forwarder import (
 )
 from hourglass.extensions.delivery.contracts.measured_gas import ACTION
 from hourglass.extensions.delivery.contracts.reimbursement import RAISE_MAX_GAS, Offer, Reimbursements
-from hourglass.extensions.delivery.contracts.stored_proofs import read_stored_non_signers
+from hourglass.extensions.delivery.contracts.stream_feed import read_stored_non_signers
 from hourglass.extensions.schedules.contracts.port import ScheduleOverview
 from hourglass.extensions.services.consumers import ConsumerReader
 from hourglass.extensions.services.facts import FeedFacts, Obstacle, Receiver, Retirement

@@ -11,8 +11,8 @@ from hourglass.extensions.schedules.contracts.port import (
     Schedules,
     StartRejection,
 )
+from hourglass.extensions.schedules.contracts.skips import check_upstream
 from hourglass.extensions.schedules.contracts.status import PossibleStart
-from hourglass.extensions.schedules.contracts.upstream import check_upstream
 from hourglass.extensions.services.facts import Run, Trigger, find_permanent_errors
 from hourglass.extensions.services.sources import ServiceSources, Window
 from hourglass.records.progress import Progress

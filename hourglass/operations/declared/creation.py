@@ -8,8 +8,7 @@ A successor that waits for its listing stays in that state. Resuming it then set
 
 from dataclasses import dataclass, replace
 
-from hourglass.extensions.schedules.contracts.holds import HELD_GAS_PRICE_WEI
-from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
+from hourglass.extensions.schedules.contracts.port import HELD_GAS_PRICE_WEI, ScheduleOverview, SpendingLimits
 from hourglass.operations.declared.plan import Plan
 from hourglass.operations.declared.trigger_diff import Inheritance
 from hourglass.operations.schedules.creating import CreatedSchedule, ScheduleCreator, WorkflowStartRules

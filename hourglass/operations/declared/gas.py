@@ -40,7 +40,7 @@ from hourglass.operations.gas_deposits import (
 from hourglass.operations.gas_reserves import choose_action_reserves, choose_reserve, is_replaced, set_reserve
 from hourglass.operations.payer import Payer
 from hourglass.operations.project.funding_settings import GasBudget
-from hourglass.operations.review.action_costs import ActionCosts
+from hourglass.operations.review.forecast import ActionCosts
 from hourglass.operations.review.funding_review import ActionReview
 from hourglass.operations.review.network_checks import read_absences_gas
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition

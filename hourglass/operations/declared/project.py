@@ -12,7 +12,7 @@ from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.errors import ChainError, ConfigError
 from hourglass.extensions.costs.loads import Service
-from hourglass.extensions.schedules.contracts.holds import is_held
+from hourglass.extensions.schedules.contracts.port import is_held
 from hourglass.operations.closing.stopping import plan_stop
 from hourglass.operations.consumer_lookup import consumer_slots, find_consumer_changes
 from hourglass.operations.declared.balance import BalancePlanner, plan_delivery_credit

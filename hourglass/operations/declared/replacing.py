@@ -17,12 +17,13 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.errors import RevertedError
 from hourglass.extensions.schedules.contracts.calls import encode_start
-from hourglass.extensions.schedules.contracts.holds import HELD_GAS_PRICE_WEI, is_held
 from hourglass.extensions.schedules.contracts.port import (
+    HELD_GAS_PRICE_WEI,
     EventSchedule,
     Occurrence,
     ScheduleOverview,
     SpendingLimits,
+    is_held,
 )
 from hourglass.operations.cancelling import cancel_if_running
 from hourglass.operations.closing.stopping import plan_schedule_end

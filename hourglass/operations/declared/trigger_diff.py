@@ -10,8 +10,7 @@ from dataclasses import dataclass, replace
 from typing import Literal
 
 from hourglass.chain.contracts.schedule_marks import ScheduleMark
-from hourglass.extensions.schedules.contracts.holds import is_held
-from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
+from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits, is_held
 from hourglass.operations.schedules.history import ScheduleHistory
 from hourglass.operations.schedules.sponsoring import is_meant_for_sponsorship
 from hourglass.workflow.identifiers import Address

@@ -5,8 +5,7 @@ from dataclasses import dataclass, field, replace
 
 from hourglass.chain.contracts.schedule_marks import ScheduleMark
 from hourglass.extensions.schedules.contracts.event_names import describe_filter
-from hourglass.extensions.schedules.contracts.holds import is_held
-from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits
+from hourglass.extensions.schedules.contracts.port import ScheduleOverview, SpendingLimits, is_held
 from hourglass.operations.declared.trigger_diff import Declared, Trigger, Undeclared, compare
 from hourglass.operations.schedules.account import ScheduleAccount
 from hourglass.operations.schedules.creating import (

@@ -15,9 +15,12 @@ from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.consumer_errors import error_text
 from hourglass.extensions.delivery.contracts.consumer_kinds import ConsumerKind, identify_consumer
-from hourglass.extensions.delivery.contracts.consumers import build_set_consumer_call, require_deliveries
+from hourglass.extensions.delivery.contracts.consumers import (
+    build_set_consumer_call,
+    require_deliveries,
+    with_default_confirmations,
+)
 from hourglass.extensions.delivery.contracts.guards import read_guard_address
-from hourglass.extensions.delivery.contracts.remote_consumers import with_default_confirmations
 from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
 from hourglass.operations.admin.roles import set_starter

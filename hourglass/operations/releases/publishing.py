@@ -23,8 +23,10 @@ from hourglass.chain.contracts.releases import (
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.local_networks import is_local_network
 from hourglass.errors import BusError, ChainError, ConfigError
-from hourglass.extensions.delivery.contracts.consumers import deliveries_client_or_none
-from hourglass.extensions.delivery.contracts.remote_consumers import reports_client_or_none
+from hourglass.extensions.delivery.contracts.consumers import (
+    deliveries_client_or_none,
+    reports_client_or_none,
+)
 from hourglass.operations.aggregator_features import check_aggregators
 from hourglass.operations.declared.plan import Blocker, Plan, Step
 from hourglass.operations.declared.project import Confirm, Declarations, batch_cancelling_steps

@@ -13,10 +13,11 @@ from hourglass.common.amounts import ETHER_DECIMALS, format_gwei, format_units
 from hourglass.extensions.costs.executions import MONTH_DAYS, Tariff
 from hourglass.extensions.costs.loads import Service
 from hourglass.operations.project.funding_settings import GasBudget
-from hourglass.operations.review.action_costs import RELAYER_SHARES, ActionCosts
 from hourglass.operations.review.forecast import (
     ADVICE_MARGIN,
+    RELAYER_SHARES,
     SPIKE_BASE_FEE_WEI,
+    ActionCosts,
     Forecast,
     forecast,
     round_up,

@@ -31,8 +31,8 @@ from hourglass.extensions.costs.executions import Tariff
 from hourglass.extensions.delivery.contracts.consumers import build_set_consumer_call
 from hourglass.extensions.delivery.contracts.measured_gas import DELIVER, SET_CONSUMER
 from hourglass.extensions.fees.earlier.meter import StreamMeter
-from hourglass.operations.review.action_costs import ABSENCE_GAS
 from hourglass.operations.review.approver_checks import check_approvers
+from hourglass.operations.review.forecast import ABSENCE_GAS
 from hourglass.operations.review.timing_checks import check_skips, check_timeouts
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import WorkflowDefinition

@@ -1,7 +1,9 @@
 """Reviews a workflow without a network."""
 
 import linecache
+from collections.abc import Iterable
 
+from hourglass.extensions.costs.executions import MONTH_DAYS, MonthlyCosts, find_actions
 from hourglass.operations.project.forwarder_checks import (
     FORWARDER_RULE,
     find_call_problems,
@@ -11,15 +13,20 @@ from hourglass.operations.project.settings import unknown_contracts
 from hourglass.project.contract_objects import loaded_declarations
 from hourglass.workflow.authoring.workflow import Workflow
 from hourglass.workflow.definition import TriggerMode, WorkflowDefinition
+from hourglass.workflow.encoding.value_codecs import BOOL
 from hourglass.workflow.identifiers import Address, PhaseIndex
 from hourglass.workflow.review.code_review.dropped_conditions import review_conditions
 from hourglass.workflow.review.code_review.loop_variables import review_loops
 from hourglass.workflow.review.code_review.review import review_code
 from hourglass.workflow.review.definition_warnings import Finding, Severity, find_definition_warnings
+from hourglass.workflow.streams.series import alarm_plan_of
 
 NO_TRIGGER_SOURCE_MESSAGE = (
     "Only the state machine's own trigger sources can trigger this phase: add yours with --trigger-source."
 )
+IDLE_RULE = "idle_runs"
+MAX_IDLE_RUNS_PER_DAY = 4
+"""With more idle executions than this, they cost more than acting once a day, by a wide margin."""
 
 
 def offline_findings(
@@ -48,3 +55,26 @@ def offline_findings(
 
 def _read_source(file: str) -> str:
     return "".join(linecache.getlines(file))
+
+
+def warn_about_idle_runs(workflow: Workflow, month: MonthlyCosts | None) -> Iterable[Finding]:
+    """Yield a warning that names a cheaper form, if the workflow checks on-chain many times a day whether to act."""
+    definition = workflow.compile()
+    delivers_verdict = any(workflow.phases[index].value_type is BOOL for index in definition.consumers)
+    acts_rarely = delivers_verdict or find_actions(definition)
+    if month is None or not acts_rarely or month.executions <= MAX_IDLE_RUNS_PER_DAY * MONTH_DAYS:
+        return
+    if any(map(alarm_plan_of, definition.phases)):
+        remedy = 'Give the stream a longer `timeout`, such as "2d".'
+    else:
+        remedy = (
+            "Check off-chain instead: with `watch`, as the `keeper` template does, or in a stream with `until=True` "
+            "and a phase with `when=found(…)`. For a price feed, use a stream with `deliver_when`."
+        )
+    idle = f"Even if it never acts, it runs {month.executions:,} times a month, for {format_gas(month.idle.gas)}."
+    yield Finding(Severity.WARNING, IDLE_RULE, f"{idle} {remedy}")
+
+
+def format_gas(gas: int) -> str:
+    """Format an estimate in millions of gas."""
+    return f"{gas / 10**6:,.{0 if gas >= 10**7 else 1}f} million gas"

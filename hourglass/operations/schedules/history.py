@@ -9,8 +9,7 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, sparse_search_range_size
 from hourglass.chain.port import ChainLog
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
-from hourglass.extensions.schedules.contracts.holds import is_held
-from hourglass.extensions.schedules.contracts.port import SpendingLimits
+from hourglass.extensions.schedules.contracts.port import SpendingLimits, is_held
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber
 
 

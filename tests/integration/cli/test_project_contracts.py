@@ -16,8 +16,8 @@ from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy
 from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.deployment import OperatorRegistration, deploy_local
+from hourglass.localnet.local_network import start_destination_chain
 from hourglass.localnet.project.contracts import deploy_locally
-from hourglass.localnet.second_chain import start_destination_chain
 from hourglass.operations.feeds.consumers import ConsumerDeployer
 from hourglass.operations.feeds.site import DeploymentSite, is_unguarded_consumer
 from hourglass.operations.network_config import network_of

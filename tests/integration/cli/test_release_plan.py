@@ -27,8 +27,7 @@ from hourglass.client import Client
 from hourglass.common.keccak import keccak
 from hourglass.extensions.schedules.contracts.budget import DEFAULT_DEPOSIT_DAYS
 from hourglass.extensions.schedules.contracts.calls import build_create_call, build_create_for_events_call
-from hourglass.extensions.schedules.contracts.holds import is_held
-from hourglass.extensions.schedules.contracts.port import SpendingLimits, StartOccurrence
+from hourglass.extensions.schedules.contracts.port import SpendingLimits, StartOccurrence, is_held
 from hourglass.operations.cancelling import cancel_if_running
 from hourglass.operations.closing.service import close_workflows
 from hourglass.operations.declared.plan import describe_limits

@@ -10,7 +10,7 @@ from support.guides.avs_launch import start_launch
 from hourglass.avs.slashing.signed_values import choose_terms
 from hourglass.certificate.submitted_ticks import find_ticks
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.extensions.delivery.contracts.feed_thresholds import read_versions
+from hourglass.extensions.delivery.contracts.feed_events import read_versions
 from hourglass.workflow.identifiers import BasisPoints
 
 pytestmark = pytest.mark.processes

@@ -16,9 +16,14 @@ from hourglass.devtools.bench.gas import count_new_slots, measure
 from hourglass.devtools.bench.monthly_gas import SCENARIOS, Scenario, measure_month
 from hourglass.devtools.bench.template_service import GWEI, GasMarket, Step
 from hourglass.errors import ConfigError
-from hourglass.extensions.costs.executions import ASSUMED_TARIFF, MONTH_DAYS, MONTH_S, estimate_month
+from hourglass.extensions.costs.executions import (
+    ASSUMED_TARIFF,
+    MONTH_DAYS,
+    MONTH_S,
+    SCHEDULED_START,
+    estimate_month,
+)
 from hourglass.extensions.delivery.contracts.measured_gas import ACTION, DELIVER, FEED_UPDATE, SET_CONSUMER
-from hourglass.extensions.schedules.contracts.measured_gas import SCHEDULED_START
 from hourglass.operations.project.templates import TEMPLATES
 from hourglass.project.workflow_files import load_workflow
 from tests.support.projects.gas_goals import ACTION_GOAL, MONTH_GOALS_ETHER

@@ -8,7 +8,7 @@ from hourglass.chain.contracts.builds import Build
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.port import Chain
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.extensions.delivery.contracts.receivers import RESULT_CONSUMER_INTERFACE_ID
+from hourglass.extensions.delivery.contracts.consumer_kinds import RESULT_CONSUMER_INTERFACE_ID
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, PhaseIndex, WorkflowId
 
 GAS_LIMIT = 300_000

@@ -18,7 +18,7 @@ from hourglass.chain.endpoints.http import open_rpc
 from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.deployment import Deployment, OperatorRegistration, deploy_local
 from hourglass.localnet.development_chain import RPC_TIMEOUT_S
-from hourglass.localnet.second_chain import start_destination_chain
+from hourglass.localnet.local_network import start_destination_chain
 
 
 @dataclass(frozen=True)

@@ -15,7 +15,7 @@ from hourglass.chain.executions.authorization import Authorization
 from hourglass.chain.executions.retries import MAX_RETRIES, as_retry_of
 from hourglass.errors import RevertedError
 from hourglass.extensions.schedules.contracts.port import Occurrence, StartRejection
-from hourglass.extensions.schedules.contracts.upstream import check_upstream
+from hourglass.extensions.schedules.contracts.skips import check_upstream
 from hourglass.extensions.services.triggers import read_trigger
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import THIRD_PARTY, build_phase_definition

@@ -14,7 +14,7 @@ from hourglass.extensions.services import receivers
 from hourglass.operations.declared import gas
 from hourglass.operations.declared.plan import Plan
 from hourglass.operations.project.funding_settings import GasBudget
-from hourglass.operations.review import action_costs, network_checks
+from hourglass.operations.review import forecast, network_checks
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.identifiers import Address
 
@@ -32,11 +32,11 @@ async def test_a_destination_chains_advice_allows_for_a_tenth_of_the_operators_a
     monkeypatch.setattr(network_checks, "operator_sets_of", AsyncMock(return_value=[1]))
     monkeypatch.setattr(network_checks, "latest_table_info", AsyncMock(return_value=(None, 1, False)))
     monkeypatch.setattr(gas, "consumer_slots", lambda *_: {(0, 8453): FORWARDER})
-    monkeypatch.setattr(action_costs, "interval_of", lambda _: 60)
+    monkeypatch.setattr(forecast, "interval_of", lambda _: 60)
     for module in (gas, network_checks):
         monkeypatch.setattr(module, "sends_calls", lambda _: True)
     (covered,) = await gas.find_covered(site, [definition], [])
-    assert covered.actions == action_costs.ActionCosts.of(phase, FORWARDER, 10 * ABSENCE_WITH_THREE_TYPES)
+    assert covered.actions == forecast.ActionCosts.of(phase, FORWARDER, 10 * ABSENCE_WITH_THREE_TYPES)
 
 
 async def test_the_status_allows_for_each_weight_type_of_a_first_absence(

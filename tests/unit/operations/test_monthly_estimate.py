@@ -8,11 +8,16 @@ import pytest
 from hourglass import Context, Workflow, found, price_above
 from hourglass.avs.config import DEFAULT_FEES, FeesConfig
 from hourglass.chain.transactions.storage_costs import AMSTERDAM
-from hourglass.extensions.costs.executions import ASSUMED_TARIFF, MonthlyCosts, Tariff, estimate_month
-from hourglass.extensions.fees.earlier.measured_gas import SETTLEMENT
+from hourglass.extensions.costs.executions import (
+    ASSUMED_TARIFF,
+    SETTLEMENT,
+    MonthlyCosts,
+    Tariff,
+    estimate_month,
+)
 from hourglass.extensions.fees.earlier.meter import StreamRate
 from hourglass.operations.project.templates import TEMPLATES, templates
-from hourglass.operations.review.idle_runs import warn_about_idle_runs
+from hourglass.operations.review.offline import warn_about_idle_runs
 from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.identifiers import ZERO_ADDRESS
 

@@ -9,6 +9,7 @@ certificate authenticates the event of an unknown contract.
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Collection, Coroutine, Iterable
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import islice
@@ -17,14 +18,24 @@ from typing import Any
 
 import structlog
 
-from aggregator.extensions.delivery.audit.feed_logs import FeedLogs
-from aggregator.extensions.delivery.audit.findings import ALERT_S, Finding, Findings
-from aggregator.extensions.delivery.audit.genuine_feeds import is_genuine
-from aggregator.extensions.delivery.audit.tick_record import RETENTION_S, Verdict
-from aggregator.extensions.delivery.audit.witness import Witness
+from aggregator.attempt.events import Decision
+from aggregator.attempt.terms import AttemptContext
+from aggregator.extensions.delivery.audit.feed_logs import FeedLogs, is_genuine
+from aggregator.extensions.delivery.audit.tick_record import (
+    ALERT_S,
+    MAX_STREAMS,
+    RETENTION_S,
+    Finding,
+    Findings,
+    Run,
+    TickRecord,
+    Verdict,
+)
+from aggregator.streams.latest import Streams
 from aggregator.work.base import Work
 from hourglass.bls.curve import Backend
 from hourglass.certificate.certification import signers_of
+from hourglass.certificate.slots import ObservationSlot
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.certificate.submitted_ticks import FeedSource, SubmittedTick, find_ticks
 from hourglass.chain.client import EvmChain
@@ -32,16 +43,31 @@ from hourglass.chain.encoding.submitted_certificate import decode_verified_certi
 from hourglass.chain.port import Block, Chain, ChainLog
 from hourglass.common.amounts import format_units
 from hourglass.common.bounded_cache import BoundedCache
+from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.feed_events import (
     FeedIdentity,
     FeedValue,
     decode_feed_value,
+    find_streams,
+    lower_to_feed,
+    read_versions,
     values_in,
 )
-from hourglass.extensions.delivery.contracts.feed_thresholds import find_streams, lower_to_feed, read_versions
 from hourglass.reasons import RETRYABLE_RPC_REASONS
-from hourglass.workflow.identifiers import Address, BasisPoints, BlockNumber, ReferenceTimestamp, TxHash
+from hourglass.workflow.identifiers import (
+    Address,
+    BasisPoints,
+    BlockNumber,
+    ChainId,
+    ReferenceTimestamp,
+    Tick,
+    TxHash,
+)
+from hourglass.workflow.streams.keyed.tree import KeyedTree
+from hourglass.workflow.streams.latest import StreamValue
+from hourglass.workflow.streams.series import decode_continuous_metadata
+from messages.types import Attestation
 
 POLL_INTERVAL_S = 30
 MAX_CLOCK_LEAD_S = 60
@@ -55,6 +81,70 @@ MAX_SETTLED = 20_000
 log = structlog.get_logger(__name__)
 MAX_CALLDATA_BYTES, MAX_PROOFS, MAX_CERTIFICATES = 2**18, 128, 8
 """The limits for a transaction's calldata, and again for its trace."""
+
+
+class Witness:
+    """Records the ticks of every stream that a feed can accept. `attempts` lists the node's recent sessions."""
+
+    def __init__(self, streams: Streams, attempts: Callable[[], Iterable[AttemptContext]]) -> None:
+        self.record, self._attempts = TickRecord(), attempts
+        self._runs = BoundedCache[tuple[ObservationSlot, int], Run | None](MAX_STREAMS)
+        self._audited_until: dict[ChainId, int] = {}
+        streams.observed.connect(self._on_observed)
+        streams.attested.connect(self._on_attested)
+        streams.revealed.connect(self._on_revealed)
+
+    def add_silent_attempts(self) -> None:
+        """Record the attempts to which no response has arrived, because they may tick for other aggregators."""
+        for terms in self._attempts():
+            if terms.phase.is_stream and (run := self._run_of(terms)):
+                self.record.add_run(run)
+
+    def prune(self, chain_id: ChainId, audited_until: int) -> None:
+        """Forget the ticks that no chain's audit needs any more, so that an outage on one chain loses no verdict."""
+        self._audited_until[chain_id] = audited_until
+        self.record.prune(min(self._audited_until.values()))
+
+    def _on_observed(self, terms: AttemptContext, tick: Tick) -> None:
+        if run := self._run_of(terms):
+            self.record.add_observation(run, tick)
+
+    def _on_attested(self, terms: AttemptContext, message: Attestation) -> None:
+        if (run := self._run_of(terms)) and message.operator in terms.table.members:
+            with suppress(ValueError):
+                self.record.add_attestation(run, message.slot.tick, StreamValue.decode(message.result).value)
+
+    def _on_revealed(self, terms: AttemptContext, decision: Decision, tree: KeyedTree | None) -> None:
+        if run := self._run_of(terms):
+            self.record.add_certified(
+                run, decision.slot.tick, StreamValue.decode(decision.result).value, tree
+            )
+
+    def _run_of(self, terms: AttemptContext) -> Run | None:
+        if (key := (terms.slot, terms.started_at)) not in self._runs:
+            self._runs[key] = _build_run(terms)
+        return self._runs[key]
+
+
+def _build_run(terms: AttemptContext) -> Run | None:
+    slot, phase = terms.slot, terms.phase
+    try:
+        plan = decode_continuous_metadata(phase.metadata)
+    except ValueError:
+        return None
+    if plan.until or phase.dependencies or terms.is_declined:
+        return None
+    workflow = terms.creator, keccak(terms.workflow_name.encode())
+    source = FeedSource(
+        slot.chain_id,
+        slot.state_machine,
+        *workflow,
+        slot.phase_index,
+        keccak(terms.payload),
+        terms.operator_set,
+    )
+    times = terms.started_at, terms.started.deadline, plan.interval_s
+    return Run(source, slot.execution_id, slot.attempt, *times, phase.consensus_threshold)
 
 
 @dataclass(slots=True)

@@ -15,7 +15,6 @@ from typing import Any
 
 import structlog
 
-from aggregator.extensions.delivery.jobs.call_retries import queue_owed
 from aggregator.extensions.delivery.jobs.decisions import Decisions
 from aggregator.extensions.delivery.jobs.pending_results import (
     ALREADY_PENDING,
@@ -24,6 +23,7 @@ from aggregator.extensions.delivery.jobs.pending_results import (
     PendingDelivery,
     ResultKey,
     WorkflowPhase,
+    queue_owed,
 )
 from aggregator.leader_rotation import (
     DAY_S,
@@ -47,6 +47,7 @@ from hourglass.chain.fees.tokens import ETHER
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.consumer_errors import explain_expiry
+from hourglass.extensions.delivery.contracts.consumer_kinds import UNPROTECTED_CONSUMER_WARNING
 from hourglass.extensions.delivery.contracts.port import (
     TRUST_REASONS,
     Delivered,
@@ -57,7 +58,6 @@ from hourglass.extensions.delivery.contracts.port import (
     LoggedDeliveryEvent,
     RefusalOutcome,
 )
-from hourglass.extensions.delivery.contracts.receivers import UNPROTECTED_CONSUMER_WARNING
 from hourglass.extensions.delivery.contracts.void_results import PastDelivery
 from hourglass.reasons import Reason
 from hourglass.workflow.execution.events import LoggedEvent

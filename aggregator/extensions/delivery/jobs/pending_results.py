@@ -9,10 +9,9 @@ and `unknown_executions`).
 """
 
 from collections import Counter, OrderedDict
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
 
-from aggregator.extensions.delivery.jobs.call_retries import retry_policy_for
 from aggregator.leader_rotation import (
     DELIVERY_RETRY_POLICY,
     TERMINAL_STATES,
@@ -34,11 +33,15 @@ from hourglass.workflow.execution.events import (
 )
 from hourglass.workflow.execution.history import RewindError
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex, WorkflowId
-from hourglass.workflow.streams.actions import is_owed
+from hourglass.workflow.streams.actions import MAX_LIFETIME_S, holds_calls, is_owed, split_terms
 
 WorkflowInitiator = tuple[WorkflowId, Address]
 """A workflow ID and the account that started an execution of that workflow."""
 WorkflowPhase = tuple[WorkflowId, PhaseIndex]
+UNSTATED_LIFETIME_S = 600
+"""The time for which calls without terms are retried at a steady pace: their default lifetime after a timer."""
+OWED_POLL_BACKOFFS = 4
+"""The time between two retries of a phase's owed calls, in initial backoffs: a minute by default."""
 
 
 @dataclass(slots=True)
@@ -515,11 +518,9 @@ class PendingDeliveries:
     def mark_processed(self, delivery: PendingDelivery) -> None:
         """Record that the consumer has processed the result, whether this node or another account delivered it."""
         self.sponsorship.record_delivery(delivery.start, delivery.workflow_phase)
-        if (
-            consumer := self.get_consumer(*delivery.workflow_phase)
-        ) is not None and self.started_before is not None:
+        if (consumer := self.consumer_address(delivery)) is not None and self.started_before is not None:
             self._update_last_processed(
-                consumer.account, delivery.workflow_id, delivery.arguments.number - self.started_before
+                consumer, delivery.workflow_id, delivery.arguments.number - self.started_before
             )
 
     def _update_last_processed(self, consumer: Address, workflow_id: WorkflowId, number: int) -> None:
@@ -531,10 +532,8 @@ class PendingDeliveries:
 
         If there are several such executions, the highest number is returned.
         """
-        consumer = self.get_consumer(*delivery.workflow_phase)
-        latest = (
-            None if consumer is None else self._last_processed.get((consumer.account, delivery.workflow_id))
-        )
+        consumer = self.consumer_address(delivery)
+        latest = None if consumer is None else self._last_processed.get((consumer, delivery.workflow_id))
         if latest is None or self.started_before is None:
             return None
         number = self.started_before + latest
@@ -547,3 +546,22 @@ class PendingDeliveries:
             for delivery in self.deliveries.values()
             if delivery.arguments.execution_id == execution_id
         )
+
+
+def retry_policy_for(result: bytes, usual: RetryPolicy) -> RetryPolicy:
+    """Return the policy for a result. A decision must not back off past its expiry, and owed calls never give up."""
+    if not holds_calls(result):
+        return usual
+    if is_owed(result):
+        return replace(usual, max_attempts=float("inf"))
+    terms, _ = split_terms(result)
+    lifetime_s = UNSTATED_LIFETIME_S if terms is None else min(terms.lifetime_s, MAX_LIFETIME_S)
+    steady = int(lifetime_s // DELIVERY_RETRY_POLICY.initial_backoff_s)
+    return replace(usual, steady_attempts=steady, max_attempts=usual.max_attempts + steady)
+
+
+def queue_owed(progress: RetryState, others: Iterable[RetryState], now: float) -> None:
+    """Put rejected owed calls behind the others of their phase, so that their number does not raise the retries."""
+    if progress.tries > 1:
+        last = max((other.next_try for other in others), default=now)
+        progress.next_try = max(last, now) + OWED_POLL_BACKOFFS * progress.policy.initial_backoff_s

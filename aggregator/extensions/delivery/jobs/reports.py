@@ -39,7 +39,7 @@ from hourglass.extensions.delivery.contracts.reports_port import (
     Reports,
     is_delivery_complete,
 )
-from hourglass.extensions.delivery.contracts.stored_proofs import omit_stored_proofs
+from hourglass.extensions.delivery.contracts.stream_feed import omit_stored_proofs
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import UNTIL_FINALIZED, Consumer
 from hourglass.workflow.execution.events import LoggedEvent

@@ -16,7 +16,6 @@ end, and uses the interval's second call only for a halt or for a key that anoth
 deposit's limits keep out a large move, a halt or the end of a halt, the feed's reserve pays for that update at once.
 """
 
-from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -24,7 +23,6 @@ from typing import Any
 
 import structlog
 
-from aggregator.extensions.delivery.jobs.halt_funds import HaltFunds
 from aggregator.extensions.delivery.jobs.tracked_feed import (
     MAX_VALUE_AGE_S,
     Decline,
@@ -38,12 +36,15 @@ from aggregator.streams.latest import MAX_STREAMS, ProvenStreamValue, StreamKey
 from aggregator.streams.tables import FeedTerms, StreamTables
 from aggregator.work.base import Work
 from hourglass.certificate.stream_proofs import StreamProof
-from hourglass.chain.calls import CallContract
+from hourglass.chain.calls import CallContract, FeeQuote
 from hourglass.chain.encoding.codec import ERROR_SELECTOR
+from hourglass.chain.endpoints.shared_reads import CachedRead
 from hourglass.chain.events.watcher import HeadAdvanced
-from hourglass.chain.fees.gas_deposits import build_call
+from hourglass.chain.fees.gas_deposits import GasAccount, build_call
+from hourglass.chain.fees.gas_reserves import HALT_GAS, plausible_cap_wei, spike_base_fee_wei
 from hourglass.chain.port import Chain
-from hourglass.chain.transactions.sender import SPENDING_LIMIT_REASONS
+from hourglass.chain.transactions.pricing import refunded_tip
+from hourglass.chain.transactions.sender import SPENDING_LIMIT_REASONS, TransactionSender
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.consumer_errors import CALL_REVERTED
@@ -65,13 +66,13 @@ from hourglass.extensions.delivery.contracts.reimbursement import (
     UrgentFeedUpdate,
 )
 from hourglass.extensions.delivery.contracts.reports_port import LoggedRemoteConsumerSet
-from hourglass.extensions.delivery.contracts.stored_proofs import omit_stored_proofs
 from hourglass.extensions.delivery.contracts.stream_feed import (
     SINGLE,
     FeedPrices,
     build_update_call,
     fit_update,
     is_admitted,
+    omit_stored_proofs,
     prices_in,
     read_bound,
     read_prices,
@@ -92,8 +93,23 @@ NODE_LIMIT_REASONS = frozenset(
     (*SPENDING_LIMIT_REASONS, Reason.INSUFFICIENT_FUNDS, Reason.FEE_TOO_LOW, Reason.FEE_CAPPED)
 )
 """The errors by which this node's own limits keep out a transaction. An urgent or a smaller one may still pass."""
+BALANCE_TTL_S = 300.0
 
 log = structlog.get_logger(__name__)
+
+
+class HaltFunds:
+    """The balance and spending limits of an aggregator's account on one chain, checked before a gas spike."""
+
+    def __init__(self, sender: TransactionSender) -> None:
+        self._sender = sender
+        self._balance = CachedRead(lambda: sender.chain.balance(sender.account.address), BALANCE_TTL_S)
+
+    async def suffice(self, sponsor: Address, deposit: GasAccount) -> bool:
+        """Return True if the account could send a halt that this deposit would reimburse. Raises ChainError."""
+        base_fee = spike_base_fee_wei(plausible_cap_wei(self._sender.chain.chain_id, deposit.max_gas_price))
+        quote = FeeQuote(base_fee, refunded_tip(base_fee))
+        return self._sender.spending.allows_urgent(sponsor, HALT_GAS, quote, await self._balance.read())
 
 
 @dataclass(eq=False, kw_only=True)
@@ -490,10 +506,6 @@ class StreamFeedWork(Work[TrackedFeed]):
             if tracked.consumer is not None
             and self.now <= tracked.certified_at + tracked.value.interval_s + MAX_VALUE_AGE_S
         ]
-
-    def count_by_state(self) -> Counter[str]:
-        """Count the feeds of running streams by state."""
-        return Counter(tracked.state for tracked in self.running_feeds())
 
 
 def _is_same_watch(first: ProvenStreamValue, second: ProvenStreamValue) -> bool:

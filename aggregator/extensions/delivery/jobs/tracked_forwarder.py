@@ -1,11 +1,14 @@
-"""The state of the forwarder of a stream of calls, for the job that updates feeds. It performs no I/O."""
+"""The state of a forwarder, for the job that updates feeds: its attempts, and the backoff of calls that change nothing.
+
+Every aggregator sees the ticks and the block of the latest action, so a backup waits as long as the leader. No I/O.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
-from aggregator.extensions.delivery.jobs.call_record import CallRecord, Check
 from aggregator.extensions.delivery.jobs.tracked_feed import MAX_VALUE_AGE_S, TrackedFeed
-from aggregator.leader_rotation import WorkState
+from aggregator.leader_rotation import WorkState, backoff_s
 from aggregator.streams.latest import ProvenStreamValue
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.errors import ChainError, RevertedError
@@ -14,11 +17,118 @@ from hourglass.extensions.delivery.contracts.forwarder import is_due, state_afte
 from hourglass.extensions.delivery.contracts.stream_feed import SINGLE
 from hourglass.reasons import Reason
 from hourglass.records.progress import MAX_REVERT_BYTES, CallAttempts
+from hourglass.workflow.encoding.abi_signatures import SELECTOR_BYTES
+from hourglass.workflow.identifiers import WORD_BYTES
+from hourglass.workflow.schedules.terms import DAY_S
 from hourglass.workflow.streams.actions import Action, decode_action
+from hourglass.workflow.streams.alarms import FIRST_BACKOFF_S, MAX_BACKLOG_ACTIONS
 from hourglass.workflow.streams.feed_updates import TimedPrice
 
 LAST_TRY_MARGIN_S = 10
 """The time between the last retry and the end of sending. It allows for the time that certifying the tick took."""
+MAX_CYCLE = 4
+"""The longest cycle of actions that counts as a repetition."""
+
+
+class Check(NamedTuple):
+    """A certified tick."""
+
+    time: int = 0
+    action: Action = Action()
+
+    @property
+    def work(self) -> list[object]:
+        """The calls without arguments near the tick's time, because a deadline changes even if the need does not."""
+        work: list[object] = []
+        for call in self.action.calls:
+            words = (
+                call.data[at : at + WORD_BYTES] for at in range(SELECTOR_BYTES, len(call.data), WORD_BYTES)
+            )
+            kept = (word for word in words if abs(int.from_bytes(word) - self.time) > DAY_S)
+            work.append((call.to, call.data[:SELECTOR_BYTES] + b"".join(kept)))
+        return work
+
+
+@dataclass(slots=True)
+class CallRecord:
+    """The outcomes of the calls of one version of a `watch`, in all its executions."""
+
+    interval_s: int
+    max_backoff_s: int
+    latest: Check = field(default_factory=Check)
+    missed: Check = field(default_factory=Check)
+    """The latest tick whose calls expired, or whose need passed, without an action."""
+    missed_error: bytes = b""
+    missed_needs: int = 0
+    """The number of such needs since the latest action. The first was due at `missed_since`."""
+    missed_since: int = 0
+    actions: int = 0
+    """The number of actions since the latest idle tick."""
+    is_held: bool = False
+    """True if the latest tick's calls must wait."""
+    held_s: int = 0
+    """The backoff, from the first tick that had to wait until an idle tick or an action with other calls."""
+    _acted_in_block: int = 0
+    _acted: list[Check] = field(default_factory=list)
+    _repeats: int = 0
+    _pending: Check | None = None
+    """The first tick since the latest action or miss whose calls should act."""
+
+    def add_check(self, check: Check, error: bytes) -> None:
+        """Record the next tick, given the revert data of the previous calls. An idle tick ends the need."""
+        if not check.action:
+            self.add_miss(error)
+            self.actions, self.held_s, self._acted = 0, 0, []
+        elif self.latest.action.block >= self._acted_in_block and all(
+            each.work != self.latest.work for each in (check, *self._acted)
+        ):
+            # Other calls were due and never acted, as from `omit_failing`. The earlier needs had therefore ended.
+            self.held_s, self._acted = 0, []
+            self._pending = self._pending and Check(self._pending.time, check.action)
+        self.latest = check
+        self._judge_latest()
+
+    def add_miss(self, error: bytes) -> None:
+        """Record that the pending calls, if there are any, will not act."""
+        if self._pending is not None:
+            self.missed_since = self.missed_since if self.missed_needs else self._pending.time
+            self.missed_needs += 1
+            self.missed, self.missed_error, self._pending = self.latest, error, None
+
+    def set_acted_in_block(self, block: int) -> None:
+        """Record the block of the forwarder's latest action, whoever sent it. A reorg can lower it."""
+        if block == self._acted_in_block:
+            return
+        if self.missed.action.block < block:
+            self.missed, self.missed_error, self.missed_needs = Check(), b"", 0
+        # Without a pending tick, a relayer has ignored the backoff.
+        acted = self._pending or self.latest
+        if acted.action and self._acted_in_block <= acted.action.block < block:
+            others = [each for each in self._acted if each.work != acted.work]
+            if others == self._acted:
+                self._repeats = self.held_s = 0
+            self._acted, self._pending = [*others, acted][-MAX_CYCLE:], None
+            self.actions, self._repeats = self.actions + 1, self._repeats + 1
+        self._acted_in_block = block
+        self._judge_latest()
+
+    def _judge_latest(self) -> None:
+        latest = self.latest
+        is_due = bool(latest.action) and latest.action.block >= self._acted_in_block
+        # As for an alarm, the first few repetitions may be the batches of a backlog.
+        is_stuck = (
+            is_due
+            and self._repeats >= MAX_BACKLOG_ACTIONS
+            and latest.work in (each.work for each in self._acted)
+        )
+        wait_s = int(
+            backoff_s(self._repeats - MAX_BACKLOG_ACTIONS + 1, 2 * FIRST_BACKOFF_S, self.max_backoff_s)
+        )
+        self.is_held = is_stuck and self.interval_s < wait_s and latest.time < self._acted[-1].time + wait_s
+        if self.is_held:
+            self.held_s = wait_s
+        elif is_due:
+            self._pending = self._pending or latest
 
 
 @dataclass(slots=True, eq=False)

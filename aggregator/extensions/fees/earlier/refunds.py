@@ -8,8 +8,8 @@ from collections.abc import Coroutine, Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
-from aggregator.extensions.fees.earlier.calls import CloseBill
-from aggregator.extensions.fees.finality import last_final_block
+from aggregator.extensions.fees.calls import CloseBill
+from aggregator.extensions.fees.vault_work import last_final_block
 from aggregator.leader_rotation import RetryPolicy, RetryState, retry_forever
 from aggregator.session_driver import SendCall
 from aggregator.work.base import Work

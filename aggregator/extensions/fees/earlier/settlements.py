@@ -12,11 +12,11 @@ import structlog
 
 from aggregator.attempt.events import Decision
 from aggregator.attempt.terms import AttemptContext
-from aggregator.extensions.fees.earlier.calls import CorrectPeriod, SettlePeriod
+from aggregator.extensions.fees.calls import CorrectPeriod, SettlePeriod
 from aggregator.extensions.fees.earlier.paid_stream import PaidStream
 from aggregator.extensions.fees.earlier.refunds import REREAD_BLOCKS, RETRY_POLICY, RefundWork
-from aggregator.extensions.fees.finality import last_final_block
 from aggregator.extensions.fees.signers import find_tick_signers
+from aggregator.extensions.fees.vault_work import last_final_block
 from aggregator.leader_rotation import RetryState
 from aggregator.session_driver import SendCall, SessionDependencies
 from aggregator.work.base import Work

@@ -14,8 +14,8 @@ from typing import Any, NamedTuple
 import structlog
 
 from aggregator.extension import TrustCheck
+from aggregator.extensions.schedules.jobs.forecasts import CoveredStream, RenewalFunds
 from aggregator.extensions.schedules.jobs.lost_quorum import find_lacking_operators, restores_quorum
-from aggregator.extensions.schedules.jobs.renewal_funds import CoveredStream, RenewalFunds
 from aggregator.leader_rotation import TOP_UP_POLL_S, RetryPolicy, RetryState
 from aggregator.session_driver import SendCall, SessionDriver
 from aggregator.sources.phases import PhaseSource
@@ -28,7 +28,7 @@ from hourglass.certificate.certification import AnyTable
 from hourglass.chain.tables.acceptance import TableId
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
-from hourglass.extensions.schedules.contracts.errors import name_obstacle
+from hourglass.extensions.schedules.contracts.calls import name_obstacle
 from hourglass.extensions.schedules.contracts.port import StartOccurrence, StartRejection
 from hourglass.extensions.schedules.contracts.renewals import RenewalAccounts
 from hourglass.reasons import Reason

@@ -8,8 +8,8 @@ event schedules separately. It also polls third parties' schedules separately fr
 """
 
 import asyncio
-from collections.abc import Callable, Coroutine, Hashable, Iterable, Mapping
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterable, Mapping
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
@@ -17,29 +17,29 @@ from typing import Any
 import structlog
 
 from aggregator.extensions.schedules.jobs.due_starts import DueStart, DueStarts
-from aggregator.extensions.schedules.jobs.events import EventReader
 from aggregator.extensions.schedules.jobs.forecasts import Forecasts
 from aggregator.extensions.schedules.jobs.payments import MAX_UNPAID_STARTS, PaymentWork
-from aggregator.extensions.schedules.jobs.stream_skips import StreamSkips
 from aggregator.leader_rotation import SCHEDULE_RETRY_POLICY, AddressBackoff, retry_forever
 from aggregator.session_driver import SendCall
 from aggregator.supervision import supervise
 from aggregator.work.base import Work
-from hourglass.chain.block_time import BlockSpan
+from hourglass.chain.block_time import SETTLED_SPAN, BlockSpan
 from hourglass.chain.events.watcher import HeadAdvanced
 from hourglass.chain.executions.authorization import Authorization
+from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Block, Chain
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError, RevertedError
-from hourglass.extensions.schedules.contracts.errors import (
+from hourglass.extensions.schedules.contracts.calls import (
     TERMINAL_ERRORS,
     format_unpaid_starts,
     name_obstacle,
 )
-from hourglass.extensions.schedules.contracts.listing import rank_schedules
+from hourglass.extensions.schedules.contracts.listing import MAX_TRACKED, rank_schedules
 from hourglass.extensions.schedules.contracts.overviews import share_balances
 from hourglass.extensions.schedules.contracts.port import (
     MAX_WATCHED,
+    EventScan,
     Occurrence,
     OccurrenceOutcome,
     ScheduleOverview,
@@ -48,7 +48,12 @@ from hourglass.extensions.schedules.contracts.port import (
     StartOccurrence,
     StartRejection,
 )
-from hourglass.extensions.schedules.contracts.skips import is_due_to_overlap, name_running_executions
+from hourglass.extensions.schedules.contracts.skips import (
+    check_upstream,
+    is_due_to_overlap,
+    name_running_executions,
+    skips_for_free,
+)
 from hourglass.extensions.schedules.contracts.status import (
     RECREATE_ADVICE,
     MissedOccurrence,
@@ -56,10 +61,11 @@ from hourglass.extensions.schedules.contracts.status import (
     is_active,
     latest_missed_run,
 )
-from hourglass.extensions.schedules.contracts.upstream import check_upstream
 from hourglass.reasons import Reason
 from hourglass.workflow.execution.events import LoggedEvent, WorkflowExecutionStarted
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ExecutionId
+from hourglass.workflow.schedules.occurrences import last_occurrence, next_occurrence_after
+from hourglass.workflow.schedules.terms import Overlap, Schedule
 
 LIST_REFRESH_S = 30.0
 """Maximum interval between refreshes of the schedule lists."""
@@ -84,8 +90,135 @@ MISSED_READ_TIMEOUT_S = 0.5
 """Timeout for reading missed occurrences. It is short because a console page is waiting for the result."""
 MISSED_CACHE_SIZE = 1_000
 """Maximum number of schedules whose missed occurrences are cached."""
+RECHECK_S = 3_600.0
+"""Seconds for which a schedule's latest execution is cached, in case the endpoint omitted a later start."""
+REORG_WINDOW = BlockSpan(SETTLED_SPAN.seconds, 256)
+"""How far back each poll scans blocks again, in case a reorg has replaced them."""
+MAX_RESCANNED_EVENTS = 100
+"""Maximum number of events that each poll reads again. If there are more, the rescanned block range shrinks."""
+MAX_WAITING_EVENTS = 200
+"""Polling for a schedule pauses while this many of its events are waiting to be started."""
+THIRD_PARTY_CONCURRENCY = 8
+"""Maximum number of third-party schedules that are scanned for events at the same time.
+
+The limit does not apply to a schedule that belongs to its workflow's creator.
+"""
+
+WaitForChange = Callable[[object], Awaitable[object]]
+"""A function that waits for a new block or a refresh of the schedule list.
+
+The function returns a marker of the current state. Pass that marker to the next call to wait for the next change.
+"""
 
 log = structlog.get_logger(__name__)
+
+
+@dataclass(slots=True)
+class EventReader:
+    """Runs one polling task per watched event schedule. Must only be used from the event loop.
+
+    A schedule with very many events therefore does not delay the others.
+    """
+
+    schedules: Schedules
+    starts: DueStarts
+    wait_for_change: WaitForChange
+    wakeup: asyncio.Event
+    """An `asyncio.Event` that wakes the job that starts executions. It is set when a poll finds trigger events."""
+    block_s: Callable[[], float]
+    _watched: dict[Address, ScheduleOverview] = field(default_factory=dict)
+    _followed: set[Address] = field(default_factory=set)
+    _changed: asyncio.Event = field(default_factory=asyncio.Event)
+    _third_party_limit: asyncio.Semaphore = field(
+        default_factory=lambda: asyncio.Semaphore(THIRD_PARTY_CONCURRENCY)
+    )
+
+    def watch(self, schedules: Iterable[ScheduleOverview]) -> None:
+        """Replace the set of watched schedules."""
+        self._watched = {overview.schedule: overview for overview in schedules}
+        self._changed.set()
+
+    async def run(self) -> None:
+        """Start a polling task for each newly watched schedule. Runs until cancelled."""
+        self._followed.clear()
+        async with asyncio.TaskGroup() as readers:
+            while True:
+                self._changed.clear()
+                for schedule in self._watched:
+                    if schedule not in self._followed:
+                        self._followed.add(schedule)
+                        readers.create_task(self._poll_schedule_events(schedule))
+                await self._changed.wait()
+
+    async def _poll_schedule_events(self, schedule: Address) -> None:
+        since: BlockNumber | None = None
+        poll_token = await self.wait_for_change(None)
+        while (overview := self._watched.get(schedule)) is not None:
+            assert overview.awaits is not None
+            if self.starts.count_unstarted(schedule) < MAX_WAITING_EVENTS:
+                read = partial(self._scan_events, overview, since)
+                happened = await retry_forever(read, what="events for schedules", schedule=str(schedule))
+                first = happened.first if since is None else since
+                if self.starts.merge_events(
+                    overview.awaits, first, happened, asyncio.get_running_loop().time()
+                ):
+                    self.wakeup.set()
+                since = _next_scan_start(happened, self.block_s())
+            poll_token = await self.wait_for_change(poll_token)
+        self._followed.discard(schedule)
+
+    async def _scan_events(self, overview: ScheduleOverview, since: BlockNumber | None) -> EventScan:
+        assert overview.awaits is not None
+        async with nullcontext() if overview.is_creator_owned else self._third_party_limit:
+            return await self.schedules.scan_events((overview.awaits,), since)
+
+
+def _next_scan_start(happened: EventScan, block_s: float) -> BlockNumber:
+    """Return the first block of the next scan. It overlaps the last scan, because a reorg may have replaced blocks."""
+    first = max(0, happened.through - REORG_WINDOW.to_blocks(block_s))
+    if len(happened.occurrences) > MAX_RESCANNED_EVENTS:
+        first = max(first, happened.occurrences[-MAX_RESCANNED_EVENTS].at + 1)
+    return BlockNumber(first)
+
+
+@dataclass(slots=True)
+class StreamSkips:
+    """Caches the immutable terms of time-based schedules, and derives skips from the terms while their streams run.
+
+    A monitor's schedule is due every minute for days. Polling it would take at least one request for each block.
+    """
+
+    schedules: Schedules
+    _timings: BoundedCache[Address, Schedule] = field(default_factory=lambda: BoundedCache(MAX_TRACKED))
+    _latest: BoundedCache[Address, tuple[ExecutionId | None, float]] = field(
+        default_factory=lambda: BoundedCache(MAX_TRACKED)
+    )
+
+    async def find(self, streaming: Mapping[Address, ExecutionId], now: int) -> dict[Address, Skip | None]:
+        """Return the due schedules that need no transaction, each with its skip, or None if the schedule waits."""
+        found: dict[Address, Skip | None] = {}
+        for schedule, execution in streaming.items():
+            with suppress(ChainError):  # The schedule is then polled like any other.
+                timing = self._timings.get(schedule) or await self.schedules.timing(schedule)
+                self._timings[schedule] = timing
+                # The last occurrence needs its transaction, because no later start would end the schedule.
+                next_at = next_occurrence_after(timing, now) if skips_for_free(timing) else None
+                if (next_at or timing.overlap is Overlap.WAIT) and await self._is_latest(schedule, execution):
+                    found[schedule] = (
+                        Skip(last_occurrence(timing, now), execution, next_at) if next_at else None
+                    )
+        return found
+
+    def record_start(self, initiator: Address) -> None:
+        """Read a schedule's latest execution again. After `startNow`, an earlier execution holds nothing back."""
+        self._latest.pop(initiator, None)
+
+    async def _is_latest(self, schedule: Address, execution: ExecutionId) -> bool:
+        latest, expires_at = self._latest.get(schedule, (None, 0.0))
+        if latest != execution or loop_time() >= expires_at:
+            latest = await self.schedules.last_execution(schedule)
+            self._latest[schedule] = latest, loop_time() + RECHECK_S
+        return latest == execution
 
 
 @dataclass(slots=True)
@@ -249,21 +382,20 @@ class StartWork(Work[DueStart]):
                         start.progress.next_try = min(start.progress.next_try, self.now)
                 self.wakeup.set()
 
+    async def _list_schedules(self, what: str, for_events: bool) -> tuple[ScheduleOverview, ...]:
+        read = partial(self.schedules.list_served_schedules, for_events=for_events)
+        self._retry_changed(listed := await retry_forever(read, what=what))
+        return listed
+
     async def _refresh_timed_schedules(self) -> None:
         while True:
-            listed = await retry_forever(
-                partial(self.schedules.list_served_schedules, for_events=False), what="schedules"
-            )
-            self._retry_changed(listed)
+            listed = await self._list_schedules("schedules", for_events=False)
             self.timed = {overview.schedule: overview for overview in listed}
             await self._finish_list_refresh()
 
     async def _refresh_event_schedules(self) -> None:
         while True:
-            listed = await retry_forever(
-                partial(self.schedules.list_served_schedules, for_events=True), what="schedules for events"
-            )
-            self._retry_changed(listed)
+            listed = await self._list_schedules("schedules for events", for_events=True)
             self.for_events = {overview.schedule: overview for overview in listed}
             active = [
                 overview

@@ -11,8 +11,7 @@ from dataclasses import dataclass, field, replace
 from random import Random
 
 from agent.rules.checks import observation_slot_of
-from aggregator.extensions.fees.calls import VaultCall
-from aggregator.extensions.fees.earlier.calls import SettlePeriod
+from aggregator.extensions.fees.calls import SettlePeriod, VaultCall
 from hourglass.certificate.digests import SignedObservation
 from hourglass.certificate.slots import ContractKind, ObservationSlot, Slot
 from hourglass.chain.calls import Account, Batch, Call, CallContract, SubmitPhaseResult, SubmitTaskResult

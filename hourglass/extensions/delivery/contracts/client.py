@@ -13,6 +13,8 @@ from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.endpoints.block_ranges import read_in_ranges
 from hourglass.chain.executions.results import read_phase_result
 from hourglass.errors import ChainError
+from hourglass.extensions.delivery.contracts.consumer_errors import estimate_delivery_gas
+from hourglass.extensions.delivery.contracts.consumer_kinds import is_cre_receiver, protects_cre_consumers
 from hourglass.extensions.delivery.contracts.execution_numbers import (
     find_execution_number,
     read_execution_count,
@@ -28,8 +30,6 @@ from hourglass.extensions.delivery.contracts.port import (
     LoggedDeliveryEvent,
     RefusalOutcome,
 )
-from hourglass.extensions.delivery.contracts.receivers import is_cre_receiver, protects_cre_consumers
-from hourglass.extensions.delivery.contracts.simulation import estimate_delivery_gas
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.identifiers import (

@@ -1,20 +1,27 @@
-"""Decodes the revert data of a failed delivery and decides whether a retry can succeed."""
+"""Simulates a delivery, decodes the revert data if it fails, and decides whether a retry can succeed."""
 
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from hourglass.chain.encoding.catalogue import decode_bundled_error
 from hourglass.chain.encoding.codec import ERROR_SELECTOR, SELECTOR_BYTES, load_contract
 from hourglass.chain.encoding.decoding import format_contract_error
+from hourglass.chain.endpoints.rpc import RpcRefusedError
+from hourglass.chain.endpoints.urls import mask_url
+from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.chain.reverts.contract_errors import reason_for_contract_error
 from hourglass.chain.reverts.other_errors import decode_external_error
 from hourglass.common.keccak import keccak
 from hourglass.common.terminal_text import printable
+from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.port import DeliveryRefusal, RefusalOutcome
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address
 from hourglass.workflow.streams.actions import holds_calls
+
+if TYPE_CHECKING:
+    from hourglass.chain.client import EvmChain
 
 OUTCOME_BY_ERROR = {
     "AlreadyDelivered": RefusalOutcome.DELIVERED,
@@ -138,3 +145,35 @@ def _decode_error_string(data: bytes) -> str:
     length = int.from_bytes(data[WORD_BYTES:start], "big")
     text = data[start : start + length].decode("utf-8", "replace")
     return text + ("…" if length > len(data) - start else "")
+
+
+async def estimate_delivery_gas(
+    chain: "EvmChain", to: Address, data: bytes, sender: Address, after_pool: bool = False
+) -> int | DeliveryRefusal:
+    """Return the gas limit that the delivery needs, or the reason why it would revert. Raises `ChainError`.
+
+    If `after_pool` is True, the simulation runs on the pending block.
+
+    The limit is higher than the gas actually used. The contract runs only if the consumer could use its entire gas
+    allowance.
+    """
+    transaction = {
+        "from": str(sender),
+        "to": str(to),
+        "data": "0x" + data.hex(),
+        # Above this cap, a call's gas limit would not bound the storage that the consumer creates (EIP-8037).
+        "gas": hex(GAS_CAP),
+    }
+    try:
+        at = "pending" if after_pool else "latest"
+        found = await chain.rpc.request("eth_estimateGas", transaction, at)
+    except RpcRefusedError as error:
+        if error.is_revert:
+            return decode_delivery_revert(error.data)
+        detail = f"{mask_url(chain.rpc.url)} on eth_estimateGas: {error}"
+        raise ChainError(Reason.ENDPOINT_REFUSED, detail) from error
+    try:
+        return int(found, 16)
+    except (TypeError, ValueError) as error:
+        detail = f"{mask_url(chain.rpc.url)} returned an invalid response to eth_estimateGas."
+        raise ChainError(Reason.CHAIN_UNREACHABLE, detail) from error

@@ -1,8 +1,9 @@
-"""Reads the values that stream feeds have verified from their events, and the stream that a feed names.
+"""Reads the values that stream feeds have verified from their events, and the stream and quorum that a feed names.
 
 Any contract can emit these events and name any stream.
 """
 
+from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from hourglass.certificate.stream_proofs import StreamProof
@@ -11,6 +12,7 @@ from hourglass.chain.encoding.codec import SELECTOR_BYTES
 from hourglass.chain.encoding.view_batches import ViewCall
 from hourglass.chain.port import Chain, ChainLog
 from hourglass.common.keccak import keccak
+from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow
 from hourglass.workflow.encoding import abi
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BasisPoints, OperatorSetId
 from hourglass.workflow.streams.latest import StreamFormat
@@ -40,6 +42,8 @@ VIEWS = {
     "operatorSetId": "uint32",
     "threshold": "uint16",
 }
+MAX_VERSIONS = 1_000
+"""The number of versions that are searched, besides the one that a proof names. An honest proof needs only that one."""
 
 
 class FeedValue(NamedTuple):
@@ -117,3 +121,39 @@ async def read_identity(chain: Chain, feed: Address) -> FeedIdentity | None:
     except ValueError:
         return None
     return FeedIdentity(FeedSource._make((*stream, OperatorSetId(avs, number))), threshold, decimals)
+
+
+async def read_versions(chain: Chain, source: FeedSource) -> list[RegisteredWorkflow]:
+    """Return the versions of a stream's workflow, oldest first. Raises ChainError."""
+    versions: list[RegisteredWorkflow] = []
+    while len(versions) < MAX_VERSIONS and (
+        found := await chain.workflow(source.workflow_id(len(versions) + 1))
+    ):
+        versions.append(found)
+    return versions
+
+
+def find_streams(
+    source: FeedSource, versions: Iterable[RegisteredWorkflow]
+) -> Iterator[tuple[RegisteredWorkflow, PhaseDefinition]]:
+    """Yield each version that has this stream, with the stream's phase."""
+    index = source.phase_index
+    for workflow in versions:
+        phases = workflow.definition.phases
+        if (
+            index < len(phases)
+            and phases[index].is_stream
+            and workflow.operator_set(index) == source.operator_set
+        ):
+            yield workflow, phases[index]
+
+
+def lower_to_feed(
+    threshold: BasisPoints, feed_threshold: BasisPoints, registered: Iterable[BasisPoints]
+) -> BasisPoints:
+    """Lower a phase's threshold to its feed's, but not below the lowest of the stream's `registered` thresholds.
+
+    A feed keeps its threshold when a release raises the phase's. But anyone can deploy a feed that accepts a few misled
+    signers. The audit and the arbiter share this rule.
+    """
+    return min(threshold, max(feed_threshold, min(registered, default=threshold)))

@@ -19,7 +19,7 @@ from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Chain
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
-from hourglass.extensions.delivery.contracts.receivers import CRE_RECEIVER_INTERFACE_ID, is_cre_receiver
+from hourglass.extensions.delivery.contracts.consumer_kinds import CRE_RECEIVER_INTERFACE_ID, is_cre_receiver
 from hourglass.workflow.definition import MAX_CONSUMER_GAS, Consumer
 from hourglass.workflow.encoding.abi import encode
 from hourglass.workflow.handler.simulation import Simulation

@@ -15,9 +15,11 @@ from hourglass.chain.endpoints.rpc import ErrorAdviceRpc, with_error_advice
 from hourglass.chain.tables.acceptance import TableChecker, TableId
 from hourglass.chain.tables.operator_sets import read_latest_timestamp
 from hourglass.errors import ChainError, RevertedError
+from hourglass.extensions.delivery.contracts.consumer_errors import estimate_delivery_gas
 from hourglass.extensions.delivery.contracts.gas_needs import GasDiagnoses, explain_result_gas
 from hourglass.extensions.delivery.contracts.guards import read_guard_address
 from hourglass.extensions.delivery.contracts.port import TRUST_REASONS, DeliveryRefusal
+from hourglass.extensions.delivery.contracts.reports import ViewCache
 from hourglass.extensions.delivery.contracts.reports_port import (
     ConsumerRegistration,
     DeliverReport,
@@ -25,8 +27,6 @@ from hourglass.extensions.delivery.contracts.reports_port import (
     RemoteLimits,
     receiver_limits,
 )
-from hourglass.extensions.delivery.contracts.simulation import estimate_delivery_gas
-from hourglass.extensions.delivery.contracts.view_cache import ViewCache
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.identifiers import (

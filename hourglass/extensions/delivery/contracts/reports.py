@@ -8,15 +8,43 @@ from typing import Any, cast
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.deployed_contract import FollowedContract
+from hourglass.chain.deployed_contract import DeployedContract, FollowedContract
 from hourglass.chain.encoding import decoding
 from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.endpoints.block_ranges import search_in_ranges
+from hourglass.chain.loop_time import loop_time
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, DeliveryArguments
 from hourglass.extensions.delivery.contracts.reports_port import ConsumerRegistration, LoggedRemoteConsumerSet
-from hourglass.extensions.delivery.contracts.view_cache import ViewCache
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, ChainId, PhaseIndex, WorkflowId
+
+CACHE_TTL_S = 2.0
+"""Cache lifetime in seconds.
+
+A stale value cannot cause a duplicate delivery, because every delivery is simulated before it is sent.
+"""
+MAX_ENTRIES = 1_024
+
+
+@dataclass(slots=True)
+class ViewCache:
+    """A short-lived cache of one contract's view results.
+
+    It saves many requests after a restart, when an aggregator checks thousands of results at once.
+    """
+
+    _entries: dict[tuple[Any, ...], tuple[float, Any]] = field(default_factory=dict)
+
+    async def read_one(self, contract: DeployedContract, function: str, *arguments: Any) -> Any:
+        """Call `DeployedContract.read_one`, or return a cached value that is less than `CACHE_TTL_S` seconds old."""
+        key = function, *arguments
+        if key in self._entries and loop_time() - self._entries[key][0] < CACHE_TTL_S:
+            return self._entries[key][1]
+        answer = await contract.read_one(function, *arguments)
+        if len(self._entries) >= MAX_ENTRIES:
+            self._entries.clear()
+        self._entries[key] = loop_time(), answer
+        return answer
 
 
 @dataclass(slots=True)

@@ -4,10 +4,11 @@ A feed of single values is treated as a feed with one key, `SINGLE`.
 """
 
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from typing import Any
 
+from hourglass.certificate.certificates import Certificate
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.certificate.table_rule import TableLimits
 from hourglass.chain.calls import CallContract
@@ -253,3 +254,27 @@ async def fit_update(
 def build_update_call(feed: Address, proof: StreamProof) -> CallContract:
     """Build the `update` call, which is the same for every kind of feed."""
     return CallContract(feed, load_contract("StreamFeed").encode_call("update", proof.encode()))
+
+
+async def read_stored_non_signers(chain: Chain, receiver: Address, certificate: Certificate) -> set[int]:
+    """Return the indices of the certificate's non-signers that need no proof. Raises ChainError or ValueError.
+
+    `receiver` is a feed, a forwarder or a `RemoteDeliveries` contract. Each chain's verifier stores other operators,
+    and a reorg can remove them, so every attempt reads them again.
+    """
+    if not (absent := sorted(certificate.non_signer_indices)):
+        return set()
+    read = await reader_at_head(chain, receiver, "StreamFeed")
+    verifier, *operator_set = await gather_or_cancel(map(read, ("verifier", "avs", "operatorSetId")))
+    read, table = await reader_at_head(chain, verifier, "OperatorTable"), certificate.reference_timestamp
+    stored = await gather_or_cancel(read("isNonsignerCached", operator_set, table, index) for index in absent)
+    return {index for index, is_stored in zip(absent, stored, strict=True) if is_stored}
+
+
+async def omit_stored_proofs(chain: Chain, receiver: Address, encoded: bytes) -> bytes:
+    """Return a certificate without needless proofs. It stays whole if it has ECDSA signatures, or a read fails."""
+    with suppress(ChainError, ValueError):
+        certificate = Certificate.decode(encoded)
+        if stored := await read_stored_non_signers(chain, receiver, certificate):
+            return certificate.without_stored_proofs(stored).encode()
+    return encoded

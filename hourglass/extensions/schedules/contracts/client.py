@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.encoding.codec import Contract, load_contract
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.encoding.decoding import DECODING_ERRORS
 from hourglass.chain.endpoints.block_ranges import read_in_ranges, search_in_ranges
 from hourglass.chain.endpoints.rpc import RpcRefusedError
@@ -27,9 +27,10 @@ from hourglass.common.logger import Logger
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.schedules.contracts.budget import Funding
 from hourglass.extensions.schedules.contracts.calls import (
+    check_gas_price,
+    decode_start_revert,
     decode_terms,
 )
-from hourglass.extensions.schedules.contracts.errors import check_gas_price, decode_start_revert
 from hourglass.extensions.schedules.contracts.event_names import describe_trigger_with_names
 from hourglass.extensions.schedules.contracts.events import LogBasedSchedules, decode_runs
 from hourglass.extensions.schedules.contracts.listing import (
@@ -235,8 +236,8 @@ class EvmSchedules(LogBasedSchedules):
 
     async def _check_tables(self, occurrence: Occurrence) -> None:
         """Raise `ChainError(TABLE_DISABLED)` if an operator table of the scheduled workflow is disabled."""
-        started = self._listed[occurrence.event is not None].workflow_of(occurrence.schedule)
-        now = asyncio.get_running_loop().time()
+        known = self._listed[occurrence.event is not None].find(occurrence.schedule)
+        started, now = known and (known.creator, known.workflow), asyncio.get_running_loop().time()
         if started is None or now < self._certifiable_until.get(started, now):
             return
         workflow = await self.chain.latest_workflow(*started)
@@ -284,7 +285,7 @@ class EvmSchedules(LogBasedSchedules):
         call = {
             "from": str(sender),
             "to": str(schedule),
-            "data": "0x" + _timed_schedule_contract().encode_call("start").hex(),
+            "data": "0x" + load_contract("TimedSchedule").encode_call("start").hex(),
         }
         try:
             found = await self.chain.rpc.request("eth_getBlockByNumber", hex(first), False)
@@ -421,7 +422,7 @@ class EvmSchedules(LogBasedSchedules):
             return funding
         if (at_cost := await self.sponsors.as_at_cost(vault.address)) is not None:
             funding = replace(funding, fee_wei=price.amount, terms=await at_cost.terms())
-            owner = owner or await self.chain.view_or_none(_timed_schedule_contract(), address, "owner")
+            owner = owner or await self.chain.view_or_none(load_contract("TimedSchedule"), address, "owner")
             if owner is None or (sponsor := await self.sponsors.read(address, owner)) is None:
                 return funding
             obstacle = await self._check_start(at_cost, owner, address, workflow, payload)
@@ -499,7 +500,7 @@ class EvmSchedules(LogBasedSchedules):
         except RevertedError:
             return False
         code = await self.chain.rpc.request("eth_getCode", str(Address(implementation)), "latest")
-        return _timed_schedule_contract().encode_call("renew", bytes(32))[:4] in bytes.fromhex(code[2:])
+        return load_contract("TimedSchedule").encode_call("renew", bytes(32))[:4] in bytes.fromhex(code[2:])
 
     async def allows_overlaps(self, schedule: Address) -> bool:
         """Return True if a time-based schedule starts an occurrence even while its last execution is running."""
@@ -543,9 +544,9 @@ class EvmSchedules(LogBasedSchedules):
 
         A backward search can stop at this log, because it is the schedule's first.
         """
-        if first.topics[0] != _timed_schedule_contract().event_topic("LimitsSet"):
+        if first.topics[0] != load_contract("TimedSchedule").event_topic("LimitsSet"):
             return False
-        created = _factory_contract().event_topic("ScheduleCreated")
+        created = load_contract("Schedules").event_topic("ScheduleCreated")
         transaction_logs = await self.chain.transaction_logs(first.tx_hash)
         return any(entry.emitter == self.address and entry.topics[0] == created for entry in transaction_logs)
 
@@ -586,7 +587,7 @@ class EvmSchedules(LogBasedSchedules):
 
     async def created_schedule_address(self, tx_hash: TxHash) -> Address:
         """Return the address of the schedule that a mined transaction created, read from its logs."""
-        topic = _factory_contract().event_topic("ScheduleCreated")
+        topic = load_contract("Schedules").event_topic("ScheduleCreated")
         for entry in await self.chain.transaction_logs(tx_hash):
             if entry.emitter == self.address and entry.topics[0] == topic:
                 return Address(entry.topics[1][-ADDRESS_BYTES:])
@@ -597,7 +598,11 @@ class EvmSchedules(LogBasedSchedules):
 
         `for_events` selects event schedules instead of time-based schedules.
         """
-        created = _factory_contract().event_topic("ScheduleCreated"), None, owner.rjust(WORD_BYTES, b"\0")
+        created = (
+            load_contract("Schedules").event_topic("ScheduleCreated"),
+            None,
+            owner.rjust(WORD_BYTES, b"\0"),
+        )
         read, head = partial(self.chain.logs_matching, self.address, created), await self.chain.head()
         async for _, logs in read_in_ranges(
             read, await self.chain.start_block(), head.number, newest_first=True
@@ -611,7 +616,7 @@ class EvmSchedules(LogBasedSchedules):
     @staticmethod
     def build_owner_call(schedule: Address, function: str, *arguments: Any) -> CallContract:
         """Build a call to one of a schedule's owner-only functions."""
-        return CallContract(schedule, _timed_schedule_contract().encode_call(function, *arguments))
+        return CallContract(schedule, load_contract("TimedSchedule").encode_call(function, *arguments))
 
     async def _all_timed_schedules(self) -> list[Address]:
         """Return all time-based schedules, oldest first. The contract numbers them from 1."""
@@ -629,10 +634,10 @@ class EvmSchedules(LogBasedSchedules):
         return bool(version)
 
     async def _read_factory(self, function: str, *arguments: Any) -> tuple[Any, ...]:
-        return await self.chain.view(_factory_contract(), self.address, function, *arguments)
+        return await self.chain.view(load_contract("Schedules"), self.address, function, *arguments)
 
     async def _read_schedule(self, schedule: Address, function: str, *arguments: Any) -> tuple[Any, ...]:
-        return await self.chain.view(_timed_schedule_contract(), schedule, function, *arguments)
+        return await self.chain.view(load_contract("TimedSchedule"), schedule, function, *arguments)
 
 
 async def open_schedules(chain: EvmChain, config: ChainConfig) -> EvmSchedules | None:
@@ -679,11 +684,3 @@ async def _read_skipping_unreadable(
     return await _read_skipping_unreadable(read, items[:half]) + await _read_skipping_unreadable(
         read, items[half:]
     )
-
-
-def _factory_contract() -> Contract:
-    return load_contract("Schedules")
-
-
-def _timed_schedule_contract() -> Contract:
-    return load_contract("TimedSchedule")

@@ -91,11 +91,6 @@ class ScheduleList:
         """Return a schedule's state as of the last poll, or None if the schedule is not tracked."""
         return self._tracked.get(schedule)
 
-    def workflow_of(self, schedule: Address) -> tuple[Address, str] | None:
-        """Return the creator and name of a schedule's workflow, or None if the schedule is not tracked."""
-        overview = self._tracked.get(schedule)
-        return None if overview is None else (overview.creator, overview.workflow)
-
     async def _read_states(self, addresses: Sequence[Address]) -> dict[Address, ScheduleOverview]:
         """Read the state of the given schedules in batches, and skip the schedules that cannot be read.
 

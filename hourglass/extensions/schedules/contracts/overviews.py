@@ -17,7 +17,7 @@ from hourglass.extensions.schedules.payers.balance import BalancePayer
 from hourglass.extensions.schedules.payers.factory import payer_of
 from hourglass.workflow.encoding.topics import from_stored_filter
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.schedules.terms import RecentSpending
+from hourglass.workflow.schedules.terms import RecentSpending, Schedule
 
 NEVER = 2**40 - 1
 FORECAST_ERRORS = (ChainError, *DECODING_ERRORS)
@@ -29,32 +29,30 @@ def decode_timed_overview(fields: tuple[Any, ...], now: int, fees: FeeQuote) -> 
 
     The field `due_at` is left unset, and needs a separate contract call.
     """
-    schedule, owner, terms, limits, spending, next_at, balance = fields
-    (per_day, max_gas_price, runs), spent = limits, decode_spending(spending)
-    creator, workflow, found = decode_terms(terms, runs)
-    price = min(reimbursable_price(fees), max_gas_price)
-    return ScheduleOverview(
-        schedule=schedule,
-        owner=owner,
-        creator=creator,
-        workflow=workflow,
-        next_at=None if next_at == NEVER or runs == 0 else next_at,
-        is_paused=spending[2],
-        balance_wei=balance,
-        starts=found.when,
-        limits=SpendingLimits(*limits),
-        spent_today_wei=spent.spent_on_day(now),
-        usage=Usage(now, found, spent, per_day, price, cap_tip_to_refund(fees).priority_fee_wei),
-        can_pay=balance >= MIN_START_GAS * price,
-    )
+    _, _, terms, (_, _, runs), _, next_at, _ = fields
+    creator, workflow, timing = decode_terms(terms, runs)
+    overview = _decode_overview(fields, creator, workflow, timing, now, fees)
+    return replace(overview, next_at=None if next_at == NEVER or runs == 0 else next_at, starts=timing.when)
 
 
 def decode_event_overview(fields: tuple[Any, ...], now: int, fees: FeeQuote) -> ScheduleOverview:
     """Decode an event schedule's overview."""
-    schedule, owner, terms, limits, spending, since, balance = fields
-    creator, workflow, emitter, topics = terms
-    spent, wanted = decode_spending(spending), from_stored_filter(topics)
-    price = min(reimbursable_price(fees), limits[1])
+    schedule, _, (creator, workflow, emitter, topics), _, _, since, _ = fields
+    awaits = EventSchedule(schedule, workflow, emitter, from_stored_filter(topics), since)
+    overview = _decode_overview(fields, creator, workflow, None, now, fees)
+    return replace(overview, starts=describe_trigger(emitter, awaits.topics), awaits=awaits)
+
+
+def _decode_overview(
+    fields: tuple[Any, ...],
+    creator: Address,
+    workflow: str,
+    timing: Schedule | None,
+    now: int,
+    fees: FeeQuote,
+) -> ScheduleOverview:
+    schedule, owner, _, limits, spending, _, balance = fields
+    spent, price = decode_spending(spending), min(reimbursable_price(fees), limits[1])
     return ScheduleOverview(
         schedule=schedule,
         owner=owner,
@@ -63,11 +61,9 @@ def decode_event_overview(fields: tuple[Any, ...], now: int, fees: FeeQuote) -> 
         next_at=None,
         is_paused=spending[2],
         balance_wei=balance,
-        starts=describe_trigger(emitter, wanted),
-        awaits=EventSchedule(schedule, workflow, emitter, wanted, since),
         limits=SpendingLimits(*limits),
         spent_today_wei=spent.spent_on_day(now),
-        usage=Usage(now, None, spent, limits[0], price, cap_tip_to_refund(fees).priority_fee_wei),
+        usage=Usage(now, timing, spent, limits[0], price, cap_tip_to_refund(fees).priority_fee_wei),
         can_pay=balance >= MIN_START_GAS * price,
     )
 

@@ -24,6 +24,8 @@ MAX_WATCHED = 100
 Each schedule costs one RPC request per block. Too many of these requests would slow down the aggregator's work on
 phases.
 """
+HELD_GAS_PRICE_WEI = 1
+"""The gas price limit of a schedule that is being replaced. No aggregator starts it, but its owner still can."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -310,3 +312,8 @@ class Schedules(Protocol):
         returned call then restarts that execution. No call is returned for an execution that operators would reject.
         """
         ...
+
+
+def is_held(limits: SpendingLimits | None) -> bool:
+    """Return True for a schedule that `release publish` has begun to replace."""
+    return limits is not None and limits.max_gas_price_wei == HELD_GAS_PRICE_WEI

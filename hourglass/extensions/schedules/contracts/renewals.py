@@ -14,8 +14,8 @@ from hourglass.chain.fees.at_cost import PayerAccount
 from hourglass.chain.tables.acceptance import TableId
 from hourglass.chain.tables.operator_sets import latest_table_info
 from hourglass.extensions.schedules.contracts.budget import Funding
+from hourglass.extensions.schedules.contracts.calls import decode_start_revert
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
-from hourglass.extensions.schedules.contracts.errors import decode_start_revert
 from hourglass.extensions.schedules.contracts.events import LogBasedSchedules
 from hourglass.extensions.schedules.contracts.port import SpendingLimits, StartOccurrence, StartRejection
 from hourglass.reasons import Reason

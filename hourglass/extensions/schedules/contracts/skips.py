@@ -12,9 +12,17 @@ from functools import partial
 
 from hourglass.chain.block_time import first_block_since, require_block
 from hourglass.chain.endpoints.block_ranges import search_in_ranges
+from hourglass.chain.executions.authorization import Authorization
+from hourglass.chain.executions.retries import Repetition
 from hourglass.chain.port import Chain, ExecutionView
 from hourglass.errors import ChainError
-from hourglass.extensions.schedules.contracts.port import OccurrenceOutcome, Schedules
+from hourglass.extensions.schedules.contracts.port import (
+    Occurrence,
+    OccurrenceOutcome,
+    Schedules,
+    StartRejection,
+)
+from hourglass.reasons import Reason
 from hourglass.workflow.execution.events import WorkflowCancelled, WorkflowCompleted
 from hourglass.workflow.execution.state import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex
@@ -86,3 +94,22 @@ async def _is_overdue(chain: Chain, execution: ExecutionView) -> bool:
         if view is not None and view.status is PhaseStatus.TIMED_OUT:
             return True
     return False
+
+
+async def check_upstream(
+    authorization: Authorization, creator: Address, occurrence: Occurrence
+) -> StartRejection | None:
+    """Check an occurrence that another workflow's result triggered. Return a rejection, or None if it may start.
+
+    The occurrence is rejected if an unauthorized third party started the execution that produced the result, or if the
+    schedule's upstream policy rejects that execution. `creator` is the creator of the workflow that the schedule
+    starts. The check keeps a schedule from paying for an execution that agents would refuse. Raises ChainError.
+    """
+    event = occurrence.event
+    upstream = None if event is None else await authorization.find_unauthorized_upstream(creator, event)
+    if upstream is None:
+        return None
+    if upstream.repetition is Repetition.UNDECIDED:
+        return StartRejection(Reason.NOT_DUE, str(upstream))
+    is_lost = upstream.repetition is Repetition.POSSIBLE
+    return StartRejection(Reason.START_UNAUTHORIZED, str(upstream), is_over=True, is_abandoned=is_lost)

@@ -8,8 +8,7 @@ from datetime import UTC, datetime
 from hourglass.chain.reverts.contract_errors import reason_for_contract_error
 from hourglass.common.amounts import format_gwei
 from hourglass.common.timestamps import MAX_TIMESTAMP
-from hourglass.extensions.schedules.contracts.holds import is_held
-from hourglass.extensions.schedules.contracts.port import OccurrenceOutcome, ScheduleOverview
+from hourglass.extensions.schedules.contracts.port import OccurrenceOutcome, ScheduleOverview, is_held
 from hourglass.extensions.schedules.payers.balance import BALANCE_ADVICE, BUDGET_ADVICE
 from hourglass.extensions.schedules.payers.base import format_ether as format_ether
 from hourglass.extensions.schedules.payers.factory import payer_of
@@ -141,17 +140,13 @@ def _describe_state(
     if lack := payer_of(schedule).explain_lack_of_funds():
         problem, reason, advice = lack
         return ScheduleStatus(f"{name} {problem}.", reason, advice)
+    unserved = Reason.SCHEDULE_UNSERVED
     if due is not None and now - due.since > UNSERVED_GRACE_S:
-        unserved = Reason.SCHEDULE_UNSERVED
-        return ScheduleStatus(
-            f"{name} could start {due}, but no aggregator has sent the transaction.",
-            unserved,
-            unserved.advice,
-        )
+        unsent = f"{name} could start {due}, but no aggregator has sent the transaction."
+        return ScheduleStatus(unsent, unserved, unserved.advice)
     if due is not None:
         return ScheduleStatus(f"{name} is about to start {due}.")
     if schedule.next_at is not None and schedule.next_at < now - UNSERVED_GRACE_S:
-        unserved = Reason.SCHEDULE_UNSERVED
         missed = (
             f"{name} has missed the occurrence of {format_time(schedule.next_at)}: nobody started it in time."
         )

@@ -13,7 +13,11 @@ from hourglass.extensions.schedules.contracts.port import (
     ScheduleOverview,
     StartRejection,
 )
-from hourglass.extensions.schedules.contracts.skips import is_due_to_overlap, name_running_executions
+from hourglass.extensions.schedules.contracts.skips import (
+    check_upstream,
+    is_due_to_overlap,
+    name_running_executions,
+)
 from hourglass.extensions.schedules.contracts.status import (
     MissedOccurrence,
     PossibleStart,
@@ -21,7 +25,6 @@ from hourglass.extensions.schedules.contracts.status import (
     describe_schedule,
     latest_missed_run,
 )
-from hourglass.extensions.schedules.contracts.upstream import check_upstream
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ExecutionId
 
 RECENT_RUNS = 10

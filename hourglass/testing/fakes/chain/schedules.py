@@ -8,7 +8,7 @@ from hourglass.chain.tables.acceptance import TableId
 from hourglass.chain.transactions.storage_costs import StoragePrices
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.schedules.contracts.budget import Funding, Usage
-from hourglass.extensions.schedules.contracts.errors import TERMINAL_ERRORS, check_gas_price
+from hourglass.extensions.schedules.contracts.calls import TERMINAL_ERRORS, check_gas_price
 from hourglass.extensions.schedules.contracts.event_names import describe_trigger
 from hourglass.extensions.schedules.contracts.events import LogBasedSchedules
 from hourglass.extensions.schedules.contracts.overviews import apply_sponsor

@@ -13,9 +13,10 @@ from hourglass.chain.config import ChainConfig
 from hourglass.chain.contracts.registration import register
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import ConfigError, DefinitionError
-from hourglass.extensions.delivery.contracts.consumers import deliveries_client_or_none, set_consumers
-from hourglass.extensions.delivery.contracts.remote_consumers import (
+from hourglass.extensions.delivery.contracts.consumers import (
+    deliveries_client_or_none,
     reports_client_or_none,
+    set_consumers,
     set_remote_consumers,
 )
 from hourglass.workflow.definition import UNTIL_FINALIZED

@@ -9,7 +9,7 @@ from support.chain.backends import ChainUnderTest, open_anvil_chain, open_memory
 from support.chain.earlier_vaults import vault_deployment
 from support.chain.shared_chain import SharedChain, evm
 
-from aggregator.extensions.fees.earlier.calls import CorrectPeriod
+from aggregator.extensions.fees.calls import CorrectPeriod
 from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.digests import certificate_digest, phase_message_hash

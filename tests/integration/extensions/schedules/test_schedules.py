@@ -20,9 +20,9 @@ from hourglass.chain.contracts.registration import register
 from hourglass.chain.endpoints import block_ranges
 from hourglass.chain.endpoints.block_ranges import RangeSize
 from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.extensions.costs.executions import SCHEDULED_START
 from hourglass.extensions.schedules.contracts.calls import build_create_call, build_create_for_events_call
 from hourglass.extensions.schedules.contracts.client import EvmSchedules, SpendingLimits, open_schedules
-from hourglass.extensions.schedules.contracts.measured_gas import SCHEDULED_START
 from hourglass.extensions.schedules.contracts.port import Occurrence, StartOccurrence, StartRejection
 from hourglass.extensions.schedules.contracts.status_reader import diagnose_schedule
 from hourglass.localnet.deployment import Deployment

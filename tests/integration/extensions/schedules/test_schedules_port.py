@@ -21,7 +21,7 @@ from hourglass.chain.endpoints.block_ranges import RangeSize
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.common.schedule_rows import schedule_details
 from hourglass.errors import RevertedError
-from hourglass.extensions.schedules.contracts import restarts
+from hourglass.extensions.schedules.contracts import events as restarts
 from hourglass.extensions.schedules.contracts.calls import (
     build_create_call,
     build_create_for_events_call,

@@ -19,10 +19,13 @@ from hourglass.chain.loop_time import loop_time
 from hourglass.chain.transactions.storage_costs import STANDARD_PRICES
 from hourglass.cli.common.schedule_rows import schedule_row, warn_about_low_deposits
 from hourglass.errors import ChainError
-from hourglass.extensions.schedules.contracts.calls import build_create_call, build_create_for_events_call
+from hourglass.extensions.costs.executions import EVENT_START
+from hourglass.extensions.schedules.contracts.calls import (
+    build_create_call,
+    build_create_for_events_call,
+    name_obstacle,
+)
 from hourglass.extensions.schedules.contracts.client import EvmSchedules
-from hourglass.extensions.schedules.contracts.errors import name_obstacle
-from hourglass.extensions.schedules.contracts.measured_gas import EVENT_START
 from hourglass.extensions.schedules.contracts.port import (
     Occurrence,
     SpendingLimits,

@@ -6,7 +6,6 @@ from typing import Any
 import pytest
 from support.waiting import on_virtual_time
 
-from aggregator.extensions.services.console_listing import ServiceKey
 from aggregator.extensions.services.console_sources import (
     BURST_REQUESTS,
     FIRST_VIEW_WAIT_S,
@@ -16,6 +15,7 @@ from aggregator.extensions.services.console_sources import (
     REFRESH_S,
     REQUESTS_PER_S,
     PacedRpc,
+    ServiceKey,
     ServiceReadings,
 )
 from hourglass.chain.endpoints.rpc import isolated

@@ -11,7 +11,7 @@ from unittest.mock import AsyncMock, Mock, patch
 
 import pytest
 
-from aggregator.extensions.delivery.jobs.deposit_forecasts import DepositForecasts
+from aggregator.extensions.delivery.metrics import DepositForecasts
 from aggregator.extensions.schedules.metrics import schedule_metric_families
 from hourglass import Context, Workflow
 from hourglass.chain.encoding.codec import load_contract

@@ -11,7 +11,7 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.transactions.measured_gas import NON_SIGNER_LIMIT, max_certificate_gas
 from hourglass.chain.transactions.storage_costs import AMSTERDAM
 from hourglass.errors import ChainError
-from hourglass.extensions.delivery.contracts.stored_proofs import omit_stored_proofs
+from hourglass.extensions.delivery.contracts.stream_feed import omit_stored_proofs
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
 

@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 import pytest
 
 from hourglass import Context, Workflow
+from hourglass.extensions.costs.executions import SCHEDULED_START
 from hourglass.extensions.fees.earlier.meter import StreamRate
 from hourglass.extensions.schedules.contracts.budget import (
     START_GAS,
@@ -15,7 +16,6 @@ from hourglass.extensions.schedules.contracts.budget import (
     default_daily_limit,
     starts_on_demand,
 )
-from hourglass.extensions.schedules.contracts.measured_gas import SCHEDULED_START
 from hourglass.extensions.schedules.payers.earlier.own_deposit import forecast_depletion
 from hourglass.operations.project.templates import TEMPLATES, templates
 from hourglass.project.workflow_files import load_workflow

@@ -6,9 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from aggregator.extensions.delivery.jobs.call_retries import queue_owed, retry_policy_for
 from aggregator.extensions.delivery.jobs.decisions import Decisions
-from aggregator.extensions.delivery.jobs.pending_results import PendingDelivery
+from aggregator.extensions.delivery.jobs.pending_results import PendingDelivery, queue_owed, retry_policy_for
 from aggregator.leader_rotation import DELIVERY_RETRY_POLICY, RetryState, WorkState
 from hourglass import Call
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments

@@ -2,7 +2,7 @@
 
 import pytest
 
-from aggregator.extensions.delivery.audit.genuine_feeds import STREAM_FEEDS, RuntimeTemplate
+from aggregator.extensions.delivery.audit.feed_logs import STREAM_FEEDS, RuntimeTemplate
 from hourglass.chain.contracts.builds import PLACEHOLDER, Build, _word_operands, builds_of
 
 

@@ -11,8 +11,7 @@ import pytest
 from support.samples import INPUTS, SET, SLOT, TABLE, attestation
 
 from aggregator.attempt.events import Decision
-from aggregator.extensions.fees.calls import VaultCall
-from aggregator.extensions.fees.earlier.calls import CloseBill, CorrectPeriod, SettlePeriod
+from aggregator.extensions.fees.calls import CloseBill, CorrectPeriod, SettlePeriod, VaultCall
 from aggregator.extensions.fees.earlier.refunds import RefundWork
 from aggregator.extensions.fees.earlier.settlements import BILL_POLL_INTERVAL_S, FREE_STREAM_S, SettlementWork
 from aggregator.leader_rotation import LeaderRotation
