@@ -12,7 +12,7 @@ from hourglass.chain.calls import Call, CheckPhaseTimeout, Receipt, SubmitPhaseR
 from hourglass.chain.tasks.port import CacheNonSigners
 from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.errors import ChainError
-from hourglass.monitoring.metrics import CommonMetrics, Metric, MetricType, count_by_reason
+from hourglass.monitoring.metrics import CommonMetrics, Histogram, Metric, MetricType, count_by_reason
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
 from messages.types import Attestation, Observation, Refusal
@@ -221,7 +221,7 @@ class AggregatorMetrics:
         self._transactions: Counter[tuple[str, ...]] = Counter()
         self._call_names: dict[type[Call], str] = {}
         self.register_calls(CALLS)
-        self._steps = STEPS.histogram()
+        self._steps = Histogram(STEPS)
         self._timed = {step: self._steps.labels(step.replace(" ", "_")) for step in TIMED_STEPS}
 
     def register_calls(self, names: Mapping[type[Call], str]) -> None:

@@ -55,8 +55,7 @@ from aggregator.work.ticking_streams import TickingStreams
 from aggregator.work.timeouts import TimeoutWork
 from hourglass.bls.signatures import default_backend
 from hourglass.bus.connect_retries import wait_for_streams
-from hourglass.bus.port import Bus
-from hourglass.bus.store import BundleStore
+from hourglass.bus.port import BundleStore, Bus
 from hourglass.certificate.evidence import Equivocation
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.calls import SigningAccount

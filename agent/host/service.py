@@ -16,7 +16,7 @@ from agent.egress.gateway import Gateway
 from agent.egress.secret_history import HistorySnapshot, SecretHistory
 from agent.host.messages import READ_BYTES, HostStart, create_unpacker, encode_error, pack
 from agent.sandbox.quota import CHAIN_READ_BURST_S, MIB
-from hourglass.bus.mirrors import create_mirror_guard, download_from_mirror
+from hourglass.bus.fetch import create_mirror_guard, download_from_mirror
 from hourglass.chain.config import ConnectionConfig
 from hourglass.chain.endpoints.opening import open_endpoints, require_web3
 from hourglass.chain.endpoints.rpc import RateLimitedError, RpcConnection

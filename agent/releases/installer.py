@@ -20,9 +20,8 @@ from agent.releases.config import CreatorConfig
 from agent.releases.folder import CreatorFolder, write_atomically
 from agent.releases.policy import Decision, evictions
 from agent.sandbox.confinement import Confinement
-from hourglass.bus.fetch import fetch_bundle
-from hourglass.bus.mirrors import create_mirror_guard
-from hourglass.bus.store import BundleStore
+from hourglass.bus.fetch import create_mirror_guard, fetch_bundle
+from hourglass.bus.port import BundleStore
 from hourglass.chain.contracts.releases import Announcement
 from hourglass.errors import ReleaseError
 from hourglass.reasons import Reason

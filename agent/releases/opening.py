@@ -13,7 +13,7 @@ from agent.performers.probe import find_missing_sandbox
 from agent.releases.port import Releases
 from agent.sandbox.confinement import protected_paths
 from agent.sandbox.quota import CHAIN_READ_SLOTS, SharedSlots
-from hourglass.bus.store import BundleStore
+from hourglass.bus.port import BundleStore
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.releases import open_releases
 from hourglass.project.contract_addresses import CHAIN

@@ -15,7 +15,7 @@ from agent.releases.installer import Downloader
 from agent.releases.port import ReleaseReport
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.nats_store import NatsStore
-from hourglass.bus.store import BundleStore
+from hourglass.bus.port import BundleStore
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.releases import Announcement, open_releases
 from hourglass.errors import BusError

@@ -16,7 +16,7 @@ from agent.releases.loading import load_release
 from agent.sandbox.confinement import Confinement, protected_paths
 from agent.sandbox.quota import Quota, SharedSlots
 from hourglass import __version__
-from hourglass.bus.store import BundleStore
+from hourglass.bus.port import BundleStore
 from hourglass.chain.config import ConnectionConfig
 from hourglass.chain.contracts.releases import MAX_ANNOUNCEMENTS
 from hourglass.common.bounded_cache import BoundedCache

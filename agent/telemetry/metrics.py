@@ -16,7 +16,7 @@ from agent.slashing import notices
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.contracts.releases import MAX_ANNOUNCEMENTS
 from hourglass.common.logger import LogRateLimiter
-from hourglass.monitoring.metrics import CommonMetrics, Metric, MetricType
+from hourglass.monitoring.metrics import CommonMetrics, Histogram, Metric, MetricType
 from hourglass.reasons import Fault, Reason
 from messages.types import (
     Attestation,
@@ -242,7 +242,7 @@ class AgentMetrics:
 
     def __init__(self) -> None:
         self._messages: Counter[str] = Counter()
-        self._steps = STEPS.histogram()
+        self._steps = Histogram(STEPS)
         self._durations = {name: self._steps.labels(name) for name in STEP_NAMES}
 
     def record_message(self, message: Message) -> None:

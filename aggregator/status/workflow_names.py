@@ -14,7 +14,7 @@ from typing import Any
 
 import structlog
 
-from hourglass.bus.store import BundleStore
+from hourglass.bus.port import BundleStore
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import HourglassError
 from hourglass.records.names import NO_NAMES, Names

@@ -22,7 +22,6 @@ import nats.js.errors
 from nats.aio.msg import Msg
 from nats.js.api import AckPolicy, ConsumerConfig, ConsumerInfo, DeliverPolicy
 
-from hourglass.bus.certificate_expiry import earliest_certificate_expiry
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats_client import (
     TRACEPARENT,
@@ -30,6 +29,7 @@ from hourglass.bus.nats_client import (
     TTL_HEADER,
     Error,
     NatsDelivery,
+    RejectionTracker,
     close_client,
     describe_error,
     has_credentials,
@@ -47,7 +47,12 @@ from hourglass.bus.nats_connection import (
 )
 from hourglass.bus.nats_consumer import DurableConsumer, PullSubscription
 from hourglass.bus.nats_streams import NatsStreams
-from hourglass.bus.node_health import FullServerDetector, NodeHealth
+from hourglass.bus.node_health import (
+    FullServerDetector,
+    NodeHealth,
+    earliest_certificate_expiry,
+    run_stream_repair,
+)
 from hourglass.bus.permissions import (
     INBOX,
     Access,
@@ -69,8 +74,6 @@ from hourglass.bus.port import (
     StreamSpec,
     SubjectFilter,
 )
-from hourglass.bus.server_errors import RejectionTracker
-from hourglass.bus.stream_repair import run_stream_repair
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
 
@@ -262,8 +265,31 @@ class NatsBus(NatsConnection):
         )
 
     async def count_by_subject(self, stream: str, pattern: str) -> Mapping[str, int]:
-        """Return the number of stored messages on each subject that matches the pattern."""
-        return await count_by_subject(self, stream, pattern)
+        """See `port.Bus`. Requests for subjects are not retried, in case the reply caused the failure.
+
+        A reply above the bus's payload limit closes a leaf connection. The server sorts the subjects and returns all of
+        them from an offset on. A client cannot set a limit. The listing therefore starts beyond the end, and moves the
+        offset back by as many subjects as are sure to fit. Only subjects that are stored between two requests can make
+        a reply larger.
+        """
+
+        def query(offset: int) -> bytes:
+            return json.dumps({"subjects_filter": pattern, "offset": offset}).encode()
+
+        subject = stream_info_subject(stream)
+        reply = await self.retry(partial(self.api_request, subject, query(BEYOND_THE_END)))
+        counts: dict[str, int] = {}
+        for _ in range(0, MAX_LISTED_SUBJECTS, STEP):
+            total = reply.get("total", 0)
+            known_bytes = len(json.dumps(counts).translate(SERVER_ESCAPES))
+            if not len(counts) < total <= MAX_LISTED_SUBJECTS or known_bytes > MAX_KNOWN_BYTES:
+                break
+            try:
+                reply = await self.api_request(subject, query(max(0, total - len(counts) - STEP)))
+            except Error as error:
+                raise to_bus_error(self.config, error) from error
+            counts = reply["state"].get("subjects") or {}
+        return counts
 
     async def certificate_expiry(self) -> float | None:
         """Return the earliest expiry time of the bus servers' TLS certificates, or None without TLS."""
@@ -422,31 +448,3 @@ async def _read_messages(
                 return
     finally:
         await pulls.close()
-
-
-async def count_by_subject(bus: NatsConnection, stream: str, pattern: str) -> dict[str, int]:
-    """Implement `Bus.count_by_subject`. Requests for subjects are not retried, in case the reply caused the failure.
-
-    A reply above the bus's payload limit closes a leaf connection. The server sorts the subjects and returns all of
-    them from an offset on. A client cannot set a limit. The listing therefore starts beyond the end, and moves the
-    offset back by as many subjects as are sure to fit. Only subjects that are stored between two requests can make a
-    reply larger.
-    """
-
-    def query(offset: int) -> bytes:
-        return json.dumps({"subjects_filter": pattern, "offset": offset}).encode()
-
-    subject = stream_info_subject(stream)
-    reply = await bus.retry(partial(bus.api_request, subject, query(BEYOND_THE_END)))
-    counts: dict[str, int] = {}
-    for _ in range(0, MAX_LISTED_SUBJECTS, STEP):
-        total = reply.get("total", 0)
-        known_bytes = len(json.dumps(counts).translate(SERVER_ESCAPES))
-        if not len(counts) < total <= MAX_LISTED_SUBJECTS or known_bytes > MAX_KNOWN_BYTES:
-            break
-        try:
-            reply = await bus.api_request(subject, query(max(0, total - len(counts) - STEP)))
-        except Error as error:
-            raise to_bus_error(bus.config, error) from error
-        counts = reply["state"].get("subjects") or {}
-    return counts

@@ -20,6 +20,7 @@ from hourglass.bus.nats_client import (
     TTL_HEADER,
     Error,
     NodeClient,
+    RejectionTracker,
     describe_error,
     open_client,
     parse_status,
@@ -29,7 +30,6 @@ from hourglass.bus.nats_client import (
 from hourglass.bus.nats_streams import NatsStreams
 from hourglass.bus.permissions import stream_info_subject
 from hourglass.bus.port import StreamSpec
-from hourglass.bus.server_errors import RejectionTracker
 from hourglass.common.logger import Logger
 from hourglass.errors import BusError, ConfigError
 from hourglass.reasons import Reason

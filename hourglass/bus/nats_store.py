@@ -32,7 +32,7 @@ from hourglass.bus.buckets import (
 )
 from hourglass.bus.nats_connection import NatsConnection
 from hourglass.bus.permissions import stream_create_subject, stream_update_subject
-from hourglass.bus.store import Progress
+from hourglass.bus.port import Progress
 from hourglass.errors import BusError, RefusedError
 from hourglass.reasons import Reason
 

@@ -18,6 +18,7 @@ from hourglass.cerberus.config import CerberusConfig
 from hourglass.cerberus.wire.signer_pb2 import SignGenericRequest, SignGenericResponse
 from hourglass.certificate.certificates import is_same_key
 from hourglass.common.keccak import keccak
+from hourglass.common.terminal_text import printable
 from hourglass.errors import PointError, SignerError
 from hourglass.reasons import Reason
 from hourglass.secrets.files import read_key_file, read_plaintext_secret
@@ -122,10 +123,7 @@ class CerberusSigner:
         """Sanitize a server message for logs: truncate it, and remove credentials and unprintable characters."""
         for secret in (self._api_key, self._password):
             text = text.replace(secret, "…") if secret else text
-        return "".join(
-            character if character.isprintable() else " "
-            for character in truncate(text, MAX_LOGGED_CHARACTERS)
-        )
+        return printable(truncate(text, MAX_LOGGED_CHARACTERS))
 
 
 def _open_channel(config: CerberusConfig) -> grpc.Channel:

@@ -235,15 +235,9 @@ def _decode_key(part: KeyPart) -> Key:
         raise ValueError(
             f"a BN254 key must have a `g1` field of {G1_BYTES} bytes and a `g2` field of {G2_BYTES} bytes"
         )
-    g1 = [
-        int.from_bytes(part.g1[offset : offset + WORD_BYTES], "big")
-        for offset in range(0, G1_BYTES, WORD_BYTES)
-    ]
-    g2 = [
-        int.from_bytes(part.g2[offset : offset + WORD_BYTES], "big")
-        for offset in range(0, G2_BYTES, WORD_BYTES)
-    ]
-    return Bn254Key(G1Point(*g1), G2Point(*g2))
+    data = part.g1 + part.g2
+    x, y, *g2 = (int.from_bytes(data[at : at + WORD_BYTES]) for at in range(0, len(data), WORD_BYTES))
+    return Bn254Key(G1Point(x, y), G2Point(*g2))
 
 
 def _decode_statement(part: StatementPart) -> Statement:

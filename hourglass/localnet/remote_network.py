@@ -19,8 +19,7 @@ from typing import Any
 import yaml
 
 from hourglass.bus.permissions import Access
-from hourglass.bus.secured_bus import SETTINGS, BusMember, write_bus_config
-from hourglass.bus.server_files import SEED
+from hourglass.bus.secured_bus import SEED, SETTINGS, BusMember, write_bus_config
 from hourglass.bus.server_settings import AUTHORITY
 from hourglass.bus.topology import Leaf, Server, Topology
 from hourglass.chain.calls import Account

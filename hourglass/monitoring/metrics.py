@@ -74,10 +74,6 @@ class Metric:
             }
         )
 
-    def histogram(self) -> "Histogram":
-        """Create an empty histogram of durations, in seconds, for this metric."""
-        return Histogram(self)
-
 
 @dataclass(slots=True)
 class DurationBuckets:

@@ -57,7 +57,7 @@ class OtlpTracer:
 
     def __init__(self, config: TracingConfig, kind: str, name: str) -> None:
         self._url = config.endpoint.rstrip("/") + "/v1/traces"
-        self._headers = read_collector_headers(config) | {"Content-Type": "application/x-protobuf"}
+        self._headers = read_headers(config.headers_file, None) | {"Content-Type": "application/x-protobuf"}
         # OTEL_RESOURCE_ATTRIBUTES can add further attributes of the node.
         node = {"service.name": config.service_name or f"hourglass-{kind}", "service.instance.id": name}
         self._node = OtlpResource(attributes=_encode_attributes(Resource.create(node).attributes))
@@ -192,11 +192,3 @@ def _encode_attribute(name: str, value: object) -> KeyValue:
             return KeyValue(key=name, value=AnyValue(int_value=value))
         case _:
             return KeyValue(key=name, value=AnyValue(string_value=redact(str(value))))
-
-
-def read_collector_headers(config: TracingConfig) -> dict[str, str]:
-    """Read the HTTP headers for the trace collector from a file.
-
-    Raises `ConfigError(KEY_UNUSABLE)` if the file is unusable. The error never shows a header's value.
-    """
-    return read_headers(config.headers_file, None)

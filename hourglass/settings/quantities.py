@@ -21,6 +21,7 @@ from pydantic_core import CoreSchema
 
 from hourglass.common.amounts import WEI_PER_ETHER, WEI_PER_GWEI, parse_with_unit
 from hourglass.errors import DefinitionError
+from hourglass.settings.types import is_text_with_unit
 from hourglass.workflow.durations import EXAMPLES, PATTERN, whole_seconds
 from hourglass.workflow.phase_arguments import PERCENT, parse_threshold
 
@@ -77,22 +78,12 @@ def parse_share(value: object) -> int:
     raise ValueError("expected 0.01% to 100%, with the percent sign and at most two decimals, such as 66.67%")
 
 
-def _is_text_with_unit(value: object) -> bool:
-    if not isinstance(value, str):
-        return False
-    try:
-        float(value)
-    except ValueError:
-        return True
-    return False
-
-
 def _to_gwei(value: object) -> object:
-    return parse_amount_with_unit(value) / WEI_PER_GWEI if _is_text_with_unit(value) else value
+    return parse_amount_with_unit(value) / WEI_PER_GWEI if is_text_with_unit(value) else value
 
 
 def _to_ether(value: object) -> object:
-    return parse_amount_with_unit(value) / WEI_PER_ETHER if _is_text_with_unit(value) else value
+    return parse_amount_with_unit(value) / WEI_PER_ETHER if is_text_with_unit(value) else value
 
 
 def _parse_percentage(value: object) -> Fraction:
@@ -102,7 +93,7 @@ def _parse_percentage(value: object) -> Fraction:
 
 
 def _to_ratio(value: object) -> object:
-    if _is_text_with_unit(value):
+    if is_text_with_unit(value):
         value = float(_parse_percentage(value))
     if isinstance(value, int | float) and not 0 < value <= 1:
         raise ValueError("expected more than 0% and at most 100%, such as 25% or 0.25")
@@ -110,7 +101,7 @@ def _to_ratio(value: object) -> object:
 
 
 def _to_basis_points(value: object) -> object:
-    points = _parse_percentage(value) * FULL_BPS if _is_text_with_unit(value) else value
+    points = _parse_percentage(value) * FULL_BPS if is_text_with_unit(value) else value
     if isinstance(points, Fraction | float) and points % 1:
         raise ValueError("expected a percentage with at most two decimals, such as 2.5%")
     return int(points) if isinstance(points, Fraction) else points

@@ -14,16 +14,21 @@ RANGE_KEYWORDS = {"gt": "exclusiveMinimum", "ge": "minimum", "lt": "exclusiveMax
 """Pydantic writes the range of a type with its own parser under these names, which JSON Schema ignores."""
 
 
-def _duration_to_seconds(value: object) -> object:
-    if isinstance(value, dict):
-        return {name: _duration_to_seconds(entry) for name, entry in value.items()}
+def is_text_with_unit(value: object) -> bool:
+    """Return True for a text that is not a plain number, which pydantic would read by itself."""
     if not isinstance(value, str):
-        return value
+        return False
     try:
         float(value)
     except ValueError:
-        return float(parse_duration(value))
-    return value  # pydantic reads a plain number
+        return True
+    return False
+
+
+def _duration_to_seconds(value: object) -> object:
+    if isinstance(value, dict):
+        return {name: _duration_to_seconds(entry) for name, entry in value.items()}
+    return float(parse_duration(str(value))) if is_text_with_unit(value) else value
 
 
 def _complete_schema(schema: dict[str, Any]) -> None:

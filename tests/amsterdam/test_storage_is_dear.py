@@ -14,8 +14,8 @@ from hourglass.chain.calls import ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.chain.transactions.measured_gas import NON_SIGNER, STORE_HASHES, execution_gas, submission_gas
 from hourglass.chain.transactions.storage_costs import StoragePrices, read_storage_prices
-from hourglass.devtools.bench import action_blocks
 from hourglass.devtools.bench import gas as bench_gas
+from hourglass.devtools.bench.monthly_gas import measure_action_blocks
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.measured_gas import DELIVER, SET_CONSUMER
 from hourglass.localnet.anvil import Anvil
@@ -129,5 +129,5 @@ async def test_the_gas_benchmark_says_that_it_omits_the_real_nodes(
     on_fork: Callable[[str], None], capsys: pytest.CaptureFixture[str]
 ) -> None:
     on_fork("amsterdam")
-    assert await action_blocks.measure() == [{}]
+    assert await measure_action_blocks() == [{}]
     assert "anvil_impersonateAccount" in capsys.readouterr().err

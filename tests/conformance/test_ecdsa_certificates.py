@@ -5,9 +5,7 @@ from typing import Any
 import pytest
 from support.vectors import load, raw
 
-from hourglass.certificate.digests import ecdsa_domain_separator
-from hourglass.certificate.ecdsa import address_of, sign_digest
-from hourglass.certificate.ecdsa_table import (
+from hourglass.certificate.certificates import (
     ECDSA_CERTIFICATE_ABI,
     EcdsaCertificate,
     EcdsaOperator,
@@ -15,6 +13,8 @@ from hourglass.certificate.ecdsa_table import (
     certify_ecdsa,
     verify_ecdsa_certificate,
 )
+from hourglass.certificate.digests import ecdsa_domain_separator
+from hourglass.certificate.ecdsa import address_of, sign_digest
 from hourglass.errors import RefusedError
 from hourglass.workflow.identifiers import (
     Address,

@@ -16,7 +16,7 @@ from support.waiting import TIMEOUT_S, eventually
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.fees.at_cost import AtCostVault
-from hourglass.devtools.bench import action_blocks
+from hourglass.devtools.bench.monthly_gas import measure_action_blocks
 from hourglass.devtools.bench.template_service import GWEI, GasMarket, open_template_service
 from hourglass.extensions.delivery.contracts.measured_gas import ACTION
 from hourglass.testing.story import LocalChain
@@ -86,7 +86,7 @@ async def bill_of_benchmark(folder: Path) -> int:
 
 
 async def test_real_nodes_act_one_block_after_the_tick_with_the_benchmarks_gas() -> None:
-    (row,) = await action_blocks.measure()
+    (row,) = await measure_action_blocks()
     assert row["blocks from tick to effect"] == 1
     assert ACTION.gas * 0.95 < row["gas with real nodes"] <= ACTION_GOAL
 

@@ -11,7 +11,7 @@ from aggregator.extensions.fees.records import GROWING, FeeRecords, PoolRecord
 from aggregator.extensions.fees.signers import find_phase_participants
 from aggregator.extensions.fees.stream_record import StreamRecord
 from aggregator.session_driver import SessionDependencies
-from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
+from hourglass.certificate.certificates import EcdsaOperatorTable
 from hourglass.certificate.operator_table import Member
 from hourglass.chain.fees.pools import DAY_S, Pool, PoolTable, StreamId
 from hourglass.chain.fees.vault_reader import VaultEvent

@@ -16,6 +16,7 @@ from hourglass.checks.results import CheckResult, CheckStatus, passes, stops, wa
 from hourglass.errors import ConfigError
 from hourglass.monitoring.alerts.webhook import Webhook
 from hourglass.reasons import Reason
+from hourglass.secrets.files import read_headers
 from hourglass.settings.loading import chmod_command, exposed_secrets, referenced_files
 
 CERTIFICATE_SETTINGS = ("certificate_file", "client_certificate_file")
@@ -106,10 +107,7 @@ def _token_readers(settings: NetworkNodeConfig) -> Iterator[tuple[str, Callable[
     if settings.alerts is not None and settings.alerts.token_file is not None:
         yield "alerts.token_file", partial(Webhook.from_config, settings.alerts)
     if settings.tracing is not None and settings.tracing.headers_file is not None:
-        # Import lazily, because the module loads OpenTelemetry.
-        from hourglass.monitoring.otlp import read_collector_headers
-
-        yield "tracing.headers_file", partial(read_collector_headers, settings.tracing)
+        yield "tracing.headers_file", partial(read_headers, settings.tracing.headers_file, None)
     console = settings.console if isinstance(settings, AggregatorConfig) else None
     if console is not None and console.token_file is not None:
         yield "console.token_file", partial(ConsoleAccess.read, console.token_file)

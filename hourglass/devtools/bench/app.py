@@ -268,7 +268,15 @@ def stream(
         sizes = _parse_int_list(set_sizes, "--set-sizes", 2)
         _show(output, "One tick", virtual, "large_sets", sizes, seconds)
     elif interval is not None:
-        _show(output, "Monitors", local, "monitors", _parse_int_list(streams, "--streams"), interval, *common)
+        _show(
+            output,
+            "Monitors",
+            local,
+            "overload.measure_monitors",
+            _parse_int_list(streams, "--streams"),
+            interval,
+            *common,
+        )
     elif network_delay is not None:
         trips_ms = sorted(_parse_int_list(network_delay, "--network-delay", 0))
         if len(trips_ms) > 2 or trips_ms[-1] > 2_000:
@@ -378,9 +386,7 @@ def gas(
                 f"Playing them at a base fee of {gwei} gwei", monthly.measure_range(gwei)
             )
         (keeper,) = (month for month in months if month["template"] == "keeper")
-        keeper |= _run_benchmark(
-            "Running the keeper on real nodes", _import_benchmark("action_blocks").measure()
-        )[0]
+        keeper |= _run_benchmark("Running the keeper on real nodes", monthly.measure_action_blocks())[0]
     if output is Format.json:
         for month in months:
             month["by base fee"] = [row for row in by_base_fee if row["template"] == month["template"]]

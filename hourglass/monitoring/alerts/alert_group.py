@@ -13,9 +13,9 @@ import re
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
-from functools import reduce
 from typing import Any
 
+from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import HourglassError
 from hourglass.monitoring.alerts.expressions import Labels, MetricHistory
 from hourglass.monitoring.alerts.rules import Rule
@@ -226,8 +226,8 @@ def _alert_payload(alert: Alert) -> dict[str, Any]:
         "status": _alert_status(alert.is_firing),
         "labels": dict(alert.labels),
         "annotations": dict(alert.annotations),
-        "startsAt": _format_time(alert.fired_at or alert.since),
-        "endsAt": ZERO_TIME if alert.resolved_at is None else _format_time(alert.resolved_at),
+        "startsAt": format_timestamp(alert.fired_at or alert.since),
+        "endsAt": ZERO_TIME if alert.resolved_at is None else format_timestamp(alert.resolved_at),
         "generatorURL": "",
         "fingerprint": fingerprint(alert.labels),
     }
@@ -246,13 +246,5 @@ def _alert_status(fires: bool) -> str:
     return "firing" if fires else "resolved"
 
 
-def _format_time(seconds: float) -> str:
-    return datetime.fromtimestamp(seconds, UTC).isoformat().replace("+00:00", "Z")
-
-
 def _common_items(label_sets: Iterable[Mapping[str, str]]) -> dict[str, str]:
-    return dict(
-        sorted(
-            reduce(lambda common, other: dict(common.items() & other.items()), map(dict, label_sets)).items()
-        )
-    )
+    return dict(sorted(set.intersection(*(set(labels.items()) for labels in label_sets))))

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 from hashlib import sha256
 
-from hourglass.bus.store import Progress
+from hourglass.bus.port import Progress
 from hourglass.errors import RefusedError
 from hourglass.reasons import Reason
 

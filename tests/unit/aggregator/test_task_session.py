@@ -31,9 +31,8 @@ from aggregator.config import AggregatorConfig
 from aggregator.leader_rotation import TimingConfig
 from aggregator.session_driver import SessionDependencies, SessionDriver
 from aggregator.work.phases import PhaseWork
-from hourglass.certificate.certificates import certify
+from hourglass.certificate.certificates import certify, certify_ecdsa
 from hourglass.certificate.digests import task_message_hash
-from hourglass.certificate.ecdsa_table import certify_ecdsa
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.calls import Call, Receipt, SubmitTaskResult
 from hourglass.chain.encoding.calldata import call_target

@@ -16,6 +16,7 @@ from hourglass.monitoring.event_loop import EventLoopLag
 from hourglass.monitoring.metrics import (
     BUCKETS_S,
     PROCESS,
+    Histogram,
     Metric,
     MetricsExporter,
     MetricType,
@@ -51,7 +52,7 @@ def test_whatever_a_label_says_and_whatever_the_value_is_it_is_read_as_it_was(
 
 
 def test_output_matches_the_official_client() -> None:
-    steps = Metric("node_step_seconds", MetricType.HISTOGRAM, "Steps.", ("step",)).histogram()
+    steps = Histogram(Metric("node_step_seconds", MetricType.HISTOGRAM, "Steps.", ("step",)))
     for seconds in (0.001, 0.3, 2_000):
         steps.labels("sign").observe(seconds)
     families: list[Family] = [

@@ -15,7 +15,7 @@ from agent.rules.checks import observation_slot_of
 from agent.signer.signer import OperatorKeys
 from hourglass.bls.curve import G1Point, hash_to_g1
 from hourglass.bls.signatures import default_backend
-from hourglass.certificate.certificates import certify
+from hourglass.certificate.certificates import EcdsaCertificate, EcdsaOperatorTable, certify, certify_ecdsa
 from hourglass.certificate.certification import AnyCertificate, AnyTable
 from hourglass.certificate.digests import (
     SignedObservation,
@@ -26,7 +26,6 @@ from hourglass.certificate.digests import (
     observation_digest,
 )
 from hourglass.certificate.ecdsa import EcdsaSigner
-from hourglass.certificate.ecdsa_table import EcdsaCertificate, EcdsaOperatorTable, certify_ecdsa
 from hourglass.certificate.observations import ObservationKey
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.slots import ObservationSlot, Slot, phase_slot
