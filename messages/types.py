@@ -240,7 +240,7 @@ class Attestation:
     dropped: str | None = field(default=None, compare=False)
     """An unsigned explanation of the failing calls that the operator left out of a phase's result."""
     code_ms: int | None = field(default=None, compare=False)
-    """The milliseconds that the handler and its condition took. It is unsigned, and tells them from a queue."""
+    """The milliseconds that the author's code took. It is unsigned, and tells slow code from a queue."""
 
 
 @dataclass(frozen=True, slots=True)

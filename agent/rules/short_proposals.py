@@ -15,10 +15,9 @@ from agent.rules.checks import (
     check_tolerance,
     reject_unless,
 )
-from hourglass.certificate.certification import AnyTable
+from hourglass.certificate.unanimity import allows_short_proposal, is_exact, with_count
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import PhaseDefinition
-from hourglass.workflow.streams.unanimity import allows_short_proposal, is_exact, with_count
 from messages.types import Proposal, ShortProposal
 
 FULL_PROPOSAL_NEEDED = Rejection(Reason.FULL_PROPOSAL_NEEDED)
@@ -62,8 +61,13 @@ def check_own_observation(
     return deviation or FULL_PROPOSAL_NEEDED
 
 
-def with_one_observation(short: ShortProposal, table: AnyTable) -> Proposal:
-    """Return a proposal with the same result as a verified short one, whose reduction costs the same in any set."""
-    claimed = short.expand(table)
+def proposal_to_reduce(short: ShortProposal, snapshot: ChainSnapshot) -> Proposal:
+    """Return the observations that a verified short proposal stands for.
+
+    One is enough for a `watch`, whose reducer is ours. Any other reducer may be an author's with a built-in one's name.
+    """
+    claimed, table = short.expand(snapshot.table), snapshot.table
+    if not snapshot.schedule.sends_calls:
+        return claimed
     with_stake = next(each for each in claimed.observations if table.operator(each.operator).weights[0])
     return replace(claimed, observations=(with_stake,))

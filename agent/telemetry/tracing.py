@@ -134,7 +134,7 @@ Step = Callable[Concatenate[S, P], Coroutine[Any, Any, T]]
 def timed_step(name: str, is_code: bool = False) -> Callable[[Step[S, P, T]], Step[S, P, T]]:
     """Return a decorator that records a method's duration and outcome under the given step name.
 
-    If `is_code`, the step runs author's code that may rightly be slow, and its duration is added to the ticket.
+    If `is_code`, the step runs the author's code, and its duration is added to the ticket.
     """
 
     def mark(method: Step[S, P, T]) -> Step[S, P, T]:

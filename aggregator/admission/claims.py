@@ -60,15 +60,15 @@ class Claim:
     workflow: Hashable
     is_new: bool = True
     """False for a tick of a stream that is already running. It needs a free place only during an overload."""
-    on_granted: Callable[[], None] = lambda: None
+    on_granted: Callable[[], None] = field(default=lambda: None, repr=False)
     """Called when a claim that had to wait gets its place."""
-    is_ready: Callable[[float], bool] | None = None
+    is_ready: Callable[[float], bool] | None = field(default=None, repr=False)
     """Returns False while a waiting claim could not use a place. It keeps its position."""
     granted_at: float | None = None
     others: tuple[int, int] = (0, 0)
     """The node's and the owner's open places at the grant."""
-    proposed_at: float | None = None
-    """The time of the proposal that awaits its signatures."""
+    answer_due_at: float | None = None
+    """The time of the proposal that awaits its signatures, plus the time that its reducer took before."""
 
 
 @dataclass(slots=True)
@@ -84,10 +84,6 @@ class ClaimQueue:
 
     def __contains__(self, claim: Claim) -> bool:
         return claim in self._lanes.get(claim.urgency, {}).get(claim.workflow, ())
-
-    def has_claim_before(self, urgency: Urgency) -> bool:
-        """Return True if a waiting claim is at least this urgent."""
-        return any(waiting <= urgency for waiting in self._lanes)
 
     def add(self, claim: Claim) -> None:
         """Append a claim."""
@@ -107,12 +103,11 @@ class ClaimQueue:
         if not workflows:
             del self._lanes[claim.urgency]
 
-    def peek(self, now: float) -> Claim | None:
-        """Return the claim to serve next, or None if none is ready."""
-        claims = (
-            claim for urgency in self._order() for lane in self._lanes[urgency].values() for claim in lane
-        )
-        return next((claim for claim in claims if claim.is_ready is None or claim.is_ready(now)), None)
+    def ready(self, now: float, least: Urgency = Urgency.LATE) -> Iterator[Claim]:
+        """Yield the claims that are ready and at least this urgent, beginning with the one to serve next."""
+        urgencies = (urgency for urgency in self._order() if urgency <= least)
+        claims = (claim for urgency in urgencies for lane in self._lanes[urgency].values() for claim in lane)
+        return (claim for claim in claims if claim.is_ready is None or claim.is_ready(now))
 
     def _order(self) -> Iterator[Urgency]:
         urgencies = sorted(self._lanes)

@@ -12,6 +12,7 @@ from collections import Counter, deque
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from enum import Enum
+from itertools import islice
 from math import inf
 from operator import attrgetter
 
@@ -30,8 +31,10 @@ BURST_PLACES = 8
 PROBE_INTERVAL_S, MAX_QUEUED_S = 2.0, 20.0
 USAGE_HALF_LIFE_S = 5.0
 FORGOTTEN_USAGE = 0.1
-LIGHT_USAGE_DIVISOR = 2
-"""An owner that uses less than half as much as the busiest one is within its share, and may exceed the window."""
+LIGHT_SHARE = 0.75
+"""The part of the busiest owner's usage below which an owner is within its share, and may exceed the window."""
+EXTRA_WINDOWS = 8
+"""The places beyond the window are this many windows, divided by the number of owners, and at least one window."""
 BUSY_LAG_S = TARGET_S / 8
 """The event loop's lag from which this node is the limit. A round trip passes the loop about eight times."""
 NOTICE_S, RECENTLY_SHED_S = 5.0, 15.0
@@ -83,7 +86,7 @@ class Admission:
     """The claims that hold a place, oldest first."""
     _open_new: int = 0
     _extra: set[Claim] = field(default_factory=set)
-    """The open claims that exceeded a window. They are at most as many as the node's limit."""
+    """The open claims that exceeded a window."""
     _answered_until: float = -inf
     """The latest time at which a message was sent that a quorum has answered."""
     _decayed_at: float = 0.0
@@ -122,14 +125,21 @@ class Admission:
         """True if a stream may recover its ended ticks. After a restart, they would multiply the load."""
         return not self.window.is_congested and len(self._open) < INITIAL_LIMIT
 
+    def is_congested(self, owner: Owner) -> bool:
+        """Return True if the node's window or the owner's limits all work."""
+        return self.window.is_congested or (owner in self._shares and self._shares[owner].window.is_congested)
+
+    def is_backlogged(self, owner: Owner) -> bool:
+        """Return True if the owner asks for more than its share of an overload."""
+        return (
+            self.is_congested(owner) and owner in self._shares and len(self._shares[owner].queue) >= MIN_LIMIT
+        )
+
     def try_admit(self, claim: Claim, now: float) -> bool:
         """Give the claim a place if it need not wait."""
         share = self._share_of(claim.owner, now)
         is_free = self._has_place(claim) and not share.is_full
         if is_free and (not self.waiting or not (claim.is_new or self.window.is_congested)):
-            self._grant(claim, share, now)
-        elif self._may_pass_routine_work(claim, share):
-            self._extra.add(claim)
             self._grant(claim, share, now)
         return claim.granted_at is not None
 
@@ -182,7 +192,7 @@ class Admission:
         """
         if (share := self._shares.get(owner)) is None or self._answered_until > sent_at + REORDERING_S:
             return True
-        if not (self.window.is_congested or share.window.is_congested or share.open >= BURST_PLACES):
+        if not (self.is_congested(owner) or share.open >= BURST_PLACES):
             return True
         if now >= share.probed_at + PROBE_INTERVAL_S:
             share.probed_at = now
@@ -212,8 +222,8 @@ class Admission:
         self._lags_s.append(lag_s)
         oldest: dict[Owner, float] = {}
         for claim in self._open:
-            if claim.proposed_at is not None:
-                oldest[claim.owner] = max(oldest.get(claim.owner, 0.0), now - claim.proposed_at)
+            if claim.answer_due_at is not None:
+                oldest[claim.owner] = max(oldest.get(claim.owner, 0.0), now - claim.answer_due_at)
         delays = {
             owner: share.window.queued_s(_overdue_s(share.window, {owner: oldest.get(owner, 0.0)}))
             for owner, share in self._shares.items()
@@ -259,38 +269,37 @@ class Admission:
             return len(self._open) < self.window.limit
         return not claim.is_new or self._open_new < self.window.limit
 
-    def _may_pass_routine_work(self, claim: Claim, share: Share) -> bool:
-        """Return True if an urgent claim may exceed the windows, which routine work can fill for seconds."""
-        return (
-            claim.urgency <= Urgency.FEED
-            and not share.queue.has_claim_before(claim.urgency)
-            and len(self._extra) < self.window.limit
-            and all(extra.owner != claim.owner for extra in self._extra)
-        )
-
     def _serve(self, now: float) -> None:
         while self.waiting and self._serve_next(now):
             pass
 
     def _serve_next(self, now: float) -> bool:
         shares = sorted(self._shares.values(), key=attrgetter("usage"))
+        has_extra = len(self._extra) < self.window.limit * max(1, EXTRA_WINDOWS / len(shares))
         for share in shares:
-            if not share.queue or share.is_full or (claim := share.queue.peek(now)) is None:
+            if not share.queue or (claim := next(share.queue.ready(now), None)) is None:
                 continue
-            if not self._has_place(claim):
-                is_light = LIGHT_USAGE_DIVISOR * share.usage < shares[-1].usage
-                if is_light and len(self._extra) < self.window.limit:
-                    self._extra.add(claim)
-                elif self.window.is_congested:
-                    return False
-                else:
+            if share.is_full or not self._has_place(claim):
+                is_light = not share.is_full and share.usage < LIGHT_SHARE * shares[-1].usage
+                if not has_extra or (claim := claim if is_light else self._urgent_claim(share, now)) is None:
                     continue
+                self._extra.add(claim)
             share.queue.remove(claim, is_served=True)
             self.waiting -= 1
             self._grant(claim, share, now)
             claim.on_granted()
             return True
         return False
+
+    def _urgent_claim(self, share: Share, now: float) -> Claim | None:
+        """Return an urgent claim that may exceed the windows, which routine work can fill for seconds.
+
+        An owner gets one such place, and none while its urgent work is itself the backlog.
+        """
+        urgent = list(islice(share.queue.ready(now, least=Urgency.FEED), MIN_LIMIT + 1))
+        if not 0 < len(urgent) <= MIN_LIMIT or any(extra.owner == urgent[0].owner for extra in self._extra):
+            return None
+        return urgent[0]
 
     def _grant(self, claim: Claim, share: Share, now: float) -> None:
         claim.granted_at, claim.others = now, (len(self._open), share.open)

@@ -37,7 +37,6 @@ class Window:
     _samples: int = 0
     _untimed: int = 0
     _was_slow: bool = False
-    _peak_demand: int = 0
     _congested_at: float = -inf
 
     def record_delay(self, path: Hashable, delay_s: float, max_usual_s: float, others: int) -> None:
@@ -75,7 +74,6 @@ class Window:
         """End a period, and move the limit toward the size that gives `TARGET_S`."""
         samples = self._samples or self._untimed
         self._queued_s, self._samples, self._untimed = inf, 0, 0
-        self._peak_demand = max(self._peak_demand, running + waiting)
         if waiting and self.is_congested:
             self._congested_at = now
         if queued_s is None:
@@ -88,7 +86,8 @@ class Window:
             grown = self.limit + (factor - 1) * (
                 min(self.limit, samples) if self.is_congested else self.limit
             )
-            self.limit = max(self.limit, min(grown, MAX_FACTOR * self._peak_demand))
+            # Fast answers say nothing about a size that is not in use.
+            self.limit = max(self.limit, min(grown, MAX_FACTOR * running))
         elif running >= MIN_LIMIT and (self.is_congested or self._was_slow or queued_s > SEVERE_S):
             size = min(self.limit, running) if self.is_congested else running
             self.limit = max(MIN_LIMIT, size * factor)
@@ -103,4 +102,4 @@ class Window:
 
     def reset(self) -> None:
         """Forget the size that earlier work has needed."""
-        self.limit, self._peak_demand, self._was_slow = INITIAL_LIMIT, 0, False
+        self.limit, self._was_slow = INITIAL_LIMIT, False

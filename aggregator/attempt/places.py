@@ -15,11 +15,15 @@ POSTPONING_CODES = frozenset(
     for reason in (Reason.UNKNOWN_EXECUTION, Reason.ENDPOINT_LAGS, Reason.BUSY, Reason.RELEASE_BUSY)
 )
 """Refusals after which an agent still has the work before it. The slot keeps its place."""
+LEAD_DECAY = 0.9
+TIMEOUT_LEAD_FACTOR = 4
+"""A handler that has timed out is assumed to need this multiple of the time that it had."""
 
 
 @dataclass(slots=True)
 class _Place:
     claim: Claim
+    proposed_at: float | None = None
     code_s: float = 0.0
     """The longest time in the author's code that a signer has reported. A false report can only hide a queue."""
     refused: set[Address] = field(default_factory=set)
@@ -34,6 +38,9 @@ class Places:
     admission: Admission
     has_settled: bool = False
     """True once a slot has had a quorum's answer, or has ended without one."""
+    lead_s: float = 0.0
+    """The time that a tick needs for its observations, as far as it is known."""
+    _reducer_s: float | None = None
     _held: dict[Tick, _Place] = field(default_factory=dict)
 
     def add(self, tick: Tick, claim: Claim) -> None:
@@ -55,8 +62,9 @@ class Places:
         """Start timing the slot's first proposal. Agents hold a backup's proposal for a tick, so it is not timed."""
         place, slot = self._held.get(proposal.slot.tick), proposal.slot
         is_held = slot.tick and slot.round % max(1, aggregators)
-        if place is not None and place.claim.proposed_at is None and not is_held:
-            place.claim.proposed_at = now
+        if place is not None and place.proposed_at is None and not is_held:
+            place.proposed_at = now
+            place.claim.answer_due_at = None if self._reducer_s is None else now + self._reducer_s
 
     def record_attestation(self, responses: SlotResponses, message: Attestation, now: float) -> None:
         """Free the slot's place and report its round trip, if this attestation completes the quorum."""
@@ -66,10 +74,13 @@ class Places:
         place.code_s = max(place.code_s, (message.code_ms or 0) / 1_000)
         if responses.tally.quorum_digest() is None:
             return
-        proposed_at, has_refused = place.claim.proposed_at, message.operator in place.refused
+        proposed_at, has_refused = place.proposed_at, message.operator in place.refused
         # Agents of earlier releases do not report their handler's time, which must not pass for a queue.
         is_timed = responses.agreement is AgreementMode.HANDLER and message.code_ms is not None
         if proposed_at is not None:
+            self._reducer_s = place.code_s
+            # Agents may have begun before this node, so a short time lowers the estimate only gradually.
+            self.lead_s = max(proposed_at - responses.opened_at, LEAD_DECAY * self.lead_s)
             self._record(place, RoundTrip.PROPOSAL, proposed_at, message.operator, now)
         elif is_timed and not has_refused:
             self._record(place, RoundTrip.REQUEST, responses.opened_at, message.operator, now)
@@ -81,13 +92,15 @@ class Places:
     def record_refusal(self, responses: SlotResponses, message: Refusal, now: float) -> None:
         """Free the slot's place once it waits for handlers, a condition or a failing operator, and not for a queue."""
         place, table = self._held.get(responses.slot.tick), responses.terms.table
+        if message.reason_code == Reason.HANDLER_TIMED_OUT.code and responses.is_quorum_unreachable:
+            self.lead_s = min(TIMEOUT_LEAD_FACTOR * (now - responses.opened_at), responses.rounds.length_s)
         if place is None or place.is_idle or message.operator not in table.members:
             return
         is_working = message.reason_code == Reason.STILL_WORKING.code
         if not is_working:
             place.refused.add(message.operator)
         answered = responses.tally.counted_signers | responses.rejections.keys()
-        if place.claim.proposed_at is None:
+        if place.proposed_at is None:
             answered |= responses.observations.keys()
         is_answered = responses.is_quorum(table.weight_of(answered)) or responses.is_quorum_unreachable
         if message.reason_code in POSTPONING_CODES or not is_answered:

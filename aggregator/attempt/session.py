@@ -157,13 +157,14 @@ class PhaseSession:
                     answered.clear()
         for tick in (WHOLE_PHASE,) if WHOLE_PHASE in answered else sorted(answered):
             effects += self._reconcile(now, tick)
-        if self.gate is not None and self.gate.is_paced(now):
+        if self.gate is not None and self.gate.may_shed_next(now):
             return tuple(map(_mark_as_paced, effects))
         return tuple(effects)
 
     def release_places(self, now: float) -> None:
         """Give up all places and claims, because the attempt needs no further work from the operators."""
         if self.gate is not None:
+            self.gate.is_closed = True
             self.gate.stop_waiting(now)
         self.places.release_all(now)
 

@@ -8,8 +8,8 @@ from collections import defaultdict
 
 from aggregator.attempt.responses import SlotResponses
 from hourglass.certificate.digests import SignedObservation
+from hourglass.certificate.unanimity import allows_short_proposal, ignores_minority, is_exact, with_count
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.streams.unanimity import allows_short_proposal, ignores_minority, is_exact, with_count
 
 
 def find_common_observations(responses: SlotResponses) -> tuple[SignedObservation, ...]:

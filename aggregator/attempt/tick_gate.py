@@ -1,6 +1,6 @@
 """Decides which ticks of one attempt this node opens, and sheds the others. Performs no I/O.
 
-A stream that has shed a tick is *paced* for one interval and `CALM_S`. Agents then begin none of its ticks unasked, and
+A stream that has shed a tick is *paced* for some time. Agents then begin none of its ticks unasked, and
 only a tick's leader admits it, so that several aggregators do not each add their own choice of ticks. The others
 collect the signatures without asking.
 """
@@ -18,6 +18,9 @@ from hourglass.workflow.identifiers import Tick
 from hourglass.workflow.streams.latest import RETAINED_TICKS
 from hourglass.workflow.streams.tick_clock import TOLERANCE_S
 
+START_S = 1.0
+"""The time after it is due in which a tick may always begin, however slow its handler."""
+
 
 @dataclass(slots=True)
 class TickGate:
@@ -25,11 +28,12 @@ class TickGate:
 
     ticks: TickTracker
     places: Places
-    on_granted: Callable[[], None] = lambda: None
+    on_granted: Callable[[], None] = field(default=lambda: None, repr=False)
     """Called when the waiting tick may open. The driver then wakes the session."""
     shed: int = 0
     """The number of ticks that this node leads and has shed."""
     shed_at: float = -inf
+    is_closed: bool = False
     _urgency: Urgency = field(init=False)
     _position: int | None = field(init=False)
     """This node's position in the rotation of ticks, or None if it is not on the allowlist."""
@@ -57,7 +61,15 @@ class TickGate:
         schedule = self.ticks.schedule
         if self.is_waiting and schedule.tick_at(now + self._clock_offset) > self._waits_from:
             return True
-        return now < self.shed_at + schedule.interval_s + CALM_S
+        is_congested = self.places.admission.is_congested(self.ticks.terms.owner)
+        return now < self.shed_at + CALM_S + (schedule.interval_s if is_congested else 0)
+
+    def may_shed_next(self, now: float) -> bool:
+        """Return True if agents should not begin the next tick unasked."""
+        is_routine = self._urgency is not Urgency.ALARM
+        return self.is_paced(now) or (
+            is_routine and self.places.admission.is_backlogged(self.ticks.terms.owner)
+        )
 
     def set_clock(self, tick_time: float, now: float) -> None:
         """Record a reading of the tick clock."""
@@ -90,7 +102,7 @@ class TickGate:
 
     def admit(self, opened: Container[Tick], tick_time: float, now: float) -> list[Tick]:
         """Return the further ticks that open now. The current tick may have to wait."""
-        if self._is_clock_stale(now):
+        if self.is_closed or self._is_clock_stale(now):
             return []
         due = [tick for tick in self.ticks.open_ticks_at(tick_time) if tick not in opened]
         ended = [tick for tick in due if self.ticks.is_window_closed(tick, tick_time)]
@@ -109,7 +121,8 @@ class TickGate:
     def try_admit(self, tick: Tick, now: float) -> bool:
         """Give a tick a place if it need not wait."""
         claim = self._new_claim()
-        if self.is_waiting or not self._may_ask(tick, now) or not self.places.admission.try_admit(claim, now):
+        may_ask = not (self.is_closed or self.is_waiting) and self._may_ask(tick, now)
+        if not may_ask or not self.places.admission.try_admit(claim, now):
             return False
         self.places.add(tick, claim)
         return True
@@ -157,15 +170,17 @@ class TickGate:
 
     def _new_claim(self) -> Claim:
         terms = self.ticks.terms
-        is_ready = self._is_ready if len(terms.aggregators) > 1 else None
         is_new = not self.places.has_settled
         urgency = min(self._urgency, Urgency.PHASE) if is_new else self._urgency
-        return Claim(terms.owner, urgency, terms.workflow_name, is_new, self.on_granted, is_ready)
+        return Claim(terms.owner, urgency, terms.workflow_name, is_new, self.on_granted, self._is_ready)
 
     def _is_ready(self, now: float) -> bool:
         tick_time, schedule = now + self._clock_offset, self.ticks.schedule
-        # An ended stream must wake to finish.
-        return self._may_ask(schedule.tick_at(tick_time), now) or tick_time >= schedule.last_window_end
+        tick, lead_s = schedule.tick_at(tick_time), self.places.lead_s
+        # Agents stop a handler when its tick ends, so a slow one waits for the next tick rather than start late.
+        is_late = tick_time > max(schedule.due_time(tick) + START_S, schedule.close_time(tick) - lead_s)
+        has_ended = tick_time >= schedule.last_window_end  # The stream must wake to finish.
+        return has_ended or (self._may_ask(tick, now) and not is_late)
 
     def _may_ask(self, tick: Tick, now: float) -> bool:
         return self._leads(tick) or not self.is_paced(now)

@@ -683,7 +683,7 @@ tests:
       - series: hourglass_agent_streams_missing_ticks{instance="agent-1", workflow="0x01"}
         values: "0x1 1x4"
       - series: hourglass_aggregator_overloaded{instance="aggregator-1", limit="operators"}
-        values: "_x2 1x4"
+        values: "0x1 1x4"
     alert_rule_test:
       - {eval_time: 30s, alertname: HourglassWorkShed, exp_alerts: []}
       - eval_time: 150s

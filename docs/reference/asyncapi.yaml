@@ -715,8 +715,8 @@ components:
                 oneOf:
                 - $ref: '#/components/schemas/uint32_field'
                 - type: 'null'
-                description: The milliseconds that the handler and its condition took. It is unsigned, and tells
-                  them from a queue.
+                description: The milliseconds that the author's code took. It is unsigned, and tells slow code from
+                  a queue.
     refusal:
       name: refusal
       title: Refusal

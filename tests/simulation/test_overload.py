@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 from simulation.loaded_network import LoadedNetwork, account, run_loaded
 
+from agent.handlers import Handlers
 from hourglass import Context, Workflow, stake_weighted_median
 from hourglass.workflow.identifiers import Tick
 from messages.subjects import subject_of
@@ -354,5 +355,54 @@ def test_an_unverified_attestation_does_not_silence_the_leader_of_a_paced_stream
             network.store(str(subject_of(forged)), encode(forged))
             await asyncio.sleep(0.2)
         assert network.count_values(began) >= 5
+
+    run_loaded(scenario())
+
+
+def test_a_slow_reducer_is_not_shed_on_idle_nodes(monkeypatch):
+    reduce = Handlers.reduce
+
+    async def reduce_slowly(*args):
+        await asyncio.sleep(2)
+        return await reduce(*args)
+
+    async def scenario():
+        network = LoadedNetwork([[stream("slow", KEEPER_S)]], block_s=4)
+        network.execute("slow", 20)
+        await asyncio.sleep(24)
+        assert (admission_of(network).shed_ticks, len(network.values)) == (0, 60)
+
+    monkeypatch.setattr(Handlers, "reduce", reduce_slowly)
+    run_loaded(scenario())
+
+
+def test_overloaded_streams_with_slow_handlers_all_get_values():
+    async def scenario():
+        network = LoadedNetwork([[stream("fast"), stream("load", KEEPER_S, handler_s=4)]], block_s=4)
+        network.execute("fast", 3)
+        await limit_ticks(network)
+        network.execute("load", 54)
+        await asyncio.sleep(16)
+        began = network.now
+        await asyncio.sleep(48)
+        served, values = len(network.ages("load", began)), network.count_values(began)
+        assert (served, values >= SHARE * TICKS_PER_S * 48) == (54, True), values
+
+    run_loaded(scenario())
+
+
+def test_slow_keepers_within_their_share_lose_nothing():
+    async def scenario():
+        network = LoadedNetwork([[stream("load")], [stream("keeper", KEEPER_S, handler_s=4)]], block_s=4)
+        network.execute("load", 3)
+        await limit_ticks(network)
+        network.execute("keeper", 10)
+        await asyncio.sleep(12)
+        network.execute("load", 21)
+        await asyncio.sleep(12)
+        began = network.now
+        await asyncio.sleep(27)
+        keeper = network.workflows["keeper"][0]
+        assert sum(keeper in key and began <= due < began + 18 for key, due in network.values) == 30
 
     run_loaded(scenario())

@@ -14,11 +14,12 @@ from support.waiting import eventually, on_virtual_time
 import hourglass
 from agent import node_io
 from hourglass import Context, Workflow, reducer
+from hourglass.certificate.unanimity import allows_short_proposal, ignores_minority
 from hourglass.replay.findings import ReplayVerdict
 from hourglass.testing.network import MemoryNetwork, memory_network
 from hourglass.workflow.encoding.value_codecs import INT
 from hourglass.workflow.release import phase_with_release
-from hourglass.workflow.streams.unanimity import allows_short_proposal, ignores_minority
+from hourglass.workflow.streams.latest import StreamValue
 from messages.types import Attestation, Observation, Proposal, Refusal, ShortProposal, TickCertificate
 
 
@@ -119,11 +120,10 @@ async def test_a_set_with_an_older_agent_gets_only_full_proposals(monkeypatch: p
 
 
 @on_virtual_time
-async def test_a_custom_reducer_with_a_built_in_name_gets_all_observations_if_it_needs_them() -> None:
+async def test_a_custom_reducer_with_a_built_in_name_gets_all_observations() -> None:
     @reducer("majority")
     def by_heads(observations) -> int:
-        first, _second, *_ = observations
-        return first.value
+        return observations[0].value if len(observations) > 1 else 0
 
     workflow = Workflow("oracle", operator_set=1, threshold="66.67%")
 
@@ -136,6 +136,7 @@ async def test_a_custom_reducer_with_a_built_in_name_gets_all_observations_if_it
         for _ in range(3):
             await asyncio.sleep(1)
             network.ledger.advance(1)
-        assert certified_ticks(network)
+        ticks = [sent for sent in network._published_messages("PHASES") if isinstance(sent, TickCertificate)]
+        assert {INT.decode(StreamValue.decode(sent.certified.value).value) for sent in ticks} == {7}
         assert any(isinstance(sent, ShortProposal) for sent in network._published_messages("PHASES"))
         assert not [sent for sent in network._published_messages("RESPONSES") if isinstance(sent, Refusal)]

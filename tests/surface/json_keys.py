@@ -221,7 +221,8 @@ class _Flow:
                 self._assign(call.func.value, passed)
         target = self._resolved(call.func)
         if name == "_show" and self.names["__package__"] == BENCH:  # prints the benchmark that it names
-            measure = importlib.import_module(f"{BENCH}.{ast.literal_eval(call.args[3])}").measure
+            module, _, function = ast.literal_eval(call.args[3]).partition(".")
+            measure = getattr(importlib.import_module(f"{BENCH}.{module}"), function or "measure")
             self.printed |= _nested("printed", self._enter(measure, [], {}))
             return NO_KEYS
         if name == "_deploy_extension":  # also prints the setting that it names

@@ -43,7 +43,7 @@ def congested(limit=MIN_LIMIT):
 def drain(queue, count):
     served = []
     for _ in range(count):
-        served.append(queue.peek(0.0))
+        served.append(next(queue.ready(0.0)))
         queue.remove(served[-1], is_served=True)
     return served
 
@@ -109,7 +109,7 @@ def test_a_claim_that_is_not_ready_keeps_its_position():
     queue, first, second = ClaimQueue(), claim(is_ready=lambda now: now > 1), claim()
     queue.add(first)
     queue.add(second)
-    assert (queue.peek(0.0), queue.peek(2.0)) == (second, first)
+    assert (next(queue.ready(0.0)), next(queue.ready(2.0))) == (second, first)
 
 
 def test_running_streams_need_no_place_without_an_overload():
@@ -122,7 +122,7 @@ def test_running_streams_need_no_place_without_an_overload():
 def test_backlogged_creators_get_equal_shares_whatever_they_ask_for():
     admission = congested()
     claims = [ask(admission, claim(HEAVY, Urgency.ALARM)) for _ in range(500)]
-    claims += [ask(admission, claim(OTHER, Urgency.TICK)) for _ in range(100)]
+    claims += [ask(admission, claim(OTHER, Urgency.TICK)) for _ in range(200)]
     released = set()
     while len(released) < 100:
         admission.release(done := next(one for one in granted(claims) if one not in released), 0.0)
@@ -131,12 +131,22 @@ def test_backlogged_creators_get_equal_shares_whatever_they_ask_for():
     assert abs(counts[HEAVY] - counts[OTHER]) <= 2
 
 
-def test_light_creators_pass_a_full_window_but_at_most_double_it():
+def test_light_creators_pass_a_full_window_in_bounded_number():
     admission = congested()
     for _ in range(100):
         ask(admission, claim())
-    owners = [Owner(Address(bytes([n]) * 20), HEAVY.operator_set) for n in range(10, 30)]
-    assert len(granted([ask(admission, claim(owner)) for owner in owners])) == MIN_LIMIT
+    owners = [Owner(Address(bytes([n]) * 20), HEAVY.operator_set) for n in range(10, 50)]
+    assert MIN_LIMIT <= len(granted([ask(admission, claim(owner)) for owner in owners])) <= 2 * MIN_LIMIT
+
+
+def test_alarms_pass_a_window_that_their_creators_routine_work_has_filled():
+    admission = congested()
+    for _ in range(100):
+        ask(admission, claim())
+    first, second = (ask(admission, claim(urgency=Urgency.ALARM)) for _ in range(2))
+    assert granted([first, second]) == [first]
+    admission.release(first, 0.0)
+    assert granted([second])
 
 
 def test_work_without_a_quorum_loses_its_place():
@@ -151,7 +161,7 @@ def test_one_creators_slow_work_limits_only_that_creator(slow_owners):
     admission = Admission()
     for owner in slow_owners:
         for _ in range(10):
-            ask(admission, claim(owner, is_new=False)).proposed_at = 0.0
+            ask(admission, claim(owner, is_new=False)).answer_due_at = 0.0
     admission.review(0.0, 5.0)
     assert ask(admission, claim(HEAVY, is_new=False), 5.0).granted_at is None
     assert admission.window.is_congested == (len(slow_owners) > 1)

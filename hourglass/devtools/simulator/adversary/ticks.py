@@ -14,6 +14,7 @@ from hourglass.certificate.digests import SignedObservation
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.certificate.ticks import encode_bitmap
+from hourglass.certificate.unanimity import with_count
 from hourglass.devtools.simulator.adversary.actions import falsify_action
 from hourglass.devtools.simulator.adversary.coalition import Coalition, Outgoing, encode_outgoing
 from hourglass.devtools.simulator.adversary.keyed import falsify_keyed_observation
@@ -25,7 +26,6 @@ from hourglass.workflow.execution.aggregator_order import round_leader
 from hourglass.workflow.identifiers import WORD_BYTES, Address, ExecutionId, Round, Tick
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.streams.series import TickValue, decode_continuous_metadata, sends_calls
-from hourglass.workflow.streams.unanimity import with_count
 from messages.subjects import PHASES, RESPONSES
 from messages.types import Attestation, Observation, PhaseRequest, Proposal, Refusal, ShortProposal
 from messages.wire import Message, decode
@@ -237,12 +237,13 @@ def attack_admission(coalition: Coalition, hub: MemoryHub, data: bytes) -> None:
 
 def _forge(coalition: Coalition, honest: Message) -> Iterator[Message]:
     random, slot = coalition.random, honest.slot
-    nearby = slot._replace(tick=Tick(slot.tick and max(1, slot.tick + random.choice((-1, 0, 0, 1)))))
+    tick = Tick(slot.tick and max(1, slot.tick + random.choice((-1, 0, 0, 1))))
     if isinstance(honest, PhaseRequest):
-        yield replace(honest, slot=nearby, paced=None if honest.paced else 1)
+        yield replace(honest, slot=honest.slot.at_tick(tick), paced=None if honest.paced else 1)
     for operator in coalition.operators:
         if isinstance(honest, PhaseRequest):
             yield Refusal(honest.slot, honest.operator_set, operator, random.choice(REFUSAL_REASONS).code, "")
         elif isinstance(honest, Attestation):
             code_ms = random.choice((None, 0, 2**32 - 1))
+            nearby = honest.slot._replace(tick=tick)
             yield coalition.re_sign_message(replace(honest, slot=nearby, operator=operator, code_ms=code_ms))

@@ -237,7 +237,8 @@ class EvmSchedules(LogBasedSchedules):
     async def _check_tables(self, occurrence: Occurrence) -> None:
         """Raise `ChainError(TABLE_DISABLED)` if an operator table of the scheduled workflow is disabled."""
         known = self._listed[occurrence.event is not None].find(occurrence.schedule)
-        started, now = known and (known.creator, known.workflow), asyncio.get_running_loop().time()
+        started = None if known is None else (known.creator, known.workflow)
+        now = asyncio.get_running_loop().time()
         if started is None or now < self._certifiable_until.get(started, now):
             return
         workflow = await self.chain.latest_workflow(*started)
