@@ -75,6 +75,8 @@ WHOLE_PHASE = Tick(0)
 NEVER = float("inf")
 TIMER_MARGIN_S = 0.001
 """Margin added when waiting for a tick, because a timer can fire slightly early."""
+OVERLOAD_GRACE_S = 2.0
+"""Further time for a tick's signatures during an overload, whose queues would otherwise waste a slow handler's work."""
 MIN_BACKUP_WAIT_DIVISOR = 20
 """A backup waits at least 1/20 of the turns before its own, so that it finds a leader's result in the mempool."""
 RECERTIFY_REASONS = frozenset(
@@ -480,6 +482,7 @@ class PhaseSession:
         if self.tick_tracker is None or self.gate is None:
             return ()
         effects: Effects = ()
+        queued_s = OVERLOAD_GRACE_S if self.pace.load.admission.is_congested(self.terms.owner) else 0.0
         for tick, collection in list(self.collections.items()):
             if tick == WHOLE_PHASE or not self.tick_tracker.is_window_closed(tick, self._tick_time):
                 continue
@@ -490,7 +493,7 @@ class PhaseSession:
             elif collection.decision is not None:
                 self._release_tick(tick, now)
             elif (
-                self.tick_tracker.is_missed(tick, self._tick_time, self._chain_time)
+                self.tick_tracker.is_missed(tick, self._tick_time - queued_s, self._chain_time)
                 and now >= collection.opened_at + self.pace.recall_s
                 and not collection.is_certifying
             ):

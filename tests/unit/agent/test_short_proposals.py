@@ -91,8 +91,9 @@ def test_only_an_own_observation_is_signed(
     agent.receive(short(value, count))
     assert agent.refusals == refusals
     assert results(agent) == ([] if refusals else [OWN.observation.value])
-    # The reducer gets one observation, and never the aggregator's unverified bytes.
-    assert [len(proposal.observations) for _, proposal, _ in agent.did("reduce")] == [1] * (not refusals)
+    # The reducer never gets the aggregator's unverified bytes.
+    reduced = [{seen.value for seen in proposal.observations} for _, proposal, _ in agent.did("reduce")]
+    assert reduced == ([] if refusals else [{short(value, count).value}])
 
 
 @pytest.mark.parametrize("certified", [COUNT - 2, COUNT + 1])

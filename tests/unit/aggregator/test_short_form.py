@@ -133,6 +133,8 @@ def test_a_median_is_short_without_an_operator_only_if_that_one_is_silent(refuse
     made, absent = stream(MEDIAN), [AGREE, AGREE, AGREE, AGREE, None]
     propose(made, absent)
     attested(made, 1, 0.3, signers=4)
+    propose(made, absent, tick=2)
+    attested(made, 2, 1.3, signers=4)
     at(made, 2)
     if refuses:
         refusal = samples.refusal(4, Reason.HANDLER_FAILED.code, slot=observed(0, 3).slot)
