@@ -1,6 +1,6 @@
 """Requests for a place, and the order in which one creator's requests are served. Performs no I/O."""
 
-from collections.abc import Callable, Hashable, Iterator
+from collections.abc import Callable, Hashable, Iterator, Set
 from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import NamedTuple
@@ -27,9 +27,9 @@ class Urgency(IntEnum):
     TICK = 4
     """Any other tick. It ranks below phases, because the next tick replaces it."""
     BACKUP = 5
-    """A phase that another aggregator leads, and may be working on."""
+    """A phase that another aggregator leads, and may be working on. It gets only places that nothing else wants."""
     LATE = 6
-    """A phase whose result would probably miss the deadline. It gets only places that nothing else wants."""
+    """A phase whose result would probably miss the deadline."""
 
 
 def tick_urgency(phase: PhaseDefinition) -> Urgency:
@@ -64,6 +64,8 @@ class Claim:
     """Called when a claim that had to wait gets its place."""
     is_ready: Callable[[float], bool] | None = field(default=None, repr=False)
     """Returns False while a waiting claim could not use a place. It keeps its position."""
+    awaited: Callable[[], Set[Address] | None] = field(default=lambda: None, repr=False)
+    """Returns the operators that have not answered the latest message, or None if nobody has."""
     granted_at: float | None = None
     others: tuple[int, int] = (0, 0)
     """The node's and the owner's open places at the grant."""
@@ -111,7 +113,7 @@ class ClaimQueue:
 
     def _order(self) -> Iterator[Urgency]:
         urgencies = sorted(self._lanes)
-        passed_over = [urgency for urgency in urgencies[1:] if urgency is not Urgency.LATE]
+        passed_over = [urgency for urgency in urgencies[1:] if urgency < Urgency.BACKUP]
         cycle, turn = divmod(self._turn, ROUTINE_TURN)
         if passed_over and turn == ROUTINE_TURN - 1:
             yield passed_over[cycle % len(passed_over)]

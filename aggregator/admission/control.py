@@ -12,7 +12,6 @@ from collections import Counter, deque
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from enum import Enum
-from itertools import islice
 from math import inf
 from operator import attrgetter
 
@@ -23,12 +22,14 @@ from hourglass.workflow.identifiers import Address
 PERIOD_S = 0.5
 """The interval at which the windows adapt."""
 LEASE_S = 10.0
-"""The longest that work keeps its place, so that work without a quorum cannot keep out the rest."""
+"""The time after which work loses its place to later work, so that work without a quorum keeps nobody out."""
+SILENT_S = 3.0
+"""The time without any response after which an awaited operator is down rather than slow."""
 REORDERING_S = 1.0
 """The time by which one message can overtake another in the nodes' queues."""
 BURST_PLACES = 8
 """The number of an owner's open places from which silence more likely means a queue than a lost message."""
-PROBE_INTERVAL_S, MAX_QUEUED_S = 2.0, 20.0
+PROBE_INTERVAL_S, MAX_QUEUED_S = 2.0, 30.0
 USAGE_HALF_LIFE_S = 5.0
 FORGOTTEN_USAGE = 0.1
 LIGHT_SHARE = 0.75
@@ -62,12 +63,19 @@ class Share:
     open: int = 0
     usage: float = 0.0
     """The number of places that the owner has had, decayed with `USAGE_HALF_LIFE_S`."""
+    urgent_usage: float = 0.0
+    """The part of `usage` that alarms and feeds have had."""
     probed_at: float = -inf
 
     @property
     def is_full(self) -> bool:
         """True if the owner's own window admits nothing more."""
         return self.window.is_congested and self.open >= self.window.limit
+
+    def urgent_claim(self, now: float) -> Claim | None:
+        """Return a claim that may exceed the windows, at the cost of the owner's later routine work."""
+        has_routine_work = self.urgent_usage < LIGHT_SHARE * self.usage
+        return next(self.queue.ready(now, least=Urgency.FEED), None) if has_routine_work else None
 
 
 @dataclass(slots=True)
@@ -80,7 +88,9 @@ class Admission:
     waiting: int = 0
     shed_ticks: int = 0
     shed_phases: int = 0
-    shed_at: float = -inf
+    reported_until: float = -inf
+    silent_since: dict[Address, float] = field(default_factory=dict)
+    """The time since which each operator has been awaited without sending any response."""
     _shares: dict[Owner, Share] = field(default_factory=dict)
     _open: dict[Claim, None] = field(default_factory=dict)
     """The claims that hold a place, oldest first."""
@@ -117,6 +127,10 @@ class Admission:
         """Return a sentence that names the limiting nodes."""
         if self.is_own_limit:
             return "The aggregator is the limit."
+        if self._open and all(
+            (claim.granted_at or 0.0) > self._answered_until + LEASE_S for claim in self._open
+        ):
+            return "The operators are the limit, and may be down: no quorum has answered lately."
         slowest = ", ".join(map(str, self.slowest_operators[:3])) or "not known yet"
         return f"The operators are the limit (slowest: {slowest})."
 
@@ -178,11 +192,11 @@ class Admission:
         if not (self._open or self.waiting or self.window.is_congested):
             self.window.reset()
 
-    def record_shed(self, ticks: int, phases: int, now: float) -> None:
+    def record_shed(self, ticks: int, phases: int, now: float, interval_s: int = 0) -> None:
         """Count work whose time ran out while it waited."""
         self.shed_ticks += ticks
         self.shed_phases += phases
-        self.shed_at = now
+        self.reported_until = max(self.reported_until, now + interval_s + RECENTLY_SHED_S)
 
     def may_resend(self, owner: Owner, sent_at: float, now: float) -> bool:
         """Return False if a message is probably still queued, so that a copy would only lengthen the queue.
@@ -242,10 +256,25 @@ class Admission:
             if is_shared and own_s is not None and own_s > TARGET_S and (is_slow or own_s < SEVERE_S):
                 own_s = None
             share.window.adapt(own_s, share.open, len(share.queue), now)
-        for claim in [claim for claim in self._open if (claim.granted_at or 0.0) + LEASE_S <= now]:
+        # While nothing as recent has been answered, the work may be in a long queue, which more work would lengthen.
+        expired_at = max(now - MAX_QUEUED_S, min(now - LEASE_S, self._answered_until))
+        for claim in [claim for claim in self._open if (claim.granted_at or 0.0) < expired_at]:
             self.release(claim, now)
+        if self.waiting:
+            self._release_stuck(now)
         self._decay(now)
         self._serve(now)
+
+    def _release_stuck(self, now: float) -> None:
+        """Free the places that wait only for operators that are down, or that have all answers but no quorum."""
+        for claim in list(self._open):
+            if (awaited := claim.awaited()) is None:
+                continue
+            since = [self.silent_since.setdefault(operator, now) for operator in awaited]
+            if now >= max(since, default=claim.granted_at or 0.0) + SILENT_S:
+                self._last_signers.extend(sorted(awaited))
+                self.record_untimed(claim)
+                self.release(claim, now)
 
     def _share_of(self, owner: Owner, now: float) -> Share:
         if now >= self._decayed_at + PERIOD_S:
@@ -260,6 +289,7 @@ class Admission:
         self.window.relax(now)
         for owner, share in list(self._shares.items()):
             share.usage *= factor
+            share.urgent_usage *= factor
             share.window.relax(now)
             if not share.open and not share.queue and share.usage < FORGOTTEN_USAGE:
                 del self._shares[owner]
@@ -281,7 +311,7 @@ class Admission:
                 continue
             if share.is_full or not self._has_place(claim):
                 is_light = not share.is_full and share.usage < LIGHT_SHARE * shares[-1].usage
-                if not has_extra or (claim := claim if is_light else self._urgent_claim(share, now)) is None:
+                if not has_extra or (claim := claim if is_light else share.urgent_claim(now)) is None:
                     continue
                 self._extra.add(claim)
             share.queue.remove(claim, is_served=True)
@@ -291,22 +321,13 @@ class Admission:
             return True
         return False
 
-    def _urgent_claim(self, share: Share, now: float) -> Claim | None:
-        """Return an urgent claim that may exceed the windows, which routine work can fill for seconds.
-
-        An owner gets one such place, and none while its urgent work is itself the backlog.
-        """
-        urgent = list(islice(share.queue.ready(now, least=Urgency.FEED), MIN_LIMIT + 1))
-        if not 0 < len(urgent) <= MIN_LIMIT or any(extra.owner == urgent[0].owner for extra in self._extra):
-            return None
-        return urgent[0]
-
     def _grant(self, claim: Claim, share: Share, now: float) -> None:
         claim.granted_at, claim.others = now, (len(self._open), share.open)
         self._open[claim] = None
         self._open_new += claim.is_new
         share.open += 1
         share.usage += 1
+        share.urgent_usage += claim.urgency <= Urgency.FEED
         if len(self._open) >= MIN_LIMIT:
             self.on_busy()
 

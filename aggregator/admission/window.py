@@ -36,6 +36,8 @@ class Window:
     """The smallest queueing delay of the current period, or infinity without a sample."""
     _samples: int = 0
     _untimed: int = 0
+    _used: int = 0
+    """The most places that were open when the work of the period's samples began."""
     _was_slow: bool = False
     _congested_at: float = -inf
 
@@ -50,6 +52,7 @@ class Window:
         self.usual_s[path] = min(usual_s, delay_s, max_usual_s)
         self._queued_s = min(self._queued_s, self.excess_s(path, delay_s))
         self._samples += 1
+        self._used = max(self._used, others + 1)
 
     def record_untimed(self) -> None:
         """Record an answer whose delay says nothing about a queue. It lets the limit grow if nothing else is known."""
@@ -72,8 +75,8 @@ class Window:
 
     def adapt(self, queued_s: float | None, running: int, waiting: int, now: float) -> None:
         """End a period, and move the limit toward the size that gives `TARGET_S`."""
-        samples = self._samples or self._untimed
-        self._queued_s, self._samples, self._untimed = inf, 0, 0
+        samples, used = self._samples or self._untimed, max(running, self._used)
+        self._clear_samples()
         if waiting and self.is_congested:
             self._congested_at = now
         if queued_s is None:
@@ -87,7 +90,7 @@ class Window:
                 min(self.limit, samples) if self.is_congested else self.limit
             )
             # Fast answers say nothing about a size that is not in use.
-            self.limit = max(self.limit, min(grown, MAX_FACTOR * running))
+            self.limit = max(self.limit, min(grown, MAX_FACTOR * used))
         elif running >= MIN_LIMIT and (self.is_congested or self._was_slow or queued_s > SEVERE_S):
             size = min(self.limit, running) if self.is_congested else running
             self.limit = max(MIN_LIMIT, size * factor)
@@ -103,3 +106,7 @@ class Window:
     def reset(self) -> None:
         """Forget the size that earlier work has needed."""
         self.limit, self._was_slow = INITIAL_LIMIT, False
+        self._clear_samples()
+
+    def _clear_samples(self) -> None:
+        self._queued_s, self._samples, self._untimed, self._used = inf, 0, 0, 0

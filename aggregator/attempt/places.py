@@ -1,6 +1,8 @@
 """A session's places in the node's admission control, and the round trips that they measure. Performs no I/O."""
 
+from collections.abc import Set
 from dataclasses import dataclass, field
+from functools import partial
 
 from aggregator.admission.claims import Claim
 from aggregator.admission.control import Admission, RoundTrip
@@ -29,6 +31,14 @@ class _Place:
     refused: set[Address] = field(default_factory=set)
     is_idle: bool = False
     """True once a quorum has refused, or has said that its handlers are running."""
+
+    def answered(self, responses: SlotResponses) -> set[Address]:
+        observers = responses.observations.keys() if self.proposed_at is None else ()
+        return {*responses.tally.counted_signers, *responses.rejections, *observers}
+
+    def awaited(self, responses: SlotResponses) -> Set[Address] | None:
+        answered = self.answered(responses)
+        return responses.terms.table.members - answered if answered else None
 
 
 @dataclass(slots=True)
@@ -66,6 +76,12 @@ class Places:
             place.proposed_at = now
             place.claim.answer_due_at = None if self._reducer_s is None else now + self._reducer_s
 
+    def record_response(self, responses: SlotResponses, operator: Address) -> None:
+        """Record that an operator is running, and let admission control see whom the slot still awaits."""
+        self.admission.silent_since.pop(operator, None)
+        if (place := self._held.get(responses.slot.tick)) is not None:
+            place.claim.awaited = partial(place.awaited, responses)
+
     def record_attestation(self, responses: SlotResponses, message: Attestation, now: float) -> None:
         """Free the slot's place and report its round trip, if this attestation completes the quorum."""
         place = self._held.get(responses.slot.tick)
@@ -99,9 +115,7 @@ class Places:
         is_working = message.reason_code == Reason.STILL_WORKING.code
         if not is_working:
             place.refused.add(message.operator)
-        answered = responses.tally.counted_signers | responses.rejections.keys()
-        if place.proposed_at is None:
-            answered |= responses.observations.keys()
+        answered = place.answered(responses)
         is_answered = responses.is_quorum(table.weight_of(answered)) or responses.is_quorum_unreachable
         if message.reason_code in POSTPONING_CODES or not is_answered:
             return

@@ -195,6 +195,7 @@ class PhaseSession:
             is_shedding = self.gate is not None and (self.gate.is_waiting or self.gate.is_paced(now))
             return () if tick and is_shedding else self._reject_unexpected_response(message)
         collection.timers.record_response(now)
+        self.places.record_response(collection, message.operator)
         match message:
             case Attestation():
                 effects = collection.add_attestation(message, now, self._round_clock(tick))

@@ -89,7 +89,7 @@ class TickGate:
             if lost := sum(self._leads(t) and t not in opened and t not in ticks.certified for t in ended):
                 self.shed += lost
                 self.shed_at = now
-                admission.record_shed(lost, 0, now)
+                admission.record_shed(lost, 0, now, ticks.schedule.interval_s)
         lacks_room = ticks.schedule.keeps_latest and is_running and not admission.has_room_for_past_ticks
         if self.is_paced(now) or lacks_room:
             ticks.abandoned.update(

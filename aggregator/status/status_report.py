@@ -11,7 +11,6 @@ from typing import Any
 
 from prometheus_client.metrics_core import Metric as Family
 
-from aggregator.admission.control import RECENTLY_SHED_S
 from aggregator.attempt.quorum_health import is_quorum_failing
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.snapshot import build_attempt_status, iter_tick_statuses
@@ -210,7 +209,7 @@ class NodeReport:
 
     def _overload_warnings(self) -> Iterator[HourglassError]:
         node, admission = self.node, self.node.turns.pace.load.admission
-        has_shed = node.phases.now < admission.shed_at + RECENTLY_SHED_S
+        has_shed = node.phases.now < admission.reported_until
         if has_shed or any(work.delayed_attempts() for work in node.sessions):
             yield HourglassError(Reason.WORK_SHED, admission.describe_limit())
 

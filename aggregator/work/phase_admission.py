@@ -1,6 +1,6 @@
 """Lets a phase attempt wait for its place, and runs the timer of the node's admission control.
 
-An attempt waits before its parameters are read, so work that is shed costs no request to the endpoint or the bus.
+An attempt waits before its parameters are read, so work that is shed costs at most the reads of its sponsor.
 """
 
 import asyncio

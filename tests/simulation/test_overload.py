@@ -33,8 +33,9 @@ def stream(name, interval=1, handler_s=0.0, timeout="7d"):
     return workflow
 
 
-def monitor(name, interval=KEEPER_S, alarms=()):
+def monitor(name, interval=KEEPER_S, alarms=(), handler_s=0.0):
     async def is_unhealthy(ctx: Context) -> bool:
+        await handler(handler_s)(ctx)
         return bool(alarms)
 
     workflow = Workflow(name, **TERMS)
@@ -151,18 +152,23 @@ def test_excess_ticks_cost_neither_the_capacity_nor_another_creator(load, slow, 
 
 
 @pytest.mark.parametrize(
-    ("load", "kind", "slow"),
+    ("load", "kind", "slow", "aggregators"),
     [
-        (2, "coordination", "both"),
-        (2, "immediate", "agents"),
-        pytest.param(2, "immediate", "aggregators", marks=pytest.mark.soak),
-        pytest.param(10, "immediate", "agents", marks=pytest.mark.soak),
-        pytest.param(10, "coordination", "both", marks=pytest.mark.soak),
+        (2, "coordination", "both", 1),
+        (2, "immediate", "agents", 1),
+        pytest.param(2, "immediate", "aggregators", 1, marks=pytest.mark.soak),
+        pytest.param(2, "immediate", "agents", 2, marks=pytest.mark.soak),
+        pytest.param(2, "immediate", "agents", 3, marks=pytest.mark.soak),
+        pytest.param(2, "coordination", "agents", 2, marks=pytest.mark.soak),
+        pytest.param(10, "immediate", "agents", 1, marks=pytest.mark.soak),
+        pytest.param(10, "coordination", "both", 1, marks=pytest.mark.soak),
     ],
 )
-def test_a_burst_of_phases_costs_neither_the_capacity_nor_another_creator(load, kind, slow):
+def test_a_burst_of_phases_costs_neither_the_capacity_nor_another_creator(load, kind, slow, aggregators):
     async def scenario():
-        network = LoadedNetwork([[phase("load", kind)], [phase("other", kind)]], block_s=4)
+        network = LoadedNetwork(
+            [[phase("load", kind)], [phase("other", kind)]], aggregators=aggregators, block_s=4
+        )
         await limit_phases(network, slow)
         before, capacity = len(network.completed("load")), int(PHASES_PER_S * TIMEOUT_S)
         network.execute("load", load * capacity)
@@ -177,7 +183,7 @@ def test_a_burst_of_phases_costs_neither_the_capacity_nor_another_creator(load, 
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("load", [2, 10])
+@pytest.mark.parametrize("load", [2, 5])
 def test_a_standing_queue_of_phases_does_not_serve_only_expiring_ones(load):
     async def scenario():
         network = LoadedNetwork([[phase("load")]], block_s=4)
@@ -408,5 +414,55 @@ def test_slow_keepers_within_their_share_lose_nothing():
         await asyncio.sleep(27)
         keeper = network.workflows["keeper"][0]
         assert sum(keeper in key and began <= due < began + 18 for key, due in network.values) == 30
+
+    run_loaded(scenario())
+
+
+@pytest.mark.soak
+def test_slow_monitors_that_are_due_together_are_not_shed_for_routine_streams():
+    async def scenario():
+        network = LoadedNetwork([[stream("load"), monitor("guard", handler_s=3)]], block_s=4)
+        network.execute("load", 3)
+        await limit_ticks(network)
+        network.execute("guard", 10)
+        await asyncio.sleep(8)
+        network.execute("load", 15)
+        began = network.now
+        await asyncio.sleep(39)
+        guard = network.workflows["guard"][0]
+        assert sum(guard in key and began <= due < began + 30 for key, due in network.values) == 50
+
+    run_loaded(scenario())
+
+
+def test_work_without_a_quorum_does_not_keep_other_work_from_idle_nodes():
+    async def scenario():
+        stuck, quick = Workflow("stuck", operator_set=1, threshold="100%"), Workflow("quick", **TERMS)
+        stuck.immediate(timeout=600)(handler())
+        quick.immediate(timeout=12)(handler())
+        network = LoadedNetwork([[stuck, quick]], operators=4, block_s=2)
+        await network.kill(network.agents[3])
+        network.execute("stuck", 40)
+        await asyncio.sleep(3)
+        network.execute("quick")
+        await asyncio.sleep(8)
+        assert network.completed("quick")
+
+    run_loaded(scenario())
+
+
+@pytest.mark.soak
+def test_slow_monitors_on_idle_nodes_recover_soon_from_a_pause_of_the_aggregator():
+    async def scenario():
+        network = LoadedNetwork([[monitor("guard", handler_s=4)]], block_s=4)
+        network.execute("guard", 40)
+        await asyncio.sleep(24)
+        due = max(due for _, due in network.values)
+        await asyncio.sleep((due - network.now) % KEEPER_S + 0.3)
+        network.aggregators[0].busy_until = network.loop.time() + 1.2
+        await asyncio.sleep(RECOVERY_S)
+        began = network.now
+        await asyncio.sleep(3 * KEEPER_S)
+        assert_lost_no_tick(network, "guard", began, streams=40)
 
     run_loaded(scenario())

@@ -6,7 +6,7 @@ import pytest
 from support import samples
 
 from aggregator.admission.claims import ROUTINE_TURN, Claim, ClaimQueue, Owner, Urgency, tick_urgency
-from aggregator.admission.control import BURST_PLACES, LEASE_S, MAX_QUEUED_S, Admission, RoundTrip
+from aggregator.admission.control import BURST_PLACES, LEASE_S, MAX_QUEUED_S, SILENT_S, Admission, RoundTrip
 from aggregator.admission.window import CALM_S, INITIAL_LIMIT, MIN_LIMIT, TARGET_S, Window
 from aggregator.leader_rotation import TimingConfig
 from aggregator.sources.port import OpenWork
@@ -94,8 +94,10 @@ def test_urgent_work_comes_first_but_starves_nothing():
     for urgency in Urgency:
         for _ in range(100):
             queue.add(claim(urgency=urgency))
-    served = Counter(one.urgency for one in drain(queue, 5 * ROUTINE_TURN))
-    assert served == dict.fromkeys(set(Urgency) - {Urgency.LATE}, 1) | {Urgency.ALARM: 5 * (ROUTINE_TURN - 1)}
+    served = Counter(one.urgency for one in drain(queue, 4 * ROUTINE_TURN))
+    assert served == dict.fromkeys(set(Urgency) - {Urgency.BACKUP, Urgency.LATE}, 1) | {
+        Urgency.ALARM: 4 * (ROUTINE_TURN - 1)
+    }
 
 
 def test_a_creators_workflows_take_turns():
@@ -143,16 +145,30 @@ def test_alarms_pass_a_window_that_their_creators_routine_work_has_filled():
     admission = congested()
     for _ in range(100):
         ask(admission, claim())
-    first, second = (ask(admission, claim(urgency=Urgency.ALARM)) for _ in range(2))
-    assert granted([first, second]) == [first]
-    admission.release(first, 0.0)
-    assert granted([second])
+    alarms = [ask(admission, claim(urgency=Urgency.ALARM)) for _ in range(100)]
+    assert granted(alarms) == alarms[: 3 * MIN_LIMIT]
 
 
-def test_work_without_a_quorum_loses_its_place():
+def test_work_that_waits_for_a_silent_operator_loses_its_place_and_names_it():
+    admission = Admission()
+    claims = [ask(admission, claim(awaited=lambda: {OPERATOR})) for _ in range(INITIAL_LIMIT + 1)]
+    admission.review(0.0, 0.5)
+    admission.silent_since.pop(OPERATOR)
+    admission.review(0.0, 0.5 + SILENT_S)
+    assert admission.waiting == 1
+    admission.review(0.0, 0.5 + 2 * SILENT_S)
+    assert granted(claims) == claims
+    assert admission.slowest_operators == [OPERATOR]
+
+
+def test_work_without_a_quorum_loses_its_place_once_later_work_is_answered():
     admission = Admission()
     claims = [ask(admission, claim()) for _ in range(INITIAL_LIMIT + 1)]
-    admission.review(0.0, LEASE_S)
+    admission.review(0.0, LEASE_S + 1)
+    assert admission.waiting == 1
+    assert "may be down" in admission.describe_limit()
+    admission.record_answer(1.0)
+    admission.review(0.0, LEASE_S + 1)
     assert granted(claims) == claims
 
 
@@ -165,6 +181,12 @@ def test_one_creators_slow_work_limits_only_that_creator(slow_owners):
     admission.review(0.0, 5.0)
     assert ask(admission, claim(HEAVY, is_new=False), 5.0).granted_at is None
     assert admission.window.is_congested == (len(slow_owners) > 1)
+
+
+def test_shedding_is_reported_until_after_the_streams_next_tick():
+    admission = Admission()
+    admission.record_shed(1, 0, 0.0, interval_s=60)
+    assert admission.reported_until > 60
 
 
 def test_a_late_timer_names_the_aggregator_as_the_limit():
