@@ -240,6 +240,8 @@ class TransactionSender:
 
     async def _send_pending_batch(self, group: _PendingBatch, cause: TransactionCause) -> list[SendResult]:
         async with self._lock:
+            if all(isinstance(call, SubmitPhaseResult) and call.place for call in group.calls):
+                await asyncio.sleep(0.001)  # The results that these depend on were released at the same time.
             self._close_batch(group, cause)
             return await self._send_batched(group.calls, cause)
 
