@@ -145,9 +145,8 @@ class Admission:
 
     def is_backlogged(self, owner: Owner) -> bool:
         """Return True if the owner asks for more than its share of an overload."""
-        return (
-            self.is_congested(owner) and owner in self._shares and len(self._shares[owner].queue) >= MIN_LIMIT
-        )
+        share = self._shares.get(owner)
+        return share is not None and self.is_congested(owner) and len(share.queue) >= MIN_LIMIT
 
     def try_admit(self, claim: Claim, now: float) -> bool:
         """Give the claim a place if it need not wait."""

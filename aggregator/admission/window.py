@@ -86,9 +86,8 @@ class Window:
         is_slow = factor < 1
         if not is_slow:
             # In an overload, growth follows the answers, so that the limit at most doubles within one round trip.
-            grown = self.limit + (factor - 1) * (
-                min(self.limit, samples) if self.is_congested else self.limit
-            )
+            answered = min(self.limit, samples) if self.is_congested else self.limit
+            grown = self.limit + (factor - 1) * answered
             # Fast answers say nothing about a size that is not in use.
             self.limit = max(self.limit, min(grown, MAX_FACTOR * used))
         elif running >= MIN_LIMIT and (self.is_congested or self._was_slow or queued_s > SEVERE_S):

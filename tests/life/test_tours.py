@@ -9,6 +9,8 @@ from life.episodes import EPISODES
 from life.test_ordinary_events import count_on_time, run
 from life.tours import TOURS, run_episode, run_tour
 
+TOURS_IN_CI = ("keeper", "guard", "depeg-guard", "price-oracle")
+
 pytestmark = pytest.mark.timeout(600)
 
 
@@ -19,7 +21,10 @@ def test_an_episode_finds_no_fault(name):
     assert verdict.counts["events"] == len(EPISODES[name].events)
 
 
-@pytest.mark.parametrize("template", TOURS)
+@pytest.mark.parametrize(
+    "template",
+    [name if name in TOURS_IN_CI else pytest.param(name, marks=pytest.mark.soak) for name in TOURS],
+)
 def test_a_tour_finds_no_fault(template):
     verdict = run_tour(template)
     assert not verdict.faults, "\n".join(verdict.faults)

@@ -71,7 +71,8 @@ async def test_one_workflow_runs_on_sets_of_both_curves_and_every_tick_has_a_cer
                 replace(one, signers=b"\x00"),
             ):
                 assert not verify_tick_signatures((forged,), scope, network.ledger.home.backend, bytes(16))
-            network.ledger.advance(INTERVAL_S)
+            if tick < 3:  # After the last tick, the next phase may have begun, and has only as long.
+                network.ledger.advance(INTERVAL_S)
         series: Series[int] = await network.result(execution, watch)
         assert dict(series.values) == {1: 101, 2: 102, 3: 103}
         assert await network.result(execution, agree) == 103

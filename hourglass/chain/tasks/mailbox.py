@@ -13,7 +13,7 @@ from hourglass.chain.config import ChainConfig
 from hourglass.chain.deployed_contract import FollowedContract
 from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.encoding.decoding import DECODING_ERRORS, Json, log_position
-from hourglass.chain.endpoints.shared_reads import gather_or_cancel
+from hourglass.chain.endpoints.shared_reads import CoalescedReads, gather_or_cancel
 from hourglass.chain.port import Block
 from hourglass.chain.tasks.port import CacheNonSigners, LoggedTaskEvent
 from hourglass.chain.tasks.values import (
@@ -52,6 +52,9 @@ class EvmTaskMailbox(FollowedContract[LoggedTaskEvent]):
     """Implements `port.TaskMailbox` for a deployed TaskMailbox contract."""
 
     contract: Contract = field(default_factory=partial(load_contract, "TaskMailbox"))
+    _head_reads: CoalescedReads[Address, Block] = field(
+        default_factory=partial(CoalescedReads, requires_fresh=True)
+    )
 
     @property
     def chain_id(self) -> ChainId:
@@ -89,7 +92,7 @@ class EvmTaskMailbox(FollowedContract[LoggedTaskEvent]):
 
     async def task(self, task_hash: TaskHash) -> TaskView | None:
         """Return a task's latest state. Its `as_of` and `block` fields may be one block older than the other fields."""
-        head = await self.head()
+        head = await self._head_reads.read(self.address, self.head)
         found = await self.read_one("getTaskInfo", task_hash)
         try:
             return _decode_task(head, task_hash, found)
