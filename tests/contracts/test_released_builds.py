@@ -56,7 +56,8 @@ def test_the_released_files_are_those_that_were_frozen(released_builds: ModuleTy
         bytecode = json.loads(path.read_text("utf-8"))["bytecode"]
         found[path.parent.name][path.stem] = released_builds.build_hash(bytecode)
     assert found == released_builds.read_index()
-    assert list(found)[:6] == ["570094b", "babd88a9", "f1ac5e8d", "dbc3f360", "2766dd98", "4362441f"]
+    releases = ["570094b", "babd88a9", "f1ac5e8d", "dbc3f360", "2766dd98", "4362441f", "e86bcb3c"]
+    assert list(found)[:7] == releases
 
 
 def test_projects_get_the_builds_that_the_package_deploys(export_abi: ModuleType) -> None:

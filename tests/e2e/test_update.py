@@ -55,9 +55,12 @@ RELEASES = {
     "dbc3f360": "dbc3f360313452fc4ca47799a1bc6b71d21f2429",
     "2766dd98": "2766dd98c3cd1dc1b8c95375dc48f04ef8bd6e58",
     "4362441f": "4362441f4560ea030ea3d45febc05219066cd10f",
+    "e86bcb3c": "e86bcb3c1b91b851527d76b16d156326e8cd9fc2",
 }
 ONLY_IN_SOAK = ("babd88a9", "f1ac5e8d")
 """CI runs one network per version, and these commits are 0.5.0 too. test_released_signers.py reads their journals."""
+WITH_CURRENT_MACHINE = (RELEASES["e86bcb3c"],)
+"""The releases whose state machine needs no upgrade."""
 PROGRAMS = {"hourglass": hourglass_program, "nats-server": find_nats_server}
 NODES = {
     "signer": "hourglass signer serve",
@@ -292,7 +295,7 @@ async def test_network_update_fails_no_running_execution(commit: str, tmp_path: 
             )
         await executions.start()
         upgraded = await network.run_documented("hourglass deploy upgrade", "--yes")
-        assert "upgraded in block" in upgraded
+        assert ("upgraded in block" in upgraded) == (commit not in WITH_CURRENT_MACHINE)
         await executions.run_next()
         ends = await asyncio.gather(*map(executions.ended, executions.started))
         await executions.read()
