@@ -20,6 +20,8 @@ EXPORTED = (
     "WorkflowStateMachine",
     "WorkflowRegistry",
     "TriggerConditions",
+    "Bn254AvsVerifier",
+    "EcdsaAvsVerifier",
     "AtCostVault",
     "VaultStarts",
     "VaultRecounts",
