@@ -69,9 +69,11 @@ class OperatorSetState:
     is_disabled: bool = False
     """True if EigenLayer has disabled the latest table's root."""
     renewed_every_s: int = 0
-    """The interval at which EigenLayer publishes tables on this chain, in seconds. 0 means unknown."""
+    """The longest regular time between two tables on this chain, in seconds. 0 means unknown."""
     max_table_age_s: int = 0
     """The state machine's own limit on a table's age, in seconds. 0 means no limit."""
+    is_own: bool = False
+    """True if the AVS keeps its own tables, whose lifetime nobody can change."""
 
     @property
     def lifetime_s(self) -> int:
@@ -99,6 +101,7 @@ class OperatorSetState:
             total_stake=1,
             staleness_s=self.max_staleness_s,
             interval_s=self.renewed_every_s,
+            is_own=self.is_own,
         )
 
     def is_stale(self, now: int, needed_s: int = 0) -> bool:
@@ -266,7 +269,7 @@ def _check_freshness(
 def _check_table_renewal(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Finding]:
     """Report a problem if operator tables expire too soon for the phase to start at any time.
 
-    A table must stay valid until the phase's timeout. Shortly before EigenLayer publishes a new table, the old table
+    A table must stay valid until the phase's timeout. Shortly before a new table is due, the old table
     may have too little time left. For a stream with `until`, that is an error: anyone can predict when nothing watches.
     """
     lasts_s, every_s = state.lifetime_s, state.renewed_every_s
@@ -274,11 +277,13 @@ def _check_table_renewal(phase: PhaseDefinition, state: OperatorSetState) -> Ite
     if not lasts_s or not every_s or not 0 <= left_s < every_s:
         return
     when = f"in the last {_format_hours(every_s - left_s)} before each new table" if left_s else "at all"
-    remedy = (
-        "shorten the timeout: the state machine's `maxTableAge` is the limit"
-        if lasts_s == state.max_table_age_s
-        else f"ask the set's owner to raise the maximum staleness to {_format_hours(every_s + phase.timeout_s)}"
-    )
+    if lasts_s == state.max_table_age_s:
+        remedy = "shorten the timeout: the state machine's `maxTableAge` is the limit"
+    elif state.is_own:
+        remedy = "shorten the timeout: the lifetime of an AVS's own tables is fixed"
+    else:
+        remedy = f"ask the set's owner to raise the maximum staleness to {_format_hours(every_s + phase.timeout_s)}"
+    renewer = "aggregators refresh them" if state.is_own else "EigenLayer publishes new ones"
     watches, shorter = alarm_plan_of(phase) is not None, "Allow several shorter `attempts`"
     if watches and lasts_s > every_s:
         shorter = f"Nothing would watch then. Set a `timeout` below {_format_hours(lasts_s - every_s)}"
@@ -286,7 +291,7 @@ def _check_table_renewal(phase: PhaseDefinition, state: OperatorSetState) -> Ite
         Severity.WARNING if left_s and not watches else Severity.ERROR,
         "table_too_short",
         f"The phase can't start {when}: it may take {_format_hours(phase.timeout_s)}, tables of its operator set last "
-        f"{_format_hours(lasts_s)}, and EigenLayer publishes new ones every {_format_hours(every_s)}. "
+        f"{_format_hours(lasts_s)}, and {renewer} every {_format_hours(every_s)}. "
         f"{shorter}, or {remedy}.",
     )
 

@@ -1,6 +1,6 @@
 """The rule that decides whether a contract accepts an operator table, and until when.
 
-The rule mirrors EigenLayer's verifiers, `StakeTables.sol`, `Quorum.sol`, `StreamProofs.sol` and `GuardedStream.sol`.
+The rule mirrors the certificate verifiers, `StakeTables.sol`, `Quorum.sol`, `StreamProofs.sol` and `GuardedStream.sol`.
 Contracts differ only in their `TableLimits`.
 """
 
@@ -11,7 +11,9 @@ from hourglass.common.timestamps import format_timestamp
 from hourglass.reasons import Reason
 
 TRANSPORT_GRACE_S = 3 * 3_600
-"""Seconds that a punctual table may take from its reference block, which must become final, to each chain."""
+"""Seconds by which a table may be late before it is overdue. A transported table's reference block must become final
+first, and a refresh may wait for cheaper gas.
+"""
 
 
 class TableFault(Enum):
@@ -49,6 +51,10 @@ class Remedy(Enum):
     AWAIT_TABLE = (
         "Only a newer operator table helps, which EigenLayer publishes. Ask the AVS's owner to report the delay to "
         "EigenLayer. Schedules and renewals resume when the table arrives."
+    )
+    REFRESH = (
+        "The operator table needs a refresh, which a running aggregator sends by itself. Anyone can send it with "
+        "`hourglass avs join invitation.yaml --as payer --key FILE`. Schedules and renewals then resume."
     )
     ADD_STAKE = (
         "Operators must allocate more stake, which counts from the next table. The minimum of a feed or a deliveries "
@@ -89,7 +95,14 @@ class TableFacts:
     receiver: TableLimits | None = None
     """The limits of the state machine, or of a destination chain's deliveries contract if that trusts the set."""
     interval_s: int = 0
-    """The interval at which EigenLayer publishes tables on the chain. 0 means unknown."""
+    """The longest regular time between two tables on the chain. 0 means unknown."""
+    is_own: bool = False
+    """True if the AVS keeps its own tables, which anyone can refresh."""
+
+    @property
+    def remedy_for_age(self) -> Remedy:
+        """The way to get a newer table."""
+        return Remedy.REFRESH if self.is_own else Remedy.AWAIT_TABLE
 
     @property
     def overdue_at(self) -> int | None:
@@ -143,7 +156,7 @@ def judge_table(
         return TableVerdict(None, valid_until)
     remedy = None
     if table.timestamp >= table.latest:
-        remedy = Remedy.ADD_STAKE if fault is TableFault.TOO_LITTLE_STAKE else Remedy.AWAIT_TABLE
+        remedy = Remedy.ADD_STAKE if fault is TableFault.TOO_LITTLE_STAKE else table.remedy_for_age
     elif latest is not None:
         successor = judge_table(latest, limits)
         remedy = Remedy.RENEW if successor.is_accepted else successor.remedy

@@ -60,15 +60,18 @@ class EvmChain(ContractCalls):
         self.call_batch, self.mined_transaction = reads.call_batch, reads.mined_transaction
         self.code_at, self.nonce_at, self.simulate_at = reads.code_at, reads.nonce_at, reads.simulate_at
 
-        state = StateReader(calls, self.eigenlayer, self.aggregator_urls, self.configured_url)
+        events = self._event_reader = EventReader(calls, self.scans)
+        state = StateReader(
+            calls, events.logs_matching, self.eigenlayer, self.aggregator_urls, self.configured_url
+        )
         self.workflow, self.latest_workflow = state.workflow, state.latest_workflow
         self.hash_only_phases, self.aggregators = state.hash_only_phases, state.aggregators
         self.execution, self.phase = state.execution, state.phase
         self.simulate_phases_after_results = state.simulate_phases_after_results
         self.operator_table, self.stored_non_signers = state.operator_table, state.stored_non_signers
         self.cached_table = state.cached_table
+        self.has_own_tables, self.is_own_verifier = state.has_own_tables, state.is_own_verifier
 
-        events = self._event_reader = EventReader(calls, self.scans)
         self.head, self.block, self.start_block = events.head, events.block, events.start_block
         self.block_by_hash = events.block_by_hash
         self.finalized_block_number = events.finalized_block_number
@@ -139,10 +142,16 @@ class EvmChain(ContractCalls):
             yield chain
 
     async def uses_eigenlayer(self) -> bool:
-        """Return True if the state machine uses EigenLayer's certificate verifiers, as configured or detected."""
-        from hourglass.chain.tables.core_chain import uses_eigenlayer
+        """Return True if the operators' stake is in EigenLayer, whoever keeps the tables. Raises ChainError."""
+        return self.eigenlayer is not None or await self.has_own_tables() or await self.uses_transporter()
 
-        return self.eigenlayer is not None or await uses_eigenlayer(self._calls)
+    async def uses_transporter(self) -> bool:
+        """Return True if the verifiers are EigenLayer's, as configured or detected. Raises ChainError."""
+        from hourglass.chain.tables.core_chain import has_eigenlayer_verifiers
+
+        if await self.has_own_tables():
+            return False
+        return self.eigenlayer is not None or await has_eigenlayer_verifiers(self._calls)
 
     async def require_table_source(self) -> None:
         """Raises ConfigError(INVALID_CONFIG) if operator tables cannot be read without `chain.eigenlayer`."""

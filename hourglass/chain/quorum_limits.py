@@ -10,6 +10,10 @@ DEFAULT_TABLE_AGE_S = 10 * DAY_S
 
 EigenLayer publishes mainnet tables weekly, so the default tolerates a table that is three days late.
 """
+OWN_TABLE_LIFETIME_S = 10 * DAY_S
+"""The time for which a table of an AVS's own verifier is valid. Mirrors `RefreshRules.sol`."""
+REFRESH_INTERVAL_S = OWN_TABLE_LIFETIME_S // 3
+"""The age at which such a table is refreshed although nothing has changed."""
 
 
 def default_min_stake(total_stake: int) -> int:

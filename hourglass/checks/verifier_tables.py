@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, replace
 
-from hourglass.certificate.table_rule import Remedy, TableFacts, TableLimits, judge_table
+from hourglass.certificate.table_rule import TableFacts, TableLimits, judge_table
 from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.tables.acceptance import LATEST, TableChecker, TableId
@@ -51,7 +51,10 @@ def grade_table(latest: TableFacts | None, limits: TableLimits) -> CheckResult |
     verdict = judge_table(latest, limits)
     if not verdict.is_accepted:
         return fails(verdict.detail, verdict.reason, verdict.advice)
-    seen, advice = f"The latest table is of {format_timestamp(latest.timestamp)}.", Remedy.AWAIT_TABLE.value
+    seen, advice = (
+        f"The latest table is of {format_timestamp(latest.timestamp)}.",
+        latest.remedy_for_age.value,
+    )
     if (until := verdict.valid_until) is not None:
         seen += f" A newer one is needed in {(until - latest.as_of) / 3_600:.1f} h."
         if until - latest.as_of < min(STALE_WARNING_S, (until - latest.timestamp) / 4):

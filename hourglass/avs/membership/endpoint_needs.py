@@ -50,7 +50,7 @@ class EndpointNeeds:
         """Probe the source chain's log range, and the state from which operator tables are rebuilt."""
         if shortfall := await _probe_log_range(self.source):
             yield shortfall
-        if self.role is Role.guardian or not await self.source.uses_eigenlayer():
+        if self.role is Role.guardian or not await self.source.uses_transporter():
             return
         async with AsyncExitStack() as stack:
             core = self.config.eigenlayer

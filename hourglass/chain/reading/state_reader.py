@@ -31,9 +31,11 @@ from hourglass.workflow.limits import MAX_PHASES
 if TYPE_CHECKING:
     from hourglass.certificate.certification import AnyTable
     from hourglass.chain.tables.eigenlayer import EigenLayerTables
+    from hourglass.chain.tables.own import OwnTables, ReadLogs
 
 MAX_TABLES = 64
 """Number of operator tables cached per curve. A table of 1,024 operators takes about 1 MB."""
+MAX_VERIFIERS = 64
 
 TableId = tuple[OperatorSetId, ReferenceTimestamp]
 
@@ -43,6 +45,7 @@ class StateReader:
     """Reads one state machine's state, and caches immutable values."""
 
     calls: ContractCalls
+    read_logs: "ReadLogs"
     eigenlayer: "EigenLayerTables | None" = None
     """Rebuilds BN254 operator tables from EigenLayer's contracts. None if the verifier stores the full tables."""
     aggregator_urls: tuple[str, ...] = ()
@@ -56,6 +59,10 @@ class StateReader:
     _table_reads: CoalescedReads[TableId, "AnyTable"] = field(default_factory=CoalescedReads, init=False)
     _verifier: Address | None = field(default=None, init=False)
     """The cached address of the BN254 certificate verifier, which never changes."""
+    _is_own: BoundedCache[Address, bool] = field(
+        default_factory=partial(BoundedCache, MAX_VERIFIERS), init=False
+    )
+    _own_tables: "OwnTables | None" = field(default=None, init=False)
 
     async def workflow(self, wanted: WorkflowId) -> RegisteredWorkflow | None:
         """Return a registered workflow.
@@ -157,14 +164,38 @@ class StateReader:
         (listed,) = await self.calls.read("aggregators")
         return listed
 
+    async def has_own_tables(self) -> bool:
+        """Return True if the AVS keeps its own operator tables, instead of using EigenLayer's or a local network's."""
+        return await self.is_own_verifier(await self._read_verifier())
+
+    async def is_own_verifier(self, verifier: Address) -> bool:
+        """Return True if a verifier has the interface of an AVS's own. `own_verifiers.py` verifies its code."""
+        if (is_own := self._is_own.get(verifier)) is None:
+            try:
+                await self.calls.view(load_contract("Bn254AvsVerifier"), verifier, "REFRESH_INTERVAL")
+            except RevertedError:
+                is_own = False
+            else:
+                is_own = True
+            self._is_own[verifier] = is_own
+        return is_own
+
+    async def _read_verifier(self) -> Address:
+        if self._verifier is None:
+            (self._verifier,) = await self.calls.read("verifier")
+        assert self._verifier is not None
+        return self._verifier
+
     async def operator_table(
         self, operator_set: OperatorSetId, reference_timestamp: ReferenceTimestamp
     ) -> "AnyTable":
         """Return an operator table, rebuilt and verified against its certificate verifier. Tables are cached."""
         table_id = (operator_set, reference_timestamp)
-        return self.cached_table(*table_id) or await self._table_reads.read(
-            table_id, partial(self._read_and_cache_table, table_id)
-        )
+        if (table := self.cached_table(*table_id)) is not None:
+            if self._own_tables is None or await self._own_tables.is_current(table):
+                return table
+            self._tables[table.curve].pop(table_id, None)
+        return await self._table_reads.read(table_id, partial(self._read_and_cache_table, table_id))
 
     def cached_table(
         self, operator_set: OperatorSetId, reference_timestamp: ReferenceTimestamp
@@ -177,10 +208,10 @@ class StateReader:
         self, operator_set: OperatorSetId, timestamp: ReferenceTimestamp, indices: Collection[int]
     ) -> frozenset[int]:
         """Return the operator indices in `indices` that the BN254 verifier has cached as non-signers."""
-        if self._verifier is None:
-            (self._verifier,) = await self.calls.read("verifier")
+        if await self.has_own_tables():
+            return frozenset()  # An AVS's own verifier caches nobody.
         is_cached = partial(
-            self.calls.view, load_contract("OperatorTable"), self._verifier, "isNonsignerCached"
+            self.calls.view, load_contract("OperatorTable"), await self._read_verifier(), "isNonsignerCached"
         )
         sorted_indices = sorted(indices)
         results = await asyncio.gather(
@@ -200,14 +231,18 @@ class StateReader:
         verifier.
         """
         from hourglass.chain.tables.core_chain import default_table_reader, is_eigenlayer_verifier
+        from hourglass.chain.tables.own import OwnTables
         from hourglass.chain.tables.verifier import has_ecdsa_table
 
-        (verifier,), (ecdsa_verifier,) = await asyncio.gather(
-            self.calls.read("verifier"), self.calls.read("ecdsaVerifier")
+        verifier, (ecdsa_verifier,) = await asyncio.gather(
+            self._read_verifier(), self.calls.read("ecdsaVerifier")
         )
         call_ecdsa_verifier = partial(self.calls.call, ecdsa_verifier)
         is_ecdsa = ecdsa_verifier != ZERO_ADDRESS and await has_ecdsa_table(call_ecdsa_verifier, *table_id)
         verifier = ecdsa_verifier if is_ecdsa else verifier
+        if await self.is_own_verifier(verifier):
+            self._own_tables = self._own_tables or OwnTables(self.calls, self.read_logs)
+            return await self._own_tables.read(verifier, is_ecdsa, table_id)
         is_detected = self.eigenlayer is not None
         try:
             return await self._read_table_from_verifier(verifier, is_ecdsa, table_id)

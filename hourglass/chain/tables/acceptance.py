@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, NamedTuple
 from hourglass.certificate.table_rule import TableFacts, TableLimits, judge_table
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.tables.operator_sets import (
-    TABLE_UPDATE_INTERVAL_S,
     latest_table_info,
     max_table_age,
     read_latest_timestamp,
+    table_interval_s,
 )
 from hourglass.chain.tables.roots import read_table_updater, read_validity_from_updater
 from hourglass.common.bounded_cache import BoundedCache
@@ -86,7 +86,7 @@ class TableChecker:
             )
             known.facts = replace(known.facts, as_of=(await chain.head()).timestamp, resumed_at=resumed_at)
             known.refreshed_at = now
-        if known.facts.total_stake is None:
+        if known.facts.total_stake is None or known.facts.is_own:
             return known.facts
         timestamp = ReferenceTimestamp(known.facts.timestamp)
         is_valid = await read_validity_from_updater(chain, known.updater, timestamp)
@@ -122,6 +122,7 @@ async def _look_up(chain: "EvmChain", table: TableId, verifier: Address | None, 
     except RevertedError:
         totals = ()  # An ECDSA verifier reverts for an unknown or empty table.
     (staleness_s,) = await chain.view(contract, verifier, "maxOperatorTableStaleness", table.operator_set)
+    is_own = await chain.is_own_verifier(verifier)
     facts = TableFacts(
         as_of=0,
         timestamp=timestamp,
@@ -129,7 +130,8 @@ async def _look_up(chain: "EvmChain", table: TableId, verifier: Address | None, 
         total_stake=sum(totals[:1]) if totals or timestamp == latest else None,
         staleness_s=staleness_s,
         receiver=receiver,
-        interval_s=TABLE_UPDATE_INTERVAL_S.get(chain.chain_id, 0),
+        interval_s=table_interval_s(chain.chain_id, is_own),
+        is_own=is_own,
     )
     updater = await read_table_updater(chain, verifier)
     chain.followed.follow("TransportedTables", verifier, "operatorTableUpdater")

@@ -49,7 +49,7 @@ async def is_eigenlayer_verifier(calls: ContractCalls, verifier: Address) -> boo
         raise
 
 
-async def uses_eigenlayer(calls: ContractCalls) -> bool:
+async def has_eigenlayer_verifiers(calls: ContractCalls) -> bool:
     """Return True if all of the state machine's verifiers are EigenLayer's. Raises ChainError."""
     for function in ("verifier", "ecdsaVerifier"):
         (verifier,) = await calls.read(function)
@@ -77,7 +77,7 @@ def default_table_reader(calls: ContractCalls) -> EigenLayerTables:
 
 async def require_table_source(calls: ContractCalls) -> None:
     """Raise ConfigError if operator tables cannot be read without `chain.eigenlayer`. May also raise ChainError."""
-    if await uses_eigenlayer(calls):
+    if await has_eigenlayer_verifiers(calls):
         try:
             default_table_reader(calls)
         except ChainError as cause:

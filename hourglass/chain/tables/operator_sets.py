@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Any
 
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.port import ChainLog
-from hourglass.chain.quorum_limits import DAY_S
+from hourglass.chain.quorum_limits import DAY_S, REFRESH_INTERVAL_S
 from hourglass.chain.tables.roots import root_is_disabled
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
@@ -23,6 +23,11 @@ and slashing cause additional updates.
 """
 
 
+def table_interval_s(chain_id: int, is_own: bool) -> int:
+    """Return the longest regular time between two tables of an operator set, or 0 if it is unknown."""
+    return REFRESH_INTERVAL_S if is_own else TABLE_UPDATE_INTERVAL_S.get(chain_id, 0)
+
+
 async def operator_set_state(
     chain: "EvmChain", operator_set: OperatorSetId, *, with_members: bool = True
 ) -> "OperatorSetState":
@@ -37,8 +42,9 @@ async def operator_set_state(
     verifier, newest, is_ecdsa = await latest_table_info(chain, operator_set)
     keys_end = await read_bn254_cutoff(chain) if newest and not is_ecdsa else None
     (staleness_s,) = await chain.view(contract, verifier, "maxOperatorTableStaleness", operator_set)
+    is_own = await chain.is_own_verifier(verifier)
     if not newest:
-        return OperatorSetState(operator_set, None, staleness_s, (), None)
+        return OperatorSetState(operator_set, None, staleness_s, (), None, is_own=is_own)
     timestamp = ReferenceTimestamp(newest)
     try:
         (totals,) = await chain.view(contract, verifier, "getTotalStakeWeights", operator_set, timestamp)
@@ -54,9 +60,10 @@ async def operator_set_state(
         totals,
         await _read_members(chain, operator_set, timestamp, any(totals)) if with_members else None,
         keys_end,
-        await root_is_disabled(chain, verifier, timestamp),
-        TABLE_UPDATE_INTERVAL_S.get(chain.chain_id, 0),
+        not is_own and await root_is_disabled(chain, verifier, timestamp),
+        table_interval_s(chain.chain_id, is_own),
         await max_table_age(chain) or 0,
+        is_own,
     )
 
 
@@ -116,14 +123,16 @@ async def table_limits(chain: "EvmChain", operator_set: OperatorSetId) -> "Opera
     contract, staleness_s = load_contract("OperatorTable"), 0
     if newest:
         (staleness_s,) = await chain.view(contract, verifier, "maxOperatorTableStaleness", operator_set)
+    is_own = await chain.has_own_tables()
     return OperatorSetState(
         operator_set,
         None,
         staleness_s,
         (),
         None,
-        renewed_every_s=TABLE_UPDATE_INTERVAL_S.get(chain.chain_id, 0),
+        renewed_every_s=table_interval_s(chain.chain_id, is_own),
         max_table_age_s=await max_table_age(chain) or 0,
+        is_own=is_own,
     )
 
 

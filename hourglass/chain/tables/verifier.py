@@ -1,6 +1,6 @@
 """Operator tables read from a verifier, rebuilt locally, and accepted only if they match its root or total stake."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass
 from typing import Any
 
@@ -57,6 +57,17 @@ async def read_table(
     staleness = await verifier.read("maxOperatorTableStaleness", operator_set)
     if not entries:
         raise ChainError(Reason.TABLE_UNAVAILABLE, f"{operator_set} has no table at {timestamp}.")
+    return build_table(operator_set, timestamp, staleness, entries, info)
+
+
+def build_table(
+    operator_set: OperatorSetId,
+    timestamp: ReferenceTimestamp,
+    staleness: int,
+    entries: Iterable[Any],
+    info: Any,
+) -> OperatorTable:
+    """Build a table from `IOperatorTable.OperatorEntry` rows. Raises ChainError as `check_table` does."""
     backend = default_backend()
     try:
         operators = tuple(

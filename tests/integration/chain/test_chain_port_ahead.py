@@ -91,7 +91,9 @@ async def test_endpoints_vote_on_a_simulation_of_a_real_chain(shared_chain: Shar
         certificate = _as_told(await world.build_result_submission(execution, FIRST, b"agreed"))
         chain, head = evm(world), await world.chain.head()
         voting = EndpointPool((Endpoint(chain.rpc), Endpoint(chain.rpc)), chain.chain_id, quorum=2)
-        reader = StateReader(ContractCalls(voting, chain.chain_id, chain.state_machine, chain.machine))
+        reader = StateReader(
+            ContractCalls(voting, chain.chain_id, chain.state_machine, chain.machine), chain.logs_matching
+        )
         (view,) = await reader.simulate_phases_after_results(execution, (certificate,), (SECOND,))
         assert (view.status, view.started_at) == (PhaseStatus.ACTIVE, head.timestamp + 1)
 

@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, cast
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from eth_abi.abi import encode
@@ -20,7 +20,7 @@ from hourglass.chain.reading.state_reader import MAX_TABLES, StateReader
 from hourglass.chain.reading.view_calls import ContractCalls
 from hourglass.chain.tables.eigenlayer import CoreContracts, EigenLayerTables
 from hourglass.chain.tables.verifier import read_table
-from hourglass.errors import ChainError
+from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.identifiers import (
@@ -163,7 +163,10 @@ async def test_a_table_is_asked_for_once_and_the_oldest_read_are_forgotten() -> 
         async def call(self, _: Address, data: bytes) -> bytes:
             return await verifier.ask(data[:68] + TIME.to_bytes(32, "big") if len(data) > 68 else data)
 
-    reader = StateReader(cast(ContractCalls, Calls()))
+        async def view(self, *_: object) -> None:
+            raise RevertedError(Reason.CALL_REFUSED, "unknown", "The verifier is not an AVS's own.")
+
+    reader = StateReader(cast(ContractCalls, Calls()), AsyncMock())
     table = await reader.operator_table(SET, TIME)
     assert await reader.operator_table(SET, TIME) is table
     later = [await reader.operator_table(SET, ReferenceTimestamp(TIME + 1 + n)) for n in range(MAX_TABLES)]

@@ -1,0 +1,25 @@
+"""Upper estimates of the gas of refreshing an AVS's own table, after Ethereum's Amsterdam fork.
+
+The constants cover both curves on EigenLayer's contracts, with a set's first table and operators that have been slashed
+in every strategy.
+"""
+
+from hourglass.chain.gas_limits import GAS_CAP
+
+FIXED_GAS = 1_100_000
+OPERATOR_GAS = 105_000
+"""The gas for one member, apart from its stake. Storing its row takes half of it."""
+STAKE_GAS = 18_000
+"""The gas of reading one member's stake in one strategy."""
+MAX_REFRESH_GAS = GAS_CAP * 9 // 10
+"""The gas that a set may need. The rest of a transaction's limit is the margin for upgrades of EigenLayer."""
+
+
+def estimate_refresh_gas(members: int, strategies: int) -> int:
+    """Return the most gas that one refresh of such a set takes."""
+    return FIXED_GAS + members * (OPERATOR_GAS + strategies * STAKE_GAS)
+
+
+def max_members(strategies: int) -> int:
+    """Return the most members that one refresh can hold with this many strategies."""
+    return (MAX_REFRESH_GAS - FIXED_GAS) // (OPERATOR_GAS + strategies * STAKE_GAS)

@@ -1,0 +1,100 @@
+"""The client of an AVS's own verifiers, with which aggregators and commands refresh its operator tables."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from enum import IntEnum
+from typing import Protocol
+
+from hourglass.chain.calls import CallContract
+from hourglass.chain.client import EvmChain
+from hourglass.chain.deployed_contract import DeployedContract
+from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.tables.own import BN254_VERIFIER
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, OperatorSetId
+
+
+class RefreshCause(IntEnum):
+    """The reason for which a refresh is due. Mirrors `RefreshRules.Cause`."""
+
+    NONE = 0
+    ROSTER = 1
+    """There is no table yet, or a member has joined, left, registered its key or been slashed."""
+    AGE = 2
+    STAKE = 3
+    """A member has gained its first or lost its last stake, or a twentieth of the stake has moved."""
+
+
+@dataclass(frozen=True, slots=True)
+class RefreshTable(CallContract):
+    """A `refresh` call. The verifier reimburses it as far as its balance allows."""
+
+    is_single_use = True
+    is_reimbursable = True
+    is_essential = True
+
+
+class TableRefresher(Protocol):
+    """One curve's verifier. Every read may raise ChainError."""
+
+    @property
+    def address(self) -> Address:
+        """The verifier's address."""
+
+    async def operator_sets(self) -> Sequence[OperatorSetId]:
+        """Return the AVS's operator sets that have had a table."""
+
+    async def refresh_cause(self, operator_set: OperatorSetId) -> RefreshCause:
+        """Return the reason for which a refresh would succeed now. The call reads every member's stake and key."""
+
+    async def latest_timestamp(self, operator_set: OperatorSetId) -> int:
+        """Return the reference timestamp of the set's latest table, or 0 if it has none."""
+
+    async def balance(self) -> int:
+        """Return the wei from which the verifier reimburses refreshes."""
+
+    def build_refresh_call(self, operator_set: OperatorSetId) -> RefreshTable:
+        """Encode the call that refreshes a set's table."""
+
+
+class OwnVerifier(DeployedContract):
+    """Implements `TableRefresher` for a deployed verifier of either curve."""
+
+    @classmethod
+    def at(cls, chain: EvmChain, address: Address) -> "OwnVerifier":
+        """Return a client. Both curves' verifiers have the functions that it calls."""
+        return cls(chain, address, load_contract(BN254_VERIFIER))
+
+    async def operator_sets(self) -> list[OperatorSetId]:
+        """Return the AVS's operator sets that have had a table."""
+        if not (numbers := await self.read_one("operatorSetIds")):
+            return []
+        avs = await self.read_one("avs")
+        return [OperatorSetId(avs, number) for number in numbers]
+
+    async def refresh_cause(self, operator_set: OperatorSetId) -> RefreshCause:
+        """Return the reason for which a refresh would succeed now."""
+        return RefreshCause(await self.read_one("refreshCause", operator_set))
+
+    async def latest_timestamp(self, operator_set: OperatorSetId) -> int:
+        """Return the reference timestamp of the set's latest table, or 0 if it has none."""
+        return int(await self.read_one("latestReferenceTimestamp", operator_set))
+
+    async def balance(self) -> int:
+        """Return the wei from which the verifier reimburses refreshes."""
+        return await self.chain.balance(self.address)
+
+    def build_refresh_call(self, operator_set: OperatorSetId) -> RefreshTable:
+        """Encode the call that refreshes a set's table."""
+        return RefreshTable(self.address, self.contract.encode_call("refresh", operator_set))
+
+
+async def open_own_verifiers(chain: EvmChain) -> list[OwnVerifier]:
+    """Return the state machine's verifiers, or none if it uses another kind. Raises ChainError."""
+    if not await chain.has_own_tables():
+        return []
+    addresses = [(await chain.read(view))[0] for view in ("verifier", "ecdsaVerifier")]
+    return [
+        OwnVerifier.at(chain, address)
+        for address in addresses
+        if address != ZERO_ADDRESS and await chain.is_own_verifier(address)
+    ]
