@@ -12,6 +12,7 @@ from hourglass.avs.file_writing import write_record
 from hourglass.avs.planning.changes import Change
 from hourglass.avs.record import record_path
 from hourglass.avs.steps import AvsPlan, make_plan
+from hourglass.avs.steps.own_tables import plan_upkeep
 from hourglass.avs.steps.ownership import proposers
 from hourglass.chain.contracts.call_descriptions import describe_call
 from hourglass.chain.contracts.safe import SafeCall
@@ -105,6 +106,33 @@ class Applier:
                 await write_record(record_path(self.avs_file), self.deployment)
                 plan = await make_plan(self.deployment)
         return plan
+
+    async def keep_tables(self) -> bool:
+        """Send the due refreshes and top-ups, and return True if any was sent. Raises ChainError.
+
+        A call that this account cannot pay for is left waiting, because the AVS's changes do not depend on it.
+        """
+        site, sent_before = self.deployment.source, len(self.sent)
+        for change in await plan_upkeep(self.deployment):
+            obstacle = (
+                "Run this command with any --key." if self.account is None else await self._try(site, change)
+            )
+            if obstacle:
+                detail = f"Someone must {change.description}. {obstacle}"
+                self.waiting.append({"chain": site.chain_id, "for": "upkeep", "detail": detail})
+        return len(self.sent) > sent_before
+
+    async def _try(self, site: AvsSite, change: Change) -> str:
+        """Send one call of the upkeep. Return what keeps the account from sending it, or an empty string."""
+        try:
+            await self._send(site, change)
+        except ChainError as error:
+            if error.reason is Reason.INSUFFICIENT_FUNDS:
+                return "The account has too little ether."
+            if not isinstance(error, RevertedError) or error.error_name != "RefreshNotDue":
+                raise
+            # An aggregator has sent the refresh first.
+        return ""
 
     def require_useful_key(self) -> None:
         """Raise ConfigError if the account sent nothing, and another account's key is needed."""

@@ -1,7 +1,7 @@
 """The model of the AVS file, `avs.yaml`."""
 
 from pathlib import Path
-from typing import Self
+from typing import Literal, Self
 from urllib.parse import urlsplit
 
 from pydantic import Field, model_validator
@@ -12,7 +12,7 @@ from hourglass.bus.server_settings import AUTHORITY
 from hourglass.chain.config import ConnectionConfig, TransactionsConfig
 from hourglass.chain.fees.terms import Terms
 from hourglass.chain.fees.vault import FeeSchedule
-from hourglass.chain.quorum_limits import DAY_S, DEFAULT_TABLE_AGE_S, MAX_TABLE_AGE_S
+from hourglass.chain.quorum_limits import DAY_S, DEFAULT_TABLE_AGE_S, MAX_TABLE_AGE_S, OWN_TABLE_LIFETIME_S
 from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.extensions.fees.earlier.meter import DEFAULT_PERIOD_S, DEFAULT_WINDOW_S, StreamRate
 from hourglass.settings.quantities import Amount, BasisPoints, Share
@@ -76,6 +76,10 @@ class Contracts(StrictModel):
     """The `Guard`, with which the guardian stops deliveries and feeds."""
     registrar: NonZeroAddress | None = None
     """The `WorkflowAVSRegistrar`, on the stake chain."""
+    bn254_verifier: NonZeroAddress | None = None
+    """The `Bn254AvsVerifier`, with `tables: own`. Only one that `apply` deployed can be adopted."""
+    ecdsa_verifier: NonZeroAddress | None = None
+    """The `EcdsaAvsVerifier`, with `tables: own`."""
     state_machine: NonZeroAddress | None = None
     """The proxy of the `WorkflowStateMachine`."""
     fee_vault: NonZeroAddress | None = None
@@ -146,8 +150,8 @@ class OperatorSetConfig(StrictModel):
     curve: Curve = "bn254"
     """The curve of the operators' signing keys. It cannot change later."""
     strategies: AddressList = Field(min_length=1, max_length=32)
-    """The EigenLayer strategies whose stake counts. The default table calculators add up shares without weighting
-    them, so list only strategies whose shares have a similar value.
+    """The EigenLayer strategies whose stake counts. Tables add up shares without weighting them, so list only
+    strategies whose shares have a similar value.
     """
     min_stake: Amount = Field(gt=0, lt=2**256)
     """The least total stake, in shares, with which destination chains accept the set's signatures. The invitation
@@ -155,10 +159,10 @@ class OperatorSetConfig(StrictModel):
     """
     max_staleness_s: int = Field(default=DEFAULT_TABLE_AGE_S, ge=0, lt=2**32)
     """Age at which EigenLayer's verifiers reject a table. It must be at least EigenLayer's update interval. With 0,
-    tables never expire.
+    tables never expire. With `tables: own`, it is always 10 days.
     """
     table_calculator: NonZeroAddress | None = None
-    """A custom table calculator. Default: EigenLayer's calculator for the curve."""
+    """With `tables: eigenlayer`, a custom table calculator. Default: EigenLayer's calculator for the curve."""
     recipient: NonZeroAddress | None = None
     """The account that receives slashed stake, usually a Safe that compensates victims. It needs `slashing`, and is
     fixed when the set is created. Default: slashed stake is burned.
@@ -361,12 +365,19 @@ class AvsConfig(StrictModel):
     """The chain of EigenLayer's core contracts, if it is neither `chain` nor one of `chains`."""
     chains: tuple[DestinationChain, ...] = Field(default=(), max_length=16)
     """Destination chains."""
+    tables: Literal["own", "eigenlayer"] = "eigenlayer"
+    """Who keeps the operator tables. With `own`, which `avs init` writes, the AVS has verifiers that anyone can
+    refresh. With `eigenlayer`, every result depends on EigenLayer's off-chain transporter. Destination chains and
+    TaskMailbox tasks need `eigenlayer`. A state machine cannot change its verifiers.
+    """
     operator_sets: tuple[OperatorSetConfig, ...] = Field(default=(), max_length=8)
     """The operator sets. With none, `apply` changes nothing in EigenLayer."""
     operators: AddressList = Field(default=(), max_length=MAX_OPERATORS)
     """The operators that may register."""
     open_registration: bool = False
-    """Let any operator register. Many operators with little stake can then halt a BN254 operator set."""
+    """Let any operator register. Many operators with little stake can then halt a BN254 operator set. It needs
+    `tables: eigenlayer`.
+    """
     aggregators: AddressList = Field(min_length=1, max_length=MAX_AGGREGATORS)
     """The aggregators' accounts."""
     aggregator_urls: dict[NonZeroAddress, ApiUrl] = Field(default={})
@@ -385,6 +396,11 @@ class AvsConfig(StrictModel):
     """The message bus."""
 
     @property
+    def has_own_tables(self) -> bool:
+        """True if the AVS keeps its operator tables in verifiers of its own."""
+        return self.tables == "own"
+
+    @property
     def all_chains(self) -> tuple[AvsChain, ...]:
         """Every chain in the file, starting with the source chain."""
         return (self.chain, *([self.stake_chain] if self.stake_chain else []), *self.chains)
@@ -400,7 +416,9 @@ class AvsConfig(StrictModel):
         return {entry.id: entry for entry in self.operator_sets}[number]
 
     def table_calculator(self, operator_set: OperatorSetConfig) -> str | None:
-        """Return the address of an operator set's table calculator, or None if none is known."""
+        """Return the address of an operator set's table calculator, or None if none is known or needed."""
+        if self.has_own_tables:
+            return None
         default: str | None = getattr(
             self.core_chain.eigenlayer_addresses, f"{operator_set.curve}_table_calculator"
         )
@@ -425,7 +443,52 @@ class AvsConfig(StrictModel):
         return self
 
     @model_validator(mode="after")
+    def _check_own_tables(self) -> Self:
+        if not self.has_own_tables:
+            if any(
+                chain.contracts.bn254_verifier or chain.contracts.ecdsa_verifier for chain in self.all_chains
+            ):
+                raise ValueError(
+                    "a verifier in `contracts` needs `tables: own`: set that, or remove the verifier"
+                )
+            return self
+        instead = "or set `tables: eigenlayer`, which depends on EigenLayer's transporter"
+        if self.chains:
+            raise ValueError(
+                f"an AVS's own tables do not reach destination chains yet: remove `chains`, {instead}"
+            )
+        if (
+            self.stake_chain
+            or STAKE_CHAIN_OF.get(self.chain.chain_id, self.chain.chain_id) != self.chain.chain_id
+        ):
+            raise ValueError(
+                "an AVS's own tables are read from EigenLayer's contracts on `chain`: make `chain` Ethereum or "
+                f"Sepolia and remove `stake_chain`, {instead}"
+            )
+        if self.open_registration:
+            raise ValueError(
+                "with `open_registration`, anyone could add more members than one refresh can hold, and so stop the "
+                f"AVS: remove it and list `operators`, {instead}"
+            )
+        for entry in self.operator_sets:
+            if entry.table_calculator:
+                raise ValueError(
+                    f"an AVS's own tables count slashable shares, and nobody can choose other weights: remove the "
+                    f"`table_calculator` of operator set {entry.id}, {instead}"
+                )
+            if entry.max_staleness_s != OWN_TABLE_LIFETIME_S:
+                raise ValueError(
+                    f"an AVS's own tables always last 10 days, not {entry.max_staleness_s:,} s: remove the "
+                    f"`max_staleness_s` of operator set {entry.id}. To use newer tables only, set "
+                    "`chain.max_table_age_s`"
+                )
+        _require_addresses(self.chain, *CORE_NAMES)
+        return self
+
+    @model_validator(mode="after")
     def _check_eigenlayer(self) -> Self:
+        if self.has_own_tables:
+            return self
         core = self.core_chain
         for chain in self.all_chains:
             needed = STAKE_CHAIN_OF.get(chain.chain_id, core.chain_id)
@@ -464,7 +527,7 @@ class AvsConfig(StrictModel):
                 "`slashing.arbiter`, or remove `slashing`"
             )
         for entry in self.operator_sets:
-            _require_time_to_slash(slashing, entry)
+            _require_time_to_slash(slashing, entry, self.has_own_tables)
         if slashing.arbiter:
             self._require_independence(slashing.arbiter, slashing.vetoer)
         return self
@@ -482,7 +545,7 @@ class AvsConfig(StrictModel):
             interested[account] = f"the {role}"
 
 
-def _require_time_to_slash(slashing: SlashingConfig, entry: OperatorSetConfig) -> None:
+def _require_time_to_slash(slashing: SlashingConfig, entry: OperatorSetConfig, is_age_fixed: bool) -> None:
     """Reject timings with which an operator could start to leave, sign under the old table, and keep its stake."""
     age_s = entry.max_staleness_s
     if not age_s:
@@ -490,10 +553,15 @@ def _require_time_to_slash(slashing: SlashingConfig, entry: OperatorSetConfig) -
             f"with `slashing`, the tables of operator set {entry.id} must expire: set max_staleness_s"
         )
     if (excess_s := age_s + slashing.ruling_s + slashing.veto_window_s + EXECUTION_S - SLASHABLE_S) > 0:
+        times = f"ruling_s ({slashing.ruling_s:,}) or veto_window_s ({slashing.veto_window_s:,})"
+        remedy = (
+            f"{times}, which must leave 10 days for a table's life and an hour for the execution"
+            if is_age_fixed
+            else f"max_staleness_s ({age_s:,}), {times}, which must leave an hour for the execution"
+        )
         raise ValueError(
-            f"stake can leave in 14 days, but operator set {entry.id} needs {excess_s:,} s more to slash it: shorten "
-            f"max_staleness_s ({age_s:,}), ruling_s ({slashing.ruling_s:,}) or veto_window_s "
-            f"({slashing.veto_window_s:,}), which must leave an hour for the execution"
+            f"stake can leave in 14 days, but operator set {entry.id} needs {excess_s:,} s more to slash it: "
+            f"shorten {remedy}"
         )
 
 

@@ -4,21 +4,25 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from hourglass.avs.config import AvsChain, AvsConfig, Contracts
+from hourglass.avs.config import AvsChain, AvsConfig, Contracts, OperatorSetConfig
 from hourglass.avs.history import Grants, LogHistory
 from hourglass.avs.record import ChainRecord
 from hourglass.avs.slashing.slasher import SlashingScope
+from hourglass.avs.values import Curve
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.create2 import SALT, compute_create2_address
 from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.tables.own import BN254_VERIFIER, ECDSA_VERIFIER
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import Address
+from hourglass.workflow.identifiers import Address, OperatorSetId
 
 MACHINE, TIMELOCK, REGISTRAR = "WorkflowStateMachine", "TimelockController", "WorkflowAVSRegistrar"
 MANAGER, PERMISSIONS = "LocalAllocationManager", "LocalPermissionController"
 KEYS, TABLE_REGISTRY = "LocalKeyRegistrar", "LocalCrossChainRegistry"
 """The stand-ins have the function signatures of EigenLayer's contracts, so their ABIs serve for both."""
+OWN_VERIFIERS: dict[Curve, str] = {"bn254": BN254_VERIFIER, "ecdsa": ECDSA_VERIFIER}
+"""The contracts that keep an AVS's own tables. Each has the role `CURVE_verifier`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,6 +78,19 @@ class AvsSite:
     def eigenlayer(self, name: str) -> Address:
         """Return the address of an EigenLayer contract, by its field in `EigenLayerAddresses`."""
         return Address.parse(getattr(self.config.eigenlayer_addresses, name))
+
+    def find_verifier(self, curve: Curve) -> Address | None:
+        """Return the AVS's own verifier for a curve, or else EigenLayer's, or None if neither is known."""
+        transported = getattr(self.config.eigenlayer_addresses, f"{curve}_verifier")
+        return self.addresses.get(f"{curve}_verifier") or (
+            Address.parse(transported) if transported else None
+        )
+
+    def verifier(self, curve: Curve) -> Address:
+        """Return the verifier for a curve that the AVS uses on this chain."""
+        verifier = self.find_verifier(curve)
+        assert verifier is not None, "the AVS file requires an address"
+        return verifier
 
     async def read(
         self, contract: str, at: Address, function: str, *arguments: Any, default: Any = None
@@ -149,6 +166,10 @@ class AvsDeployment:
             site.addresses["state_machine"] if site is self.source else None,
             site.record.first_block or 0,
         )
+
+    def operator_set_id(self, entry: OperatorSetConfig) -> OperatorSetId:
+        """Return the ID of one of the file's operator sets."""
+        return OperatorSetId(self.avs, entry.id)
 
     async def first_block(self) -> int:
         """Return a block of the stake chain before which nobody acted as the AVS. Raises ChainError."""

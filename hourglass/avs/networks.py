@@ -13,6 +13,10 @@ BASE, BASE_SEPOLIA = 8_453, 84_532
 CHAIN_IDS = {"ethereum": MAINNET, "base": BASE, "sepolia": SEPOLIA, "base-sepolia": BASE_SEPOLIA}
 STAKE_CHAIN_OF: dict[int, int] = {MAINNET: MAINNET, BASE: MAINNET, SEPOLIA: SEPOLIA, BASE_SEPOLIA: SEPOLIA}
 """The chain that holds the stake behind each known chain's operator tables."""
+TRANSPORTER_WARNING = (
+    "The AVS uses EigenLayer's operator tables, so it works only while EigenLayer's off-chain transporter publishes "
+    "them. On mainnet, it appears to have stopped on 30 April 2026."
+)
 
 
 class EigenLayerAddresses(StrictModel):

@@ -6,7 +6,7 @@ from typing import Any
 
 from hourglass.avs.deployment import MANAGER, AvsDeployment, AvsSite
 from hourglass.avs.planning.changes import Change
-from hourglass.avs.values import format_shares
+from hourglass.avs.values import CURVE_TYPES, format_shares
 from hourglass.chain.contracts.upgrades import GAS_OF_BYTE, GAS_OF_CREATION
 from hourglass.chain.encoding.catalogue import decode_bundled_error
 from hourglass.chain.encoding.decoding import format_contract_error
@@ -98,9 +98,10 @@ async def list_permanent_choices(deployment: AvsDeployment, site: AvsSite) -> di
 
     if site is deployment.source and await is_new("state_machine"):
         choices["the AVS's address"] = str(deployment.avs)
-        for curve in ("bn254", "ecdsa"):
-            if verifier := getattr(site.config.eigenlayer_addresses, f"{curve}_verifier"):
-                choices[f"{curve}_verifier"] = verifier
+        choices["tables"] = config.tables
+        for curve in CURVE_TYPES:
+            if verifier := site.find_verifier(curve):
+                choices[f"{curve}_verifier"] = str(verifier)
     for entry in config.operator_sets if site is deployment.stake else ():
         manager = site.eigenlayer("allocation_manager")
         if not await site.read(MANAGER, manager, "isOperatorSet", (deployment.avs, entry.id)):
@@ -119,7 +120,7 @@ async def list_permanent_choices(deployment: AvsDeployment, site: AvsSite) -> di
             choices |= {
                 "source chain": str(deployment.source.chain_id),
                 "operator_set": str(accepted.id),
-                f"{accepted.curve}_verifier": str(site.eigenlayer(f"{accepted.curve}_verifier")),
+                f"{accepted.curve}_verifier": str(site.verifier(accepted.curve)),
                 "threshold": f"{chain.threshold / 100:g}%",
                 "min_stake": format_shares(accepted.min_stake),
                 "max_table_age_s": format_duration(chain.max_table_age_s),

@@ -19,13 +19,22 @@ from hourglass.avs.config import (
     OperatorSetConfig,
     SlashingConfig,
 )
-from hourglass.avs.deployment import MACHINE, MANAGER, REGISTRAR, TIMELOCK, AvsDeployment, AvsSite
+from hourglass.avs.deployment import (
+    MACHINE,
+    MANAGER,
+    OWN_VERIFIERS,
+    REGISTRAR,
+    TIMELOCK,
+    AvsDeployment,
+    AvsSite,
+)
 from hourglass.avs.history import LogCache
 from hourglass.avs.record import Record
 from hourglass.avs.slashing.slasher import JUDGE, SALTS, SLASHER, WAD, Powers, Slasher, SlasherTerms
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.builds import Build
 from hourglass.chain.contracts.create2 import SALT, compute_create2_address
+from hourglass.chain.contracts.own_verifiers import VerifierOrigin
 from hourglass.chain.contracts.upgrades import PARTS
 from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.endpoints.opening import open_endpoints
@@ -116,6 +125,7 @@ async def _find_avs(config: AvsConfig, record: Record, source: AvsSite) -> Addre
 
 async def _place_on_source(deployment: AvsDeployment) -> None:
     config, site = deployment.config, deployment.source
+    _place_verifiers(deployment)
     if "state_machine" not in site.addresses:
         await _place_state_machine(site, deployment.avs)
     machine = site.addresses["state_machine"]
@@ -130,9 +140,21 @@ async def _place_on_source(deployment: AvsDeployment) -> None:
         await place_fee_vault(site, config.fees)
 
 
+def _place_verifiers(deployment: AvsDeployment) -> None:
+    """Place both curves' verifiers, so that operators can check the second before any set moves to its curve."""
+    site = deployment.source
+    for curve, contract in OWN_VERIFIERS.items():
+        if deployment.config.has_own_tables:
+            core = site.eigenlayer("allocation_manager"), site.eigenlayer("key_registrar")
+            origin = VerifierOrigin(deployment.avs, site.timelock, site.chain_id, *core)
+            site.place(f"{curve}_verifier", contract, origin, salt=SALT)
+        else:
+            site.addresses.pop(f"{curve}_verifier", None)
+
+
 async def _place_state_machine(site: AvsSite, avs: Address) -> None:
     """Place the state machine of this release, unless the owner has set up that of an earlier one."""
-    timelock, verifier = str(site.timelock), str(site.eigenlayer("bn254_verifier"))
+    timelock, verifier = str(site.timelock), str(site.verifier("bn254"))
     # The aggregators are set later, so that editing them does not change the address.
     initialize = load_contract(MACHINE).encode_call("initialize", timelock, verifier, str(avs), [timelock])
 
@@ -173,7 +195,7 @@ def _place_on_destination(deployment: AvsDeployment, entry: DestinationChain) ->
         "GuardedRemoteDeliveries",
         deployment.source.chain_id,
         str(deployment.source.addresses["reports"]),
-        str(site.eigenlayer(f"{operator_set.curve}_verifier")),
+        str(site.verifier(operator_set.curve)),
         operator_set.curve == "ecdsa",
         (str(deployment.avs), operator_set.id),
         entry.threshold,

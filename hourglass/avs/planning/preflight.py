@@ -1,13 +1,16 @@
 """Refuses an AVS file that cannot be applied, before any gas is spent."""
 
 from hourglass.avs.config import CORE_NAMES, DestinationChain
-from hourglass.avs.deployment import MACHINE, TABLE_REGISTRY, TIMELOCK, AvsDeployment, AvsSite
+from hourglass.avs.deployment import MACHINE, OWN_VERIFIERS, TABLE_REGISTRY, TIMELOCK, AvsDeployment, AvsSite
+from hourglass.avs.steps.own_tables import count_members
 from hourglass.avs.steps.ownership import proposers
 from hourglass.chain.contracts.create2 import FACTORY
+from hourglass.chain.contracts.own_verifiers import is_genuine_verifier
 from hourglass.chain.contracts.timelock import Timelock
 from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.tables.refresh_gas import max_members
 from hourglass.settings.usage_errors import invalid_config_error
-from hourglass.workflow.identifiers import Address
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 
 GUARD_LINK = ("deliveries", "GuardedDeliveries", "guard", "guard")
 SOURCE_LINKS = [
@@ -27,7 +30,10 @@ async def check_applicable(deployment: AvsDeployment) -> None:
         await _check_contracts(site, _needed_from_eigenlayer(deployment, site))
     await _check_state_machine(deployment)
     await _check_links(deployment)
-    if deployment.config.operator_sets:
+    if deployment.config.has_own_tables:
+        await _check_own_verifiers(deployment)
+        await _check_set_sizes(deployment)
+    elif deployment.config.operator_sets:
         await _check_table_transport(deployment)
     for entry in deployment.config.chains:
         await _check_destination(deployment, entry)
@@ -35,6 +41,8 @@ async def check_applicable(deployment: AvsDeployment) -> None:
 
 def _needed_from_eigenlayer(deployment: AvsDeployment, site: AvsSite) -> dict[str, str | None]:
     config, addresses = deployment.config, site.config.eigenlayer_addresses
+    if config.has_own_tables:
+        return {name: getattr(addresses, name) for name in CORE_NAMES}
     names = ["bn254_verifier", "ecdsa_verifier"]
     if site is deployment.source and config.fees:
         names.append("key_registrar")
@@ -80,16 +88,67 @@ async def _check_state_machine(deployment: AvsDeployment) -> None:
     site = deployment.source
     machine = site.addresses["state_machine"]
     if await site.chain.has_code(machine):
-        verifier, expected = await site.read(MACHINE, machine, "verifier"), site.eigenlayer("bn254_verifier")
+        verifier, expected = await site.read(MACHINE, machine, "verifier"), site.verifier("bn254")
         if verifier != expected:
+            remedy = await _explain_other_verifier(deployment, verifier)
             raise invalid_config_error(
-                f"The state machine {machine} uses the verifier {verifier}, but the file has {expected}."
+                f"The state machine {machine} uses the verifier {verifier}, but the file has {expected}.{remedy}"
             )
     elif "timelock" in site.creations and await site.read(TIMELOCK, site.timelock, "getMinDelay"):
         raise invalid_config_error(
             f"The timelock {site.timelock} has already launched an AVS with this name and owner, but with another "
             "state machine. Restore the .lock file, or list the deployed contracts under `contracts`."
         )
+
+
+async def _explain_other_verifier(deployment: AvsDeployment, verifier: Address) -> str:
+    """Return the remedy, after a space, if the state machine has the other kind of tables than the file."""
+    is_own = await deployment.source.chain.is_own_verifier(verifier)
+    if is_own == deployment.config.has_own_tables:
+        return " Name it in `contracts.bn254_verifier`, or restore the .lock file." if is_own else ""
+    current = "own" if is_own else "eigenlayer"
+    return (
+        f" A state machine cannot change its tables. Set `tables: {current}` to keep it. To replace it, see the "
+        "manual's page upgrade#move-an-avs-to-its-own-tables."
+    )
+
+
+async def _check_own_verifiers(deployment: AvsDeployment) -> None:
+    """Refuse a named or recorded verifier that `apply` did not deploy, and a state machine with another for ECDSA."""
+    site = deployment.source
+    core = {name: site.eigenlayer(name) for name in ("allocation_manager", "key_registrar")}
+    for curve, contract in OWN_VERIFIERS.items():
+        verifier = site.verifier(curve)
+        if f"{curve}_verifier" in site.creations:
+            continue
+        if not await is_genuine_verifier(site.chain, contract, verifier, avs=deployment.avs, **core):
+            raise invalid_config_error(
+                f"The {curve}_verifier {verifier} is not a {contract} that `hourglass avs apply` deployed for this "
+                "AVS. Remove it from `contracts` and from the .lock file."
+            )
+    machine = site.addresses["state_machine"]
+    connected = await site.read(MACHINE, machine, "ecdsaVerifier", default=ZERO_ADDRESS)
+    if connected not in (ZERO_ADDRESS, site.verifier("ecdsa")):
+        raise invalid_config_error(
+            f"The state machine {machine} uses the ECDSA verifier {connected}, but the file has "
+            f"{site.verifier('ecdsa')}. Name it in `contracts.ecdsa_verifier`, or restore the .lock file."
+        )
+
+
+async def _check_set_sizes(deployment: AvsDeployment) -> None:
+    """Refuse a set that one refresh cannot hold. Members that the file ejects do not count, so it can shrink a set."""
+    admits_by_file = "registrar" in deployment.stake.addresses
+    for entry in deployment.config.operator_sets:
+        members = (
+            len(deployment.config.operators) if admits_by_file else await count_members(deployment, entry)
+        )
+        strategies = len(entry.strategies)
+        if members > (limit := max_members(strategies)):
+            raise invalid_config_error(
+                f"Operator set {entry.id} can have {members} members, but one refresh of its table can hold only "
+                f"{limit} with {strategies} strategies, because it must fit one transaction. List fewer `operators` "
+                "or fewer `strategies`."
+            )
 
 
 async def _check_links(deployment: AvsDeployment) -> None:

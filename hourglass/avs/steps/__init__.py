@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from hourglass.avs.deployment import AvsDeployment
 from hourglass.avs.planning.changes import AvsStep, Change, Note
-from hourglass.avs.steps import contracts, eigenlayer, fees, mistakes, ownership
+from hourglass.avs.steps import contracts, eigenlayer, fees, mistakes, own_tables, ownership
 
 STEPS: tuple[AvsStep, ...] = (
     contracts.deploy_contracts,
@@ -22,6 +22,7 @@ STEPS: tuple[AvsStep, ...] = (
     ownership.configure_timelocks,
     mistakes.flag_minimum_stakes,
     mistakes.flag_missing_accounts,
+    own_tables.flag_overfull_sets,
     eigenlayer.await_tables,
 )
 

@@ -36,7 +36,7 @@ async def configure_state_machine(deployment: AvsDeployment) -> Findings:
         yield machine.change(
             f"set the aggregators to {', '.join(config.aggregators)}", "setAggregators", aggregators
         )
-    verifier = site.config.eigenlayer_addresses.ecdsa_verifier
+    verifier = site.find_verifier("ecdsa")
     if verifier and await machine.read("ecdsaVerifier", default=ZERO_ADDRESS) == ZERO_ADDRESS:
         yield machine.change(f"set the ECDSA verifier to {verifier}", "setEcdsaVerifier", verifier)
     age_s: int | None = MAX_TABLE_AGE_S

@@ -172,6 +172,8 @@ async def admit_operators(deployment: AvsDeployment) -> Findings:
 
 async def request_tables(deployment: AvsDeployment) -> Findings:
     """Ask EigenLayer to generate each set's operator table and to transport it to every supported chain."""
+    if deployment.config.has_own_tables:
+        return  # An earlier request stays, because TaskMailbox tasks and a former state machine may still use it.
     site = deployment.stake
     for entry in deployment.config.operator_sets:
         registry = Target(site, TABLE_REGISTRY, site.eigenlayer("cross_chain_registry"))
@@ -220,14 +222,17 @@ async def await_tables(deployment: AvsDeployment) -> Findings:
                 if stake is None
                 else f"has {format_shares(stake)} in its table, and needs {format_shares(entry.min_stake)}"
             )
-            remedy = (
-                f"{members} operators have joined. EigenLayer's next table update will include their stake."
+            update = (
+                "A running aggregator adds their stake within minutes, and so does `hourglass avs apply`."
+                if config.has_own_tables
+                else "EigenLayer's next table update will include their stake."
             )
+            remedy = f"{members} operators have joined. {update}"
             yield Note(site.chain_id, f"Operator set {entry.id} {state}. {remedy}", waits_for="table")
 
 
 async def _stake_in_table(site: AvsSite, avs: Address, entry: OperatorSetConfig) -> int | None:
-    verifier, key = site.eigenlayer(f"{entry.curve}_verifier"), (avs, entry.id)
+    verifier, key = site.verifier(entry.curve), (avs, entry.id)
     if not (timestamp := await site.read("OperatorTable", verifier, "latestReferenceTimestamp", key)):
         return None
     # The ECDSA verifier reverts for a table without operators.

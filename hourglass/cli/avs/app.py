@@ -120,9 +120,13 @@ async def apply(
     written to a file for the Safe's Transaction Builder. A launch needs one run. For a later change, run the command
     again after the timelock's delay. After an interruption, it sends only what is missing.
 
+    With `tables: own`, any account also refreshes the operator tables that are due, and tops up the balance from which
+    the verifier reimburses aggregators.
+
     Exits with 2 if --key can send nothing because the next transactions need another account's key.
     """
     from hourglass.avs.applying import Applier
+    from hourglass.avs.steps import make_plan
     from hourglass.chain.transactions.account import load_account
     from hourglass.chain.transactions.account_config import KeyConfig
     from hourglass.cli.avs import outputs
@@ -143,7 +147,7 @@ async def apply(
         applier = Applier(deployment, file, account, TerminalProgress())
         await applier.finish_previous_run()
         planned, fields = await await_with_progress("Reading the chains", review_plan(deployment, file))
-        if planned.changes:
+        if planned.changes or fields["upkeep"]:
             print_plan(fields, to_stderr=True)
             if account is not None:
                 require_consent(f"Apply these changes, paying from {account.address}?", yes)
@@ -154,11 +158,13 @@ async def apply(
             outputs.write_network_file(network_file, deployment, invitation)
             outputs.write_invitation(invitation, deployment)
             written = {"network file": str(network_file), "invitation": str(invitation)}
+        if await applier.keep_tables():
+            remaining = await make_plan(deployment)
     if key is not None:
         applier.require_useful_key()
     result = {"avs": str(deployment.avs), "complete": not remaining.changes, **written}
     _show_result(output, result, remaining, applier)
-    if applier.waiting and output is Format.table:
+    if remaining.changes and output is Format.table:
         # A former admin's handover is followed by the owner's operation, which needs another run.
         is_last_round = not is_launched and all(
             change.sender == deployment.sites[change.chain_id].timelock for change in remaining.changes

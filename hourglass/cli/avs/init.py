@@ -32,6 +32,7 @@ key:
 
 chain: # the state machine's chain; `fees` and the slashing of double-signing need Ethereum here, or Sepolia
 {source}
+{tables}
 {destinations}
 
 operator_sets:
@@ -39,7 +40,7 @@ operator_sets:
     curve: bn254
     strategies: ["{strategy}"]
     min_stake: {min_stake} # the least total stake, in shares
-    max_staleness_s: 12d13h # a stream of 102 hours can then start on a weekly table that is a day late
+{staleness}\
 operators: {operators} # the accounts that may register; at 66.67%, four with equal stakes tolerate one outage
 aggregators: {aggregators}
 aggregator_urls: {aggregator_urls} # each aggregator's status API, by account, for authors and payers
@@ -54,6 +55,13 @@ bus:
   url: {bus}
   {bus_folder} # `apply` creates the bus's certificate authority here; for someone else's bus, set ca_file instead
 """
+OWN_TABLES = "tables: own # the AVS keeps its operator tables, and needs no off-chain service of EigenLayer's"
+TRANSPORTED_TABLES = (
+    "tables: eigenlayer # destination chains need EigenLayer's tables, and so its transporter"
+)
+STALENESS = (
+    "max_staleness_s: 12d13h # a stream of 102 hours can then start on a weekly table that is a day late"
+)
 DESTINATIONS = """\
 chains: # destination chains
   - operator_set: 1
@@ -63,7 +71,7 @@ SLASHING = """\
 slashing: # double-signing is slashed; a change replaces the slasher, which takes 17.5 days on Ethereum
   vetoer: "{guardian}" # can veto a slash
   penalty: 50% # of the operator's allocated stake
-  veto_window_s: {veto_window} # with ruling_s and max_staleness_s, it must fit into 14 days less an hour
+  veto_window_s: {veto_window} # with ruling_s and a table's life, it must fit into 14 days less an hour
   ruling_s: 10h
   {arbiter} # a Safe that may rule that a result was false; without one, a false result costs nothing"""
 
@@ -97,8 +105,10 @@ class Draft:
     bus_folder: str | None = "bus"
     min_stake: str = "100 ether"
     fees: Mapping[str, object] = field(default_factory=DEFAULT_FEES.copy)
-    is_minimal: bool = False
-    """Write the destination chain and the slashing terms as comments."""
+    has_destination: bool = False
+    """Deliver to the destination chain, which needs EigenLayer's tables. False writes it as a comment."""
+    has_slashing: bool = True
+    """False writes the slashing terms as comments."""
 
     def text(self) -> str:
         """Return the file's contents."""
@@ -106,8 +116,8 @@ class Draft:
         def block(values: Mapping[str, object], indent: str) -> str:
             return textwrap.indent(yaml.safe_dump(dict(values), sort_keys=False), indent).rstrip()
 
-        def optional(section: str, purpose: str) -> str:
-            if not self.is_minimal:
+        def optional(section: str, is_used: bool, purpose: str) -> str:
+            if is_used:
                 return section
             return f"# Uncomment to {purpose}:\n{textwrap.indent(section, '# ')}"
 
@@ -119,7 +129,15 @@ class Draft:
         )
         return TEMPLATE.format(
             source=block(self.source, "  "),
-            destinations=optional(destinations, "deliver results to a second chain"),
+            tables=TRANSPORTED_TABLES if self.has_destination else OWN_TABLES,
+            destinations=optional(
+                destinations,
+                self.has_destination,
+                "deliver results to a second chain, with `tables: eigenlayer`",
+            ),
+            staleness=f"    {STALENESS}\n"
+            if self.has_destination
+            else f"    # With `tables: eigenlayer`, uncomment:\n    # {STALENESS}\n",
             min_stake=self.min_stake,
             strategy=self.strategy,
             owner=self.owner,
@@ -130,7 +148,9 @@ class Draft:
             creators=json.dumps(list(self.creators or [self.owner])),
             key=json.dumps(self.key),
             delay=self.delay,
-            slashing=optional(slashing, "slash on fixed terms. Until then, the owner can slash at will"),
+            slashing=optional(
+                slashing, self.has_slashing, "slash on fixed terms. Until then, the owner can slash at will"
+            ),
             fees=block(self.fees, "  "),
             bus=self.bus,
             bus_folder=f"folder: {json.dumps(self.bus_folder)}" if self.bus_folder else "# folder: bus",
@@ -155,7 +175,7 @@ PRESETS = {
         delay="1m",
         min_stake="0.01 ether",
         fees=TESTNET_FEES,
-        is_minimal=True,
+        has_slashing=False,
     ),
 }
 
@@ -165,8 +185,9 @@ def init(
     networks: Annotated[
         Networks,
         typer.Option(
-            help="`testnet` for Sepolia, with little stake, low fees and a short timelock. Base Sepolia and slashing "
-            "are written as comments. `mainnet` for Ethereum and Base."
+            help="`testnet` for Sepolia, with little stake, low fees, a short timelock and slashing as a comment. "
+            "`mainnet` for Ethereum. Base Sepolia or Base is written as a comment, because a destination chain "
+            "depends on EigenLayer's transporter."
         ),
     ] = Networks.testnet,
     owner: Annotated[str, typer.Option(help="The owner's address.", show_default=False)] = PLACEHOLDER,

@@ -7,12 +7,14 @@ import typer
 
 from hourglass.avs.applying import next_turn
 from hourglass.avs.deployment import AvsDeployment, AvsSite
+from hourglass.avs.networks import TRANSPORTER_WARNING
 from hourglass.avs.planning.changes import Change
 from hourglass.avs.planning.costs import estimate_costs, list_permanent_choices
 from hourglass.avs.planning.discovery import list_modules
 from hourglass.avs.planning.preflight import check_applicable
 from hourglass.avs.steps import AvsPlan, make_plan
 from hourglass.avs.steps.fees import describe_newer_vault
+from hourglass.avs.steps.own_tables import plan_upkeep
 from hourglass.cli.avs.files import describe_misread_numbers
 from hourglass.cli.common.output import print_wrapped
 from hourglass.common.amounts import ETHER_DECIMALS, format_gwei, format_units
@@ -33,8 +35,10 @@ async def review_plan(deployment: AvsDeployment, file: Path) -> tuple[AvsPlan, d
     notes["notes"] += [
         {"chain": deployment.source.chain_id, "detail": text} for text in describe_misread_numbers(file)
     ]
-    if not deployment.config.aggregator_urls:
+    if not deployment.config.has_own_tables and not deployment.config.aggregator_urls:
         notes["notes"].append({"chain": deployment.source.chain_id, "detail": NO_AGGREGATOR_URLS})
+    if text := await _warn_of_transporter(deployment):
+        notes["notes"].append({"chain": deployment.source.chain_id, "detail": text})
     if text := await describe_newer_vault(deployment):
         notes["notes"].append({"chain": deployment.source.chain_id, "detail": text})
     for site in deployment.sites.values():
@@ -47,7 +51,25 @@ async def review_plan(deployment: AvsDeployment, file: Path) -> tuple[AvsPlan, d
         if changes and (ready_at := (await next_turn(site, changes)).ready_at):
             text = f"These changes are scheduled, and can be executed from {format_timestamp(ready_at)}."
             notes["waiting"].insert(0, {"chain": site.chain_id, "for": "timelock", "detail": text})
-    return plan, {"avs": str(deployment.avs), "complete": not plan.changes, "chains": chains} | notes
+    upkeep = [
+        {"chain": change.chain_id, "change": change.description, "wei": change.call.value_wei}
+        for change in await plan_upkeep(deployment)
+    ]
+    fields = {"avs": str(deployment.avs), "complete": not plan.changes, "chains": chains, "upkeep": upkeep}
+    return plan, fields | notes
+
+
+async def _warn_of_transporter(deployment: AvsDeployment) -> str | None:
+    """Return a warning for a launch with EigenLayer's tables, which cannot change afterwards, or None."""
+    config, site = deployment.config, deployment.source
+    if (
+        config.has_own_tables
+        or not config.operator_sets
+        or await site.chain.has_code(site.addresses["state_machine"])
+    ):
+        return None
+    remedy = "Only these tables reach destination chains. Without `chains`, set" if config.chains else "Set"
+    return f"{TRANSPORTER_WARNING} {remedy} `tables: own` to need no such service."
 
 
 async def _cost_fields(site: AvsSite, changes: list[Change]) -> dict[str, Any]:
@@ -96,6 +118,9 @@ def print_plan(fields: dict[str, Any], to_stderr: bool = False) -> None:
         if chain["permanent"]:
             lines.append("  These choices cannot change later:")
             lines += [f"    {row['setting']}: {row['value']}" for row in chain["permanent"]]
+    if fields["upkeep"]:
+        lines.append("\nUpkeep of the operator tables, which any account may send:")
+        lines += [f"  {row['change']}" for row in fields["upkeep"]]
     typer.echo(sanitize_for_terminal("\n".join(lines)) + "\n", err=to_stderr)
     if to_stderr:
         for note in fields["notes"]:

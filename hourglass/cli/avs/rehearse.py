@@ -8,7 +8,7 @@ import typer
 
 from hourglass.cli.avs.init import Draft
 from hourglass.cli.common.arguments import duration_option
-from hourglass.cli.common.screen import out, print_note
+from hourglass.cli.common.screen import out, print_note, print_warning
 from hourglass.cli.common.signals import run_until_signal
 from hourglass.settings.usage_errors import invalid_config_error
 
@@ -34,20 +34,30 @@ def rehearse(
             "which is faster but hides timeouts that are too short.",
         ),
     ] = 12,
+    chains: Annotated[
+        int,
+        typer.Option(
+            min=1,
+            max=2,
+            help="The number of chains in the AVS file. With 1, the AVS keeps its own operator tables, as after "
+            "`avs init`. A destination chain needs EigenLayer's tables, which the rehearsal then transports.",
+        ),
+    ] = 2,
 ) -> None:
     """Run two local chains with only stand-ins for EigenLayer, until Ctrl-C, to rehearse a launch.
 
     Writes the owner's AVS file and keys, and a folder with a funded key for each other party: an author, a guardian, an
     arbiter, a payer, two aggregators and five operators. The chains, the bus and the aggregators get free ports.
-    Each operator has 100 ether of stake. As on Ethereum, tables come weekly, and after a join, an exit or a slash.
+    Each operator has 100 ether of stake. EigenLayer's tables come weekly, and after a join, an exit or a slash.
     The source chain has Ethereum's block time and confirmations. The destination chain mines a block every 2 s.
     """
     if folder.exists() and (not folder.is_dir() or any(folder.iterdir())):
         raise invalid_config_error(f"{folder} is not an empty folder: delete it, or name another folder.")
-    asyncio.run(run_until_signal(_run(folder.absolute(), block_time)))
+    asyncio.run(run_until_signal(_run(folder.absolute(), block_time, has_destination=chains > 1)))
 
 
-async def _run(folder: Path, block_s: float) -> None:
+async def _run(folder: Path, block_s: float, *, has_destination: bool) -> None:
+    from hourglass.avs.networks import TRANSPORTER_WARNING
     from hourglass.cli.common.missing_sandbox import waive_missing_sandbox
     from hourglass.localnet.bls_installation import install_missing_bls_library
     from hourglass.localnet.full_node import serve_full_node
@@ -60,7 +70,9 @@ async def _run(folder: Path, block_s: float) -> None:
         start_rehearsal() as rehearsal,
         serve_full_node(rehearsal.chains[0].rpc, str(rehearsal.addresses.cross_chain_registry)) as full_node,
     ):
-        await write_rehearsal_files(folder, rehearsal)
+        await write_rehearsal_files(folder, rehearsal, has_destination=has_destination)
+        if has_destination:
+            print_warning(f"{TRANSPORTER_WARNING} Pass `--chains 1` for an AVS that keeps its own tables.")
         for chain in rehearsal.chains:
             out.print(f"  chain {chain.chain_id}  {chain.rpc_url}")
         out.print(f"  full node    {full_node}  (the first chain, without old state)", soft_wrap=True)
@@ -72,7 +84,7 @@ async def _run(folder: Path, block_s: float) -> None:
         await rehearsal.keep_running(print_note, block_s)
 
 
-async def write_rehearsal_files(folder: Path, rehearsal: "Rehearsal") -> Draft:
+async def write_rehearsal_files(folder: Path, rehearsal: "Rehearsal", *, has_destination: bool) -> Draft:
     """Write each party's key, and the AVS file, to an absolute folder. Return the file's values. Raises ConfigError."""
     from hourglass.avs.file_writing import write_text
     from hourglass.localnet.nats_server import free_port
@@ -106,6 +118,7 @@ async def write_rehearsal_files(folder: Path, rehearsal: "Rehearsal") -> Draft:
         veto_window="5m",
         bus=f"tls://127.0.0.1:{await free_port()}",
         bus_folder=str(folder / "bus"),
+        has_destination=has_destination,
     )
     write_text(folder / "avs.yaml", draft.text())
     return draft

@@ -13,13 +13,14 @@ from typing import Any
 import typer
 import yaml
 
+from hourglass.avs.networks import TRANSPORTER_WARNING
 from hourglass.bls.signatures import ENTROPY_BYTES, SecretKey
 from hourglass.cli.avs.rehearse import write_rehearsal_files
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.network import NETWORK_ENV_VAR
 from hourglass.cli.common.output import UNLIMITED_WIDTH
 from hourglass.cli.common.screen import err, out
-from hourglass.cli.local.dev_output import print_with_time
+from hourglass.cli.local.dev_output import print_with_time, warn
 from hourglass.common.keccak import keccak
 from hourglass.localnet.anvil import Anvil
 from hourglass.localnet.development_chain import follow_clock
@@ -80,9 +81,9 @@ class Parties:
             "The owner launches an AVS with the default fees, on mocks of EigenLayer's contracts."
         )
         await self.run("owner", "avs apply --yes --key owner.key")
-        print_with_time(
-            "Each party joins with its own key. The operator table comes at once, not within a day."
-        )
+        if plan.chains > 1:
+            warn(f"{TRANSPORTER_WARNING} A destination chain needs these tables. Here they come at once.")
+        print_with_time("Each party joins with its own key.")
         (self.folder / "author").rename(self.folder / AUTHOR).chmod(0o700)
         for operator in plan.operators:
             self._create_signing_keys(operator.name)
@@ -100,7 +101,11 @@ class Parties:
                 for name, rest in options.items()
             ]
         await source.mine()
-        await self.rehearsal.transport_tables()
+        if plan.chains > 1:
+            await self.rehearsal.transport_tables()
+        else:
+            print_with_time("The owner refreshes the operator table, because no aggregator runs yet.")
+            await self.run("owner", "avs apply --yes --key owner.key")
         requests = (
             each.get("bus request")
             or f"--public-key agent-{each['operator'][2:].lower()}={each['bus public key']}"
@@ -159,16 +164,15 @@ class Parties:
                 f"{MAX_STRATEGIES * total // 10**18:,}. Raise --operators, or lower the stake for the rehearsal."
             )
         strategies = [STRATEGY, *(Address(keccak(bytes([n]))[-ADDRESS_BYTES:]) for n in range(1, count))]
-        await write_rehearsal_files(self.folder, self.rehearsal)
+        await write_rehearsal_files(self.folder, self.rehearsal, has_destination=plan.chains > 1)
         avs = yaml.safe_load(file.read_text("utf-8"))
         terms = avs["operator_sets"][0] | {"strategies": list(map(str, strategies))}
         avs["operator_sets"] = [
             terms | {"id": each, "curve": "ecdsa" if each in plan.ecdsa_sets else "bn254"}
             for each in plan.operator_sets
         ]
-        avs["chains"] = [
-            each | {"operator_set": plan.operator_sets[0]} for each in avs["chains"][: plan.chains - 1]
-        ]
+        for destination in avs.get("chains", ()):
+            destination["operator_set"] = plan.operator_sets[0]
         del avs["aggregators"][plan.aggregators :]
         avs["aggregator_urls"] = {each: avs["aggregator_urls"][each] for each in avs["aggregators"]}
         avs["bus"]["url"] = f"tls://127.0.0.1:{bus_port}"

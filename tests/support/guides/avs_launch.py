@@ -116,14 +116,22 @@ class Launch:
 
 
 @asynccontextmanager
-async def start_launch(folder: Path, has_all_parties: bool = False) -> AsyncIterator[Launch]:
-    """By default, the AVS has one aggregator, its owner is its only creator, and somebody else runs its bus."""
+async def start_launch(
+    folder: Path, has_all_parties: bool = False, has_own_tables: bool = False
+) -> AsyncIterator[Launch]:
+    """By default, the AVS has one aggregator, its owner is its only creator, and somebody else runs its bus.
+
+    It has either its own tables, or a destination chain and EigenLayer's tables.
+    """
     async with start_rehearsal() as rehearsal:
-        yield await write_launch_files(folder, rehearsal, has_all_parties)
+        yield await write_launch_files(folder, rehearsal, has_all_parties, has_own_tables)
 
 
-async def write_launch_files(folder: Path, rehearsal: Rehearsal, has_all_parties: bool) -> Launch:
-    draft, file = await write_rehearsal_files(folder, rehearsal), folder / "avs.yaml"
+async def write_launch_files(
+    folder: Path, rehearsal: Rehearsal, has_all_parties: bool, has_own_tables: bool = False
+) -> Launch:
+    draft = await write_rehearsal_files(folder, rehearsal, has_destination=not has_own_tables)
+    file = folder / "avs.yaml"
     if not has_all_parties:
         first = draft.aggregators[:1]
         file.write_text(
