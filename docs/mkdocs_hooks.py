@@ -3,9 +3,10 @@
 from pathlib import Path
 
 from mkdocs.structure.pages import Page
-from role_paths import PARTS
 
-UNSEARCHED = {page for part in PARTS if not part.is_searched for page in part.list_pages()}
+DOCS = Path(__file__).parent
+INTERNALS = "architecture.md", "contracts.md", "protocol.md", "test*.md", "decisions/*.md"
+UNSEARCHED = {page.resolve() for pattern in (*INTERNALS, "archive/**/*.md") for page in DOCS.glob(pattern)}
 
 
 def on_page_markdown(markdown: str, page: Page, **_context: object) -> str:

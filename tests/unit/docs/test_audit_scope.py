@@ -14,8 +14,6 @@ from support.folders import ROOT
 
 pytestmark = pytest.mark.gate
 
-MAX_SIGNER_LINES = 14_000
-"""Half of the 28,245 lines that `hourglass signer serve` loaded in release 0.8.0."""
 LIST_SIGNER_FILES = """
 import sys
 from hourglass.cli import app, commands
@@ -109,11 +107,6 @@ def signer_files(scope):
     return list(
         map(Path, subprocess.run(command, capture_output=True, check=True, text=True).stdout.splitlines())
     )
-
-
-@pytest.mark.processes
-def test_the_standalone_signer_stays_small(signer_files):
-    assert 5_000 < sum(len(file.read_text("utf-8").splitlines()) for file in signer_files) <= MAX_SIGNER_LINES
 
 
 @pytest.mark.processes

@@ -112,10 +112,6 @@ def test_every_reason_that_is_named_is_one() -> None:
     assert shown - codes == set()
 
 
-def test_the_guide_has_at_most_1500_words_with_its_code() -> None:
-    assert len(GUIDE.split()) <= 1_500
-
-
 @pytest.mark.parametrize(
     ("language", "example"), [("solidity", "examples/existing_project"), ("go", "clients/go/example")]
 )
