@@ -13,6 +13,9 @@ from aggregator.extensions.schedules.extension import SchedulesExtension
 from aggregator.extensions.schedules.metrics import METRICS as SCHEDULE_METRICS
 from aggregator.extensions.services.console_sources import OpenSources
 from aggregator.extensions.services.extension import ServicesExtension
+from aggregator.extensions.tables.extension import TablesExtension
+from aggregator.extensions.tables.metrics import METRICS as TABLE_METRICS
+from aggregator.extensions.tables.refreshes import OpenVerifiers
 from aggregator.metrics import METRICS as CORE_METRICS
 from hourglass.extensions.delivery.contracts.port import Deliveries
 from hourglass.extensions.delivery.contracts.reports_port import Reports
@@ -20,7 +23,7 @@ from hourglass.extensions.fees.earlier.meter import Meters
 from hourglass.extensions.schedules.contracts.port import Schedules
 from hourglass.extensions.schedules.contracts.renewals import RenewalAccounts
 
-METRICS = (*CORE_METRICS, *DELIVERY_METRICS, *SCHEDULE_METRICS, *FEE_METRICS)
+METRICS = (*CORE_METRICS, *DELIVERY_METRICS, *SCHEDULE_METRICS, *FEE_METRICS, *TABLE_METRICS)
 """The definitions of all aggregator metrics, including the extensions'. The documentation is generated from this list.
 """
 
@@ -36,6 +39,7 @@ def aggregator_extensions(
     meters: Meters | None = None,
     fee_records: RecordStore | None = None,
     services: OpenSources | None = None,
+    verifiers: OpenVerifiers | None = None,
 ) -> list[ExtensionFactory]:
     """Return the extensions for `aggregator.node.run`.
 
@@ -55,4 +59,5 @@ def aggregator_extensions(
         build_schedules,
         partial(FeesExtension, meters, fee_records),
         build_services,
+        partial(TablesExtension, verifiers),
     ]

@@ -324,7 +324,7 @@ class Receipt:
     data_fee_wei: int = 0
     """Rollup fees charged in addition to gas: the OP Stack's `l1Fee` and operator fee."""
     credited_wei: int = 0
-    """Ether that the fee vault credited or a gas deposit paid to the sender in this transaction."""
+    """Ether that the fee vault credited, or a gas deposit or a verifier paid, to the sender in this transaction."""
     reverted: tuple[RevertedCall, ...] = ()
     """The calls of a batch that reverted while the transaction as a whole succeeded."""
 

@@ -33,6 +33,13 @@ class RefreshTable(CallContract):
     is_essential = True
 
 
+@dataclass(frozen=True, slots=True)
+class OptionalRefresh(RefreshTable):
+    """A refresh for moved stake. Any staker can cause one, so it leaves half of the daily budget to certificates."""
+
+    is_essential = False
+
+
 class TableRefresher(Protocol):
     """One curve's verifier. Every read may raise ChainError."""
 
@@ -48,6 +55,9 @@ class TableRefresher(Protocol):
 
     async def latest_timestamp(self, operator_set: OperatorSetId) -> int:
         """Return the reference timestamp of the set's latest table, or 0 if it has none."""
+
+    async def count_rows(self, operator_set: OperatorSetId) -> int:
+        """Return the number of operators in the set's latest table."""
 
     async def balance(self) -> int:
         """Return the wei from which the verifier reimburses refreshes."""
@@ -78,6 +88,11 @@ class OwnVerifier(DeployedContract):
     async def latest_timestamp(self, operator_set: OperatorSetId) -> int:
         """Return the reference timestamp of the set's latest table, or 0 if it has none."""
         return int(await self.read_one("latestReferenceTimestamp", operator_set))
+
+    async def count_rows(self, operator_set: OperatorSetId) -> int:
+        """Return the number of operators in the set's latest table."""
+        latest = await self.latest_timestamp(operator_set)
+        return int(await self.read_one("getOperatorCount", operator_set, latest))
 
     async def balance(self) -> int:
         """Return the wei from which the verifier reimburses refreshes."""

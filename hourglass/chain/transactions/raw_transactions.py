@@ -159,7 +159,12 @@ class TransactionSubmitter:
         return await self._receipt_reads.read(tx_hash, partial(self._read_receipt, tx_hash))
 
     async def _read_receipt(self, tx_hash: TxHash) -> "Receipt | None":
-        from hourglass.chain.transactions.receipts import credited_wei, decode_receipt, reimbursed_wei
+        from hourglass.chain.transactions.receipts import (
+            credited_wei,
+            decode_receipt,
+            refresh_paid_wei,
+            reimbursed_wei,
+        )
 
         response = await self.calls.request("eth_getTransactionReceipt", "0x" + tx_hash.hex())
         if response is None:
@@ -169,10 +174,16 @@ class TransactionSubmitter:
         )
         try:
             credited = await credited_wei(response, self._vaults, self._fee_vault)
+            credited += await refresh_paid_wei(response, self._verifiers)
         except (RevertedError, *decoding.DECODING_ERRORS):
             # Any contract can emit an event that resembles a credit, even if there is no fee vault.
             credited = 0
         return replace(receipt, credited_wei=credited + self.calls.decode(reimbursed_wei, response))
+
+    async def _verifiers(self) -> list[Address]:
+        """Return the state machine's verifiers. The client with which an AVS is deployed has no state machine."""
+        read = partial(self.calls.view_or_none, self.calls.machine, self.calls.state_machine)
+        return [address for view in ("verifier", "ecdsaVerifier") if (address := await read(view))]
 
     async def _fee_vault(self) -> Address:
         (vault,) = await self.calls.read("feeVault")

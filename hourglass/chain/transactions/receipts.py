@@ -1,6 +1,6 @@
-"""Decodes a transaction receipt, and how much ether a fee vault or a gas deposit paid to the sender."""
+"""Decodes a transaction receipt, and how much ether a fee vault, a gas deposit or a verifier paid to the sender."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from typing import Any
 
 from hourglass.chain.calls import Receipt, RevertedCall
@@ -8,10 +8,12 @@ from hourglass.chain.encoding.codec import Contract, load_contract
 from hourglass.chain.encoding.decoding import decode_events, decode_log, format_contract_error, rollup_fee
 from hourglass.chain.fees.gas_deposits import CONTRACT, EARLIER_GAS_DEPOSITS, GAS_DEPOSITS
 from hourglass.chain.reverts.contract_errors import reason_for_contract_error
+from hourglass.common.keccak import keccak
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, TxHash
 
 CREDITED = "Credited"
+GAS_REIMBURSED_TOPIC = "0x" + keccak(b"GasReimbursed(address,uint256,uint256)").hex()
 
 
 def decode_receipt(machine: Contract, address: Address, raw_receipt: dict[str, Any]) -> Receipt:
@@ -55,6 +57,22 @@ def reimbursed_wei(receipt: dict[str, Any]) -> int:
         for name, fields in events
         if name == "Reimbursed" and fields["relayer"] == Address.parse(receipt["from"])
     )
+
+
+async def refresh_paid_wei(
+    receipt: dict[str, Any], find_verifiers: Callable[[], Awaitable[Collection[Address]]]
+) -> int:
+    """Return the wei that the AVS's own verifiers paid to the sender, given an `eth_getTransactionReceipt` result.
+
+    Any contract can emit the same event, so only logs from the addresses that `find_verifiers` returns count.
+    """
+    logs = [log for log in receipt["logs"] if log["topics"][:1] == [GAS_REIMBURSED_TOPIC]]
+    if not logs:
+        return 0
+    verifiers, contract = await find_verifiers(), load_contract("Bn254AvsVerifier")
+    events = (decode_log(contract, log) for log in logs if Address.parse(log["address"]) in verifiers)
+    sender = Address.parse(receipt["from"])
+    return sum(fields["paid"] for _, fields in filter(None, events) if fields["caller"] == sender)
 
 
 async def credited_wei(

@@ -27,6 +27,7 @@ from hourglass.chain.contracts.initiators import EvmInitiators
 from hourglass.chain.fees.covers import VaultCovers
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
 from hourglass.chain.tables.acceptance import TableChecker
+from hourglass.chain.tables.refreshing import open_own_verifiers
 from hourglass.chain.tasks.mailbox import open_mailbox
 from hourglass.chain.transactions.account import SigningAccount, load_account, open_account
 from hourglass.chain.transactions.account_config import KeyConfig
@@ -155,6 +156,7 @@ async def open_contracts(
         renewals=open_renewals(chain, config.chain),
         meters=EvmMeters(chain),
         fee_records=FolderStore(),
+        verifiers=partial(open_own_verifiers, chain) if await chain.has_own_tables() else None,
         services=partial(
             open_paced_sources,
             chain,

@@ -55,6 +55,7 @@ from hourglass.testing.fakes.chain.fee_rules import (
 from hourglass.testing.fakes.chain.fee_state import METER, VAULT
 from hourglass.testing.fakes.chain.forwarder_rules import perform_paid_update, perform_update
 from hourglass.testing.fakes.chain.meter_rules import MeterCall
+from hourglass.testing.fakes.chain.refresh_rules import perform_refresh
 from hourglass.testing.fakes.chain.renewal_rules import RenewalCall
 from hourglass.testing.fakes.chain.rules import (
     COVER,
@@ -71,6 +72,7 @@ from hourglass.testing.fakes.chain.schedule_rules import ScheduleCall
 from hourglass.testing.fakes.chain.schedule_state import RENEWALS, SCHEDULES
 from hourglass.testing.fakes.chain.task_rules import apply_submit_result
 from hourglass.testing.fakes.chain.transitions import CallState
+from hourglass.testing.fakes.chain.verifier_state import OWN_VERIFIER
 from hourglass.workflow.conditions.approval_encoding import ERC1271_SELECTOR, decode_contract_approval
 from hourglass.workflow.conditions.trigger_encoding import decode
 from hourglass.workflow.conditions.trigger_rules import ConditionFacts, TriggerDataError, condition_holds
@@ -161,6 +163,8 @@ class CallExecutor(CallState):
                 CoverCall(self, self._perform_as_sender).execute(call)
             case CallContract(to=to) if to == RENEWALS or to in self.state.renewal_accounts:
                 RenewalCall(self, self._perform_as_sender, to).execute(call)
+            case CallContract(to=to, data=data) if to == OWN_VERIFIER:
+                perform_refresh(self, data)
             case CallContract(to=to, data=data) if to == METER:
                 MeterCall(self).execute(data)
             case CallContract(to=to) if to == AT_COST_VAULT:

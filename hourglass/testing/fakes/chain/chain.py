@@ -23,6 +23,7 @@ from hourglass.chain.encoding.decoding import to_camel_case
 from hourglass.chain.encoding.view_batches import ViewCall
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
 from hourglass.chain.port import Block, ChainLog, ExecutionView, PhaseView
+from hourglass.chain.quorum_limits import REFRESH_INTERVAL_S
 from hourglass.chain.tables.acceptance import TableId
 from hourglass.chain.transactions.account import SigningAccount
 from hourglass.chain.transactions.plan import TransactionPlan
@@ -447,7 +448,8 @@ class MemoryChain(MockStateReads):
         With `after_pool`, the simulation runs after the mempool's transactions.
         """
         await self.before("estimate_gas")
-        if self.visible_state.at_cost.escrows or self.visible_state.forwarders:
+        state = self.visible_state
+        if state.at_cost.escrows or state.forwarders or state.own_verifier.sets:
             executed = self.ledger.dry_run(call, sender, self._visible_head, after_pool)
             return max(executed.gas_used or GAS_USED, executed.min_gas)
         self.ledger.simulate(call, sender, self._visible_head, after_pool)
@@ -605,12 +607,13 @@ def raw_delivery_log(deliveries: Address, logged: LoggedDeliveryEvent) -> ChainL
 
 
 async def read_memory_table(chain: MemoryChain, table: TableId, interval_s: int = 0) -> TableFacts | None:
-    """Implement `TableCheck` for a source chain whose tables are expected every `interval_s` seconds."""
+    """Implement `TableCheck` for a source chain on which transported tables are expected every `interval_s` seconds."""
     head = await chain.visible_head_with_state()
     if not (tables := head.state.tables.get(table.operator_set)):
         return None
     timestamp = table.timestamp or tables[-1].reference_timestamp
     stored = head.state.table(table.operator_set, timestamp)
+    is_own = table.operator_set in head.state.own_verifier.sets
     return TableFacts(
         as_of=head.header.timestamp,
         timestamp=timestamp,
@@ -618,7 +621,8 @@ async def read_memory_table(chain: MemoryChain, table: TableId, interval_s: int 
         total_stake=None if stored is None else sum(stored.total_weights[:1]),
         staleness_s=tables[-1].max_staleness_s,
         receiver=TableLimits(max_age_s=head.state.max_table_age_s),
-        interval_s=interval_s,
+        interval_s=REFRESH_INTERVAL_S if is_own else interval_s,
+        is_own=is_own,
     )
 
 

@@ -28,6 +28,7 @@ from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.at_cost.state import AT_COST_VAULT, CONTRACT
 from hourglass.testing.fakes.chain.calls import CallExecutor
 from hourglass.testing.fakes.chain.consumers import MemoryConsumer, MemoryContract
+from hourglass.testing.fakes.chain.refresh_rules import reimbursed_wei
 from hourglass.testing.fakes.chain.report_rules import RemoteConsumers
 from hourglass.testing.fakes.chain.rules import ContractState, StateMachineSettings
 from hourglass.testing.fakes.chain.task_rules import TaskTerms, apply_create_task
@@ -237,7 +238,7 @@ class Ledger:
                 executor.gas_used or GAS_USED,
                 self._effective_gas_price(transaction.plan),
                 tuple(machine_events),
-                credited_wei=_credited_wei(executor),
+                credited_wei=_credited_wei(executor) + reimbursed_wei(executor),
                 reverted=tuple(executor.reverted),
             )
             receipts.append(receipt)

@@ -23,6 +23,7 @@ from hourglass.testing.fakes.chain.at_cost.state import VaultState
 from hourglass.testing.fakes.chain.consumers import ReportedResult
 from hourglass.testing.fakes.chain.fee_state import FeeState
 from hourglass.testing.fakes.chain.schedule_state import StoredRenewalAccount, StoredSchedule
+from hourglass.testing.fakes.chain.verifier_state import VerifierState
 from hourglass.workflow.definition import Consumer, PhaseDefinition, RegisteredWorkflow
 from hourglass.workflow.execution.state import ExecutionState
 from hourglass.workflow.identifiers import (
@@ -192,6 +193,7 @@ class ContractState:
     """Pairs of a creator and an account that the creator trusts to start executions."""
     fees: FeeState = field(default_factory=FeeState)
     at_cost: VaultState = field(default_factory=VaultState)
+    own_verifier: VerifierState = field(default_factory=VerifierState)
     renewal_accounts: Mapping[Address, StoredRenewalAccount] = field(default_factory=dict)
     forwarders: Mapping[Address, StoredForwarder] = field(default_factory=dict)
     models: Mapping[Address, "ContractModel"] = field(default_factory=dict)

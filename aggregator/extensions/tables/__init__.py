@@ -1,0 +1,1 @@
+"""Refreshes the operator tables of an AVS that keeps its own."""

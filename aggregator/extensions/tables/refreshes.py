@@ -1,0 +1,249 @@
+"""The aggregator job that refreshes an AVS's own operator tables when their verifier allows it.
+
+No event announces that a refresh is due, so the job polls. The verifier accepts one refresh for each cause, which makes
+restarts, reorgs and other senders harmless.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
+from dataclasses import dataclass, field
+from math import inf
+from typing import Any
+
+import structlog
+
+from aggregator.extensions.tables import refresh_rule
+from aggregator.extensions.tables.refresh_rule import Hold, Losses
+from aggregator.leader_rotation import RetryPolicy, RetryState
+from aggregator.session_driver import SendCall
+from aggregator.work.base import Work
+from hourglass.chain.calls import Receipt
+from hourglass.chain.port import Chain
+from hourglass.chain.tables.refreshing import OptionalRefresh, RefreshCause, TableRefresher
+from hourglass.common.keccak import keccak
+from hourglass.errors import ChainError, RevertedError
+from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import Address, ExecutionId, OperatorSetId
+
+POLLS_PER_SURVEY = 10
+"""Verifiers, their sets and their balances rarely change, so only every tenth poll reads them."""
+RETRY_POLICY = RetryPolicy(
+    initial_backoff_s=15.0, max_backoff_s=600.0, max_local_backoff_s=180.0, event_timeout_s=60.0
+)
+REPAID_PERCENT = 90
+"""The share of its cost from which a refresh counts as repaid. The verifier measures slightly less than the receipt."""
+NOT_DUE = "RefreshNotDue"
+
+OpenVerifiers = Callable[[], Awaitable[Sequence[TableRefresher]]]
+
+log = structlog.get_logger(__name__)
+
+
+@dataclass(slots=True, eq=False)
+class TrackedSet:
+    """An operator set that has a table in one of the AVS's verifiers."""
+
+    verifier: TableRefresher
+    operator_set: OperatorSetId
+    losses: Losses = field(default_factory=Losses)
+    due: "DueRefresh | None" = None
+    failure: Reason | None = None
+    """The error that kept the latest attempt from refreshing the table."""
+
+
+@dataclass(slots=True, eq=False)
+class DueRefresh:
+    """The replacement of one table."""
+
+    tracked: TrackedSet
+    latest: int
+    """The timestamp of the table to replace."""
+    progress: RetryState
+    cause: RefreshCause = RefreshCause.NONE
+    age_s: int = 0
+    hold: Hold | None = None
+    is_ready: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Funds:
+    """A verifier's balance, and the number of times that it refreshes all tables. None if no table has stake."""
+
+    balance_wei: int
+    refreshes: int | None
+
+
+@dataclass(eq=False, kw_only=True)
+class RefreshWork(Work[DueRefresh]):
+    """Polls the AVS's verifiers, and sends due refreshes. Use it only from the event loop."""
+
+    max_concurrency = 1
+    """Sets share their verifier's balance, and a large refresh ties up much of the account's."""
+
+    name: str = "table refreshes"
+    chain: Chain
+    open_verifiers: OpenVerifiers
+    send: SendCall
+    head_poll_s: float
+    sets: dict[OperatorSetId, TrackedSet] = field(default_factory=dict)
+    funds: dict[Address, Funds] = field(default_factory=dict)
+    unpaid_wei: int = 0
+    """The cost of this process's successful refreshes that verifiers did not reimburse."""
+
+    @property
+    def poll_s(self) -> float:
+        """The seconds between two polls."""
+        return refresh_rule.poll_interval_s(self.turns.pace.block_s, self.head_poll_s)
+
+    # ── Finding due refreshes ─────────────────────────────────────────────────────────────────────────
+
+    def background_pollers(self) -> Iterable[Coroutine[Any, Any, None]]:
+        """Return the task that keeps `sets` and `funds` up to date."""
+        return (self._poll_forever(),)
+
+    async def _poll_forever(self) -> None:
+        surveyed_at = -inf
+        while True:
+            is_survey = self.now >= surveyed_at + POLLS_PER_SURVEY * self.poll_s
+            if is_survey and await self._survey():
+                surveyed_at = self.now
+            for tracked in list(self.sets.values()):
+                due = tracked.due
+                if due is None or not (
+                    due.progress.is_in_flight or (due.hold is Hold.UNFUNDED and not is_survey)
+                ):
+                    await self._poll(tracked)
+            self.wakeup.set()
+            await asyncio.sleep(self.poll_s)
+
+    async def _survey(self) -> bool:
+        """Read the verifiers with their sets and balances. Returns False if a read failed."""
+        try:
+            for verifier in await self.open_verifiers():
+                sets = await verifier.operator_sets()
+                for operator_set in sets:
+                    self.sets.setdefault(operator_set, TrackedSet(verifier, operator_set))
+                if sets:
+                    await self._read_funds(verifier)
+        except ChainError as error:
+            log.info("the verifiers could not be read", reason=error.reason.code, detail=error.detail)
+            return False
+        return True
+
+    async def _read_funds(self, verifier: TableRefresher) -> None:
+        sets = [key for key, tracked in self.sets.items() if tracked.verifier.address == verifier.address]
+        rows, balance_wei = [await verifier.count_rows(key) for key in sets], await verifier.balance()
+        self.funds[verifier.address] = Funds(
+            balance_wei, refresh_rule.count_funded_refreshes(balance_wei, rows)
+        )
+
+    async def _poll(self, tracked: TrackedSet) -> None:
+        try:
+            await self._assess(tracked)
+        except ChainError as error:
+            if isinstance(error, RevertedError) and error.error_name != NOT_DUE:
+                tracked.failure = error.reason
+            log.info(
+                "a table's refresh could not be assessed", set=str(tracked.operator_set), detail=error.detail
+            )
+
+    async def _assess(self, tracked: TrackedSet) -> None:
+        """Update `tracked.due` from the chain. Raises ChainError."""
+        cause = await tracked.verifier.refresh_cause(tracked.operator_set)
+        if cause is RefreshCause.NONE:
+            tracked.due = tracked.failure = None
+            return
+        latest = await tracked.verifier.latest_timestamp(tracked.operator_set)
+        due = tracked.due
+        if due is None or due.latest != latest:
+            due = DueRefresh(tracked, latest, RetryState(self.now, RETRY_POLICY))
+            tracked.due, tracked.failure = due, None
+        due.cause, due.age_s = cause, (await self.chain.head()).timestamp - latest
+        hold = await self._find_hold(due)
+        if hold is not None and hold is not due.hold:
+            log.info("a table's refresh is postponed", detail=hold.value, **self.log_fields(due))
+        if hold is None and not due.is_ready:
+            due.progress.since = self.now  # All aggregators see a hold end at about the same time.
+        if hold is not None and cause is RefreshCause.STAKE:
+            tracked.failure = None
+        due.hold, due.is_ready = hold, hold is None
+
+    async def _find_hold(self, due: DueRefresh) -> Hold | None:
+        verifier, operator_set = due.tracked.verifier, due.tracked.operator_set
+        if due.tracked.losses.is_paused(due.cause, due.age_s, self.now):
+            return Hold.RECENT_LOSS
+        if due.cause is RefreshCause.ROSTER:
+            return None
+        quote = await self.chain.fees()
+        if due.cause is RefreshCause.AGE:
+            return Hold.EXPENSIVE_GAS if refresh_rule.waits_for_cheaper_gas(due.age_s, quote) else None
+        gas = await self.chain.estimate_gas(verifier.build_refresh_call(operator_set), self.turns.me)
+        return None if refresh_rule.is_covered(gas, quote, await verifier.balance()) else Hold.UNFUNDED
+
+    # ── Refreshing ────────────────────────────────────────────────────────────────────────────────────
+
+    def pending_items(self) -> Iterable[DueRefresh]:
+        """Return the due refreshes, beginning with the oldest table."""
+        due = (tracked.due for tracked in self.sets.values() if tracked.due is not None)
+        return sorted(due, key=lambda item: item.latest)
+
+    def earliest_start_time(self, item: DueRefresh) -> float:
+        """Return the start of this node's turn. A turn includes a poll, because the leader may poll last."""
+        if not item.is_ready or not self.turns.allowlist:
+            return inf
+        seed = ExecutionId(keccak(item.tracked.operator_set.key + item.latest.to_bytes(4)))
+        turn_s = self.poll_s + 2 * self.turns.leader_turn_s
+        return max(item.progress.since, item.progress.next_try) + len(self.turns.predecessors(seed)) * turn_s
+
+    async def process_item(self, item: DueRefresh) -> None:
+        """Send the refresh if it is still due."""
+        tracked = item.tracked
+        await self._assess(tracked)
+        if tracked.due is not item or not item.is_ready or self.stopping.is_set():
+            return
+        call = tracked.verifier.build_refresh_call(tracked.operator_set)
+        is_optional = item.cause is RefreshCause.STAKE
+        try:
+            receipt = await self.send(OptionalRefresh(call.to, call.data) if is_optional else call)
+        except ChainError as error:
+            await self._record_failure(item, error)
+            raise
+        tracked.failure = None
+        item.progress.mark_done(self.now)
+        self._record_receipt(item, receipt)
+        await self._survey()
+
+    async def _record_failure(self, item: DueRefresh, error: ChainError) -> None:
+        tracked, is_optional = item.tracked, item.cause is RefreshCause.STAKE
+        was_mined = isinstance(error, RevertedError) and error.was_mined
+        if not is_optional and not (isinstance(error, RevertedError) and error.error_name == NOT_DUE):
+            tracked.failure = error.reason
+        if is_optional:
+            # A transaction that was not mined in time may still revert.
+            is_loss = was_mined or error.reason is Reason.TRANSACTION_FAILED
+        else:
+            # A race can be lost only once for each table, and must not delay the next operator's join.
+            is_loss = (
+                was_mined and await tracked.verifier.latest_timestamp(tracked.operator_set) == item.latest
+            )
+        if is_loss:
+            tracked.losses.record(item.cause, item.age_s, item.latest, self.now)
+
+    def _record_receipt(self, item: DueRefresh, receipt: Receipt) -> None:
+        log.info("refreshed a table", gas_used=receipt.gas_used, **self.log_fields(item))
+        if 100 * receipt.credited_wei >= REPAID_PERCENT * receipt.cost_wei:
+            return
+        self.unpaid_wei += receipt.net_cost_wei
+        if item.cause is RefreshCause.STAKE:
+            item.tracked.losses.record(item.cause, item.age_s, item.latest, self.now)
+        log.warning(
+            "a refresh was not reimbursed",
+            cost_wei=receipt.cost_wei,
+            paid_wei=receipt.credited_wei,
+            advice=f"Send ether to the verifier {item.tracked.verifier.address}, or run `hourglass avs apply`.",
+            **self.log_fields(item),
+        )
+
+    def log_fields(self, item: DueRefresh) -> dict[str, object]:
+        """Return the log fields that identify the set and the refresh's cause."""
+        return {"set": str(item.tracked.operator_set), "cause": item.cause.name.lower()}

@@ -1,0 +1,78 @@
+"""Refreshes tables on the fake chain according to `RefreshRules.sol` and `TableFund.sol`. No I/O.
+
+An `OperatorTable` cannot be empty, so a table without stake is stored only in the verifier's own state.
+"""
+
+from dataclasses import replace
+
+from hourglass.certificate.operator_table import OperatorTable
+from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.port import ChainLog
+from hourglass.chain.quorum_limits import OWN_TABLE_LIFETIME_S, REFRESH_INTERVAL_S
+from hourglass.chain.tables.own import BN254_VERIFIER
+from hourglass.chain.tables.refresh_gas import estimate_refresh_gas
+from hourglass.chain.tables.refreshing import RefreshCause
+from hourglass.testing.fakes.chain.rules import revert_error
+from hourglass.testing.fakes.chain.transitions import CallState
+from hourglass.testing.fakes.chain.verifier_state import OWN_VERIFIER, StoredSet, VerifierState
+from hourglass.workflow.identifiers import WORD_BYTES, Address, OperatorSetId, ReferenceTimestamp, TxHash
+
+STAKE_BURST, STAKE_SPACING_S, STAKE_CHANGE_DIVISOR = 8, 12 * 3_600, 20
+MAX_GAS_PRICE_WEI = 500 * 10**9
+
+
+def find_cause(stored: StoredSet, now: int) -> RefreshCause:
+    """Return the first cause that allows a refresh at the time `now`."""
+    if now <= stored.latest:
+        return RefreshCause.NONE
+    if not stored.latest or stored.roster != stored.current_roster:
+        return RefreshCause.ROSTER
+    has_moved = _has_stake_moved(stored)
+    if now >= stored.latest + REFRESH_INTERVAL_S:
+        return RefreshCause.AGE if stored.rows or has_moved else RefreshCause.NONE
+    is_limited = stored.limited_until > now + (STAKE_BURST - 1) * STAKE_SPACING_S
+    return RefreshCause.STAKE if has_moved and not is_limited else RefreshCause.NONE
+
+
+def _has_stake_moved(stored: StoredSet) -> bool:
+    earlier = {row.address: row.weights[0] for row in stored.rows}
+    pairs = [(earlier.get(member.address, 0), member.weights[0]) for member in stored.members]
+    moved = sum(abs(before - after) for before, after in pairs)
+    has_toggled = any(bool(before) != bool(after) for before, after in pairs)
+    return has_toggled or moved * STAKE_CHANGE_DIVISOR > sum(earlier.values())
+
+
+def refresh_set(stored: StoredSet, now: int) -> StoredSet:
+    """Return a set's state after a refresh. Raises RevertedError if none is due."""
+    if (cause := find_cause(stored, now)) is RefreshCause.NONE:
+        raise revert_error("RefreshNotDue")
+    if cause is RefreshCause.STAKE:
+        stored = replace(stored, limited_until=max(stored.limited_until, now) + STAKE_SPACING_S)
+    rows = tuple(member for member in stored.members if member.weights[0])
+    return replace(stored, latest=now, roster=stored.current_roster, rows=rows)
+
+
+def perform_refresh(call: CallState, data: bytes) -> None:
+    """Execute a `refresh` call, and reimburse its sender. Raises RevertedError."""
+    contract, state = load_contract(BN254_VERIFIER), call.state
+    _, ((avs, number),) = contract.decode_call(data)
+    key, verifier, tables = OperatorSetId(Address(avs), number), state.own_verifier, state.tables
+    stored = refresh_set(verifier.sets.get(key, StoredSet()), call.now)
+    if stored.rows:
+        table = OperatorTable(
+            key, ReferenceTimestamp(call.now), OWN_TABLE_LIFETIME_S, stored.rows, call.home.backend
+        )
+        tables = {**tables, key: (*tables.get(key, ()), table)}
+    call.gas_used = estimate_refresh_gas(len(stored.members), strategies=1)
+    cost_wei = call.gas_used * min(call.gas_price_wei, MAX_GAS_PRICE_WEI)
+    paid_wei = min(cost_wei, verifier.balance_wei)
+    verifier = VerifierState({**verifier.sets, key: stored}, verifier.balance_wei - paid_wei)
+    call.state = replace(state, tables=tables, own_verifier=verifier)
+    log = contract.encode_log("GasReimbursed", {"caller": call.sender, "cost": cost_wei, "paid": paid_wei})
+    call.events.append(ChainLog(call.block.number, OWN_VERIFIER, *log, TxHash(bytes(WORD_BYTES))))
+
+
+def reimbursed_wei(call: CallState) -> int:
+    """Return the ether that the verifier paid to a transaction's sender."""
+    logs = (log for log in call.events if isinstance(log, ChainLog) and log.emitter == OWN_VERIFIER)
+    return sum(int.from_bytes(log.data[-WORD_BYTES:]) for log in logs)
