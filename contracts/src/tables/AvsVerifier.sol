@@ -16,12 +16,15 @@ import {Member, Snapshots} from "./Snapshots.sol";
 import {TableFund} from "./TableFund.sol";
 
 /// @title An AVS's own operator tables, which need no off-chain service
-/// @notice On the stake chain, anyone refreshes a table from EigenLayer's stake and keys, and nobody chooses what it
-/// contains. On any other chain, the owner installs a first table, and a quorum of each table hands over to the next.
+/// @notice On the stake chain, anyone refreshes a table, which holds what EigenLayer records for the operator set: its
+/// members' keys, and their slashable shares of its strategies. The AVS decides in EigenLayer whom it admits and which
+/// strategies count, and has no other say. A strategy that it removes is no longer slashable, even under earlier tables.
+/// On any other chain, the owner installs a first table, and a quorum of each table hands over to the next.
 /// The two subclasses verify certificates as EigenLayer's verifiers do, and have those of their views that this
 /// project's contracts call. They cannot be upgraded.
 /// @dev Invariants: a stored table never changes, and expires RefreshRules.LIFETIME after its timestamp. Between two
 /// resets, each table is later than the one before. No table is from the future. The stake chain has no resets.
+/// On other chains, every table holds the minimum stake, so none keeps its signers from handing over.
 abstract contract AvsVerifier is ICertificateVerifierErrors, TableFund {
     using Snapshots for bytes;
 
@@ -38,50 +41,59 @@ abstract contract AvsVerifier is ICertificateVerifierErrors, TableFund {
     /// @notice The certificate does not hand over from this chain's latest table to this snapshot. Collect signatures
     /// under the latest table.
     error OtherHandover();
+    /// @notice The threshold for handovers is out of range. Use `lowest` to 10,000 basis points.
+    error HandoverThresholdOutOfRange(uint16 lowest, uint16 actual);
 
     event TableRefreshed(bytes32 indexed setKey, uint32 indexed referenceTimestamp, RefreshRules.Cause cause);
     /// @dev The snapshot and the certificate are the evidence against the signers of a false table.
     event TableHandedOver(bytes32 indexed setKey, uint32 indexed referenceTimestamp, bytes snapshot, bytes certificate);
-    event TablesReset(bytes32 indexed setKey, uint32 indexed referenceTimestamp, address reports, uint256 minStake);
+    event TablesReset(bytes32 indexed setKey, uint32 indexed referenceTimestamp, HandoverTerms terms);
 
     // ── Constants and storage ────────────────────────────────────────────────────────────────────────
 
     /// @notice The age in seconds at which a table may be refreshed although nothing has changed.
     uint32 public constant REFRESH_INTERVAL = RefreshRules.REFRESH_INTERVAL;
-    /// @notice The share of a table's stake that must sign a handover, in basis points.
-    uint16 public constant HANDOVER_THRESHOLD = 6_667;
+    /// @dev Two thirds in basis points, rounded down so that two of three equal operators reach it.
+    uint16 private constant LOWEST_HANDOVER_THRESHOLD = 6_666;
     bytes32 private constant HANDOVER_TYPEHASH =
         keccak256("Handover(address verifier,bytes32 operatorSetKey,uint32 referenceTimestamp)");
     /// @dev The values of EigenLayer's `CurveType`.
     uint8 internal constant ECDSA_CURVE = 1;
     uint8 internal constant BN254_CURVE = 2;
 
-    /// @notice The constructor's arguments. They are equal on all chains, and so is the verifier's CREATE2 address.
+    /// @notice The constructor's arguments. With equal ones, the verifier has one CREATE2 address on all chains.
     /// @param avs The AVS whose tables are reimbursed. Other AVSs' sets can have tables too, for phases that use them.
     /// @param owner The AVS's timelock.
     /// @param stakeChain The ID of the chain that has EigenLayer's core contracts and the AVS's state machine.
+    /// @param sourceVerifier The verifier on the stake chain, or zero if that has this contract's address. A destination
+    /// chain with another owner needs it, because ECDSA certificates and handovers name that address.
     struct Origin {
         address avs;
         address owner;
         uint256 stakeChain;
         IStakeSource allocationManager;
         IKeySource keyRegistrar;
+        address sourceVerifier;
     }
 
-    /// @dev Fills one slot. See `RefreshRules.History` for the first three fields.
+    /// @dev Verifying a certificate reads only the first slot. See `RefreshRules.History` for the other fields.
     struct Set {
         uint32 latest;
         uint32 limitedUntil;
         bytes20 roster;
         uint32 resets; // part of each table's key, so that a reset discards every earlier table
+        uint256 counted;
     }
 
     /// @notice The owner's terms for handovers on a destination chain.
     /// @param reports The stake chain's Reports contract. Operators sign a handover as one of its reports.
-    /// @param minStake The least total stake with which a table can hand over. Without it, the last operator to stay
+    /// @param threshold The share of a table's stake that must sign a handover, in basis points. That share controls the
+    /// chain, whatever threshold a consumer has.
+    /// @param minStake The least total stake of a table that this chain accepts. Without it, the last operator to stay
     /// could install a table that satisfies every consumer's minimum.
     struct HandoverTerms {
         address reports;
+        uint16 threshold;
         uint256 minStake;
     }
 
@@ -95,6 +107,8 @@ abstract contract AvsVerifier is ICertificateVerifierErrors, TableFund {
     uint256 public immutable stakeChain;
     IStakeSource public immutable allocationManager;
     IKeySource public immutable keyRegistrar;
+    /// @notice The address of the verifier on the stake chain.
+    address public immutable sourceVerifier;
 
     mapping(bytes32 setKey => HandoverTerms) public handoverTerms;
     mapping(bytes32 setKey => Set) private _sets;
@@ -111,6 +125,7 @@ abstract contract AvsVerifier is ICertificateVerifierErrors, TableFund {
         stakeChain = origin.stakeChain;
         allocationManager = origin.allocationManager;
         keyRegistrar = origin.keyRegistrar;
+        sourceVerifier = origin.sourceVerifier == address(0) ? address(this) : origin.sourceVerifier;
     }
 
     // ── The stake chain ──────────────────────────────────────────────────────────────────────────────
@@ -129,9 +144,11 @@ abstract contract AvsVerifier is ICertificateVerifierErrors, TableFund {
 
         uint32 timestamp = SafeCast.toUint32(block.timestamp);
         if (stored.latest == 0 && set.avs == avs) _operatorSetIds.push(set.id);
-        RefreshRules.History memory history = RefreshRules.afterRefresh(_history(stored), cause, roster, timestamp);
+        RefreshRules.History memory history =
+            RefreshRules.afterRefresh(_history(stored), cause, members, roster, timestamp);
         stored.limitedUntil = history.limitedUntil;
         stored.roster = history.roster;
+        stored.counted = history.counted;
         Member[] memory rows = _withStake(members);
         _store(set, Snapshots.encode(timestamp, rows, _commit(setKey, timestamp, rows)));
         emit TableRefreshed(setKey, timestamp, cause);
@@ -156,7 +173,7 @@ abstract contract AvsVerifier is ICertificateVerifierErrors, TableFund {
     /// @param certificate The ABI-encoded certificate of `handoverHash`.
     /// Requirements: this is not the stake chain (WrongChain); the certificate is for this snapshot and the latest
     /// table (OtherHandover), which has not expired (CertificateStale); it has no extra bytes (PaddedProof); the signers
-    /// are a quorum (ThresholdNotMet) of a table with the minimum stake (RequiredStakeNotMet); the new table is later
+    /// are a quorum (ThresholdNotMet); the new table has the minimum stake (RequiredStakeNotMet), and is later
     /// (TableUpdateStale), but not from the future (TableInFuture).
     function handOver(OperatorSet calldata set, bytes calldata snapshot, bytes calldata certificate)
         external
@@ -164,7 +181,7 @@ abstract contract AvsVerifier is ICertificateVerifierErrors, TableFund {
     {
         uint256 gasAtStart = gasleft();
         _requireHandover(set, snapshot, certificate);
-        _store(set, snapshot);
+        _receive(set, snapshot);
         emit TableHandedOver(PhaseDigests.operatorSetKey(set), snapshot.referenceTimestamp(), snapshot, certificate);
         if (set.avs == avs) _reimburse(gasAtStart, abi.encodeCall(this.handOver, (set, snapshot, certificate)));
     }
@@ -173,18 +190,23 @@ abstract contract AvsVerifier is ICertificateVerifierErrors, TableFund {
     /// @dev The table may be older than the discarded ones, because a forger can always post a later table than the
     /// one that waits in the timelock. Choose a table under which no false handover was signed, or that handover can
     /// be sent again.
+    /// Requirements: the terms are valid (NoMinimumStake, HandoverThresholdOutOfRange); the table has the minimum stake
+    /// (RequiredStakeNotMet), and has not expired (CertificateStale).
     function reset(OperatorSet calldata set, bytes calldata snapshot, HandoverTerms calldata terms)
         external
         onlyOnDestination
         onlyOwner
     {
         if (terms.minStake == 0) revert Quorum.NoMinimumStake();
+        if (terms.threshold < LOWEST_HANDOVER_THRESHOLD || terms.threshold > Quorum.BASIS_POINTS) {
+            revert HandoverThresholdOutOfRange(LOWEST_HANDOVER_THRESHOLD, terms.threshold);
+        }
         bytes32 setKey = PhaseDigests.operatorSetKey(set);
         _sets[setKey].resets += 1;
         _sets[setKey].latest = 0;
         handoverTerms[setKey] = terms;
-        _store(set, snapshot);
-        emit TablesReset(setKey, snapshot.referenceTimestamp(), terms.reports, terms.minStake);
+        _receive(set, snapshot);
+        emit TablesReset(setKey, snapshot.referenceTimestamp(), terms);
     }
 
     /// @notice Returns the message hash with which the operators of the table `signedUnder` hand over to a snapshot.
@@ -196,7 +218,8 @@ abstract contract AvsVerifier is ICertificateVerifierErrors, TableFund {
         returns (bytes32)
     {
         bytes32 setKey = PhaseDigests.operatorSetKey(set);
-        bytes32 reportId = keccak256(abi.encode(HANDOVER_TYPEHASH, this, setKey, snapshot.referenceTimestamp()));
+        bytes32 reportId =
+            keccak256(abi.encode(HANDOVER_TYPEHASH, sourceVerifier, setKey, snapshot.referenceTimestamp()));
         return ReportDigests.messageHash(stakeChain, reports, reportId, signedUnder, keccak256(snapshot));
     }
 
@@ -305,8 +328,9 @@ abstract contract AvsVerifier is ICertificateVerifierErrors, TableFund {
         // The state machine takes a set's curve from the verifier that has its tables, so only one may have any.
         uint8 curve = keyRegistrar.getOperatorSetCurveType(set);
         if (curve != _curve()) revert WrongCurve(_curve(), curve);
-        members = _readMembers(set);
-        roster = _hashRoster(members, allocationManager.getSlashCount(set));
+        address[] memory strategies = allocationManager.getStrategiesInOperatorSet(set);
+        members = _readMembers(set, strategies);
+        roster = _hashRoster(members, strategies, allocationManager.getSlashCount(set));
         Set storage stored = _sets[PhaseDigests.operatorSetKey(set)];
         cause = RefreshRules.cause(_history(stored), _load(set, stored.latest), members, roster, block.timestamp);
     }
@@ -314,12 +338,14 @@ abstract contract AvsVerifier is ICertificateVerifierErrors, TableFund {
     /// @dev Returns the members that have a key, with the shares that stay slashable for the whole deallocation delay.
     /// A deallocation that begins in this block ends at the horizon, so every pending one is left out. An operator that
     /// has left is no member, and a queued withdrawal is no longer among its operator's shares.
-    function _readMembers(OperatorSet calldata set) private view returns (Member[] memory members) {
+    function _readMembers(OperatorSet calldata set, address[] memory strategies)
+        private
+        view
+        returns (Member[] memory members)
+    {
         address[] memory operators = allocationManager.getMembers(set);
         uint32 horizon = SafeCast.toUint32(block.number + allocationManager.DEALLOCATION_DELAY() + 1);
-        uint256[][] memory shares = allocationManager.getMinimumSlashableStake(
-            set, operators, allocationManager.getStrategiesInOperatorSet(set), horizon
-        );
+        uint256[][] memory shares = allocationManager.getMinimumSlashableStake(set, operators, strategies, horizon);
         members = new Member[](operators.length);
         uint256 count = 0;
         for (uint256 i = 0; i < operators.length; ++i) {
@@ -339,12 +365,19 @@ abstract contract AvsVerifier is ICertificateVerifierErrors, TableFund {
         if (signedHash != handoverHash(set, terms.reports, latest, snapshot)) revert OtherHandover();
         uint256[] memory signed =
             Certificates.verify(ICertificateVerifier(address(this)), _curve() == ECDSA_CURVE, set, certificate);
-        Quorum.requireStake(signed, getTotalStakeWeights(set, latest), HANDOVER_THRESHOLD, terms.minStake);
+        Quorum.requireStake(signed, getTotalStakeWeights(set, latest), terms.threshold, terms.minStake);
+    }
+
+    /// @dev Stores a table that a caller has supplied. An expired or too small one would end the chain's handovers.
+    function _receive(OperatorSet calldata set, bytes memory snapshot) private {
+        snapshot.requireWellFormed(_commitmentBytes());
+        if (RefreshRules.hasExpired(snapshot.referenceTimestamp(), block.timestamp)) revert CertificateStale();
+        Quorum.requireMinStake(snapshot.totalWeight(), handoverTerms[PhaseDigests.operatorSetKey(set)].minStake);
+        _store(set, snapshot);
     }
 
     /// @dev Makes a snapshot the set's latest table. Every table is stored here.
     function _store(OperatorSet calldata set, bytes memory snapshot) private {
-        snapshot.requireWellFormed(_commitmentBytes());
         Set storage stored = _sets[PhaseDigests.operatorSetKey(set)];
         uint32 timestamp = snapshot.referenceTimestamp();
         if (timestamp <= stored.latest) revert TableUpdateStale();
@@ -364,17 +397,21 @@ abstract contract AvsVerifier is ICertificateVerifierErrors, TableFund {
     }
 
     function _history(Set storage stored) private view returns (RefreshRules.History memory) {
-        return RefreshRules.History(stored.latest, stored.limitedUntil, stored.roster);
+        return RefreshRules.History(stored.latest, stored.limitedUntil, stored.roster, stored.counted);
     }
 
     /// @dev A key cannot change while its operator is a member, so the IDs stand for the keys too. The hash is cut to
     /// fit the set's slot. A collision would only postpone a refresh until the table's age allows one.
-    function _hashRoster(Member[] memory members, uint256 slashes) private pure returns (bytes20) {
+    function _hashRoster(Member[] memory members, address[] memory strategies, uint256 slashes)
+        private
+        pure
+        returns (bytes20)
+    {
         address[] memory ids = new address[](members.length);
         for (uint256 i = 0; i < members.length; ++i) {
             ids[i] = members[i].id;
         }
-        return bytes20(keccak256(abi.encode(ids, slashes)));
+        return bytes20(keccak256(abi.encode(ids, strategies, slashes)));
     }
 
     /// @dev Adds up an operator's shares of all strategies. The sum saturates, so that no deposit can make a refresh

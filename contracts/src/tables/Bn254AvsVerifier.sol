@@ -29,7 +29,9 @@ contract Bn254AvsVerifier is AvsVerifier, IBN254CertificateVerifierErrors, IBN25
     constructor(Origin memory origin) AvsVerifier(origin) {}
 
     /// @notice Verifies a certificate, and returns the signed stake. The caller must compare that with its threshold.
-    function verifyCertificate(OperatorSet calldata set, BN254Certificate calldata cert)
+    /// @dev The certificate is decoded into memory, as EigenLayer's verifier does. Solidity's accessors for calldata
+    /// also accept negative offsets.
+    function verifyCertificate(OperatorSet calldata set, BN254Certificate memory cert)
         external
         view
         returns (uint256[] memory signedStakes)
@@ -38,13 +40,13 @@ contract Bn254AvsVerifier is AvsVerifier, IBN254CertificateVerifierErrors, IBN25
         BN254.G1Point memory signersKey = table.aggregatePubkey;
         signedStakes = table.totalWeights;
         for (uint256 i = 0; i < cert.nonSignerWitnesses.length; ++i) {
-            BN254OperatorInfoWitness calldata witness = cert.nonSignerWitnesses[i];
+            BN254OperatorInfoWitness memory witness = cert.nonSignerWitnesses[i];
             if (i > 0 && witness.operatorIndex <= cert.nonSignerWitnesses[i - 1].operatorIndex) {
                 revert NonSignerIndicesNotSorted();
             }
-            BN254OperatorInfo memory nonSigner = _provenRow(table, witness);
-            signersKey = signersKey.add(nonSigner.pubkey.negate());
-            signedStakes[0] -= nonSigner.weights[0];
+            _requireInTable(table, witness);
+            signersKey = signersKey.add(witness.operatorInfo.pubkey.negate());
+            signedStakes[0] -= witness.operatorInfo.weights[0];
         }
         // The zero signature is valid for the zero key, whatever the message.
         if (signersKey.isIdentity()) revert VerificationFailed();
@@ -138,21 +140,23 @@ contract Bn254AvsVerifier is AvsVerifier, IBN254CertificateVerifierErrors, IBN25
         });
     }
 
-    /// @dev Returns a non-signer's key and weight, or reverts unless the table has them at the witness's index.
-    function _provenRow(BN254OperatorSetInfo memory table, BN254OperatorInfoWitness calldata witness)
-        private
-        pure
-        returns (BN254OperatorInfo memory row)
-    {
-        if (witness.operatorIndex >= table.numOperators) revert InvalidOperatorIndex();
-        row = witness.operatorInfo;
-        bool isIncluded = OperatorInfoTree.includes(
-            table.operatorInfoTreeRoot,
-            table.numOperators,
-            OperatorInfoTree.leafOf(row),
-            witness.operatorIndex,
-            witness.operatorInfoProof
-        );
-        if (!isIncluded) revert VerificationFailed();
+    /// @dev Reverts unless the table has the non-signer's key and weight at the witness's index. The rule is that of
+    /// `OperatorInfoTree.includes`, which takes its proof only from calldata.
+    function _requireInTable(BN254OperatorSetInfo memory table, BN254OperatorInfoWitness memory witness) private pure {
+        uint256 index = witness.operatorIndex;
+        if (index >= table.numOperators) revert InvalidOperatorIndex();
+        bytes memory proof = witness.operatorInfoProof;
+        if (proof.length % 32 != 0) revert InvalidProofLength();
+        if (proof.length != OperatorInfoTree.depthOf(table.numOperators) * 32) revert VerificationFailed();
+        bytes32 node = OperatorInfoTree.leafOf(witness.operatorInfo);
+        for (uint256 end = 32; end <= proof.length; end += 32) {
+            bytes32 sibling;
+            assembly ("memory-safe") {
+                sibling := mload(add(proof, end))
+            }
+            node = index % 2 == 0 ? keccak256(abi.encode(node, sibling)) : keccak256(abi.encode(sibling, node));
+            index /= 2;
+        }
+        if (node != table.operatorInfoTreeRoot) revert VerificationFailed();
     }
 }

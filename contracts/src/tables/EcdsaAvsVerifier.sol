@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: MIT
 pragma solidity ^0.8.30;
 
+import {Bytes} from "@openzeppelin/contracts/utils/Bytes.sol";
 import {ECDSA} from "@openzeppelin/contracts/utils/cryptography/ECDSA.sol";
 
 import {OperatorSet} from "../interfaces/ICertificateVerifier.sol";
@@ -13,7 +14,7 @@ import {AvsVerifier} from "./AvsVerifier.sol";
 import {Member, Snapshots} from "./Snapshots.sol";
 
 /// @title An AVS's own verifier for operator sets with ECDSA keys
-/// @notice It accepts the certificates that EigenLayer's verifier at this address would accept for the same table.
+/// @notice It accepts the certificates that EigenLayer's verifier at `sourceVerifier` would accept for the same table.
 contract EcdsaAvsVerifier is AvsVerifier, IECDSACertificateVerifierErrors, IECDSACertificateVerifierEvents {
     using Snapshots for bytes;
 
@@ -27,13 +28,15 @@ contract EcdsaAvsVerifier is AvsVerifier, IECDSACertificateVerifierErrors, IECDS
     bytes32 public immutable domainSeparator;
 
     constructor(Origin memory origin) AvsVerifier(origin) {
-        domainSeparator = keccak256(abi.encode(DOMAIN_TYPEHASH, keccak256("EigenLayer"), keccak256("1"), this));
+        domainSeparator =
+            keccak256(abi.encode(DOMAIN_TYPEHASH, keccak256("EigenLayer"), keccak256("1"), sourceVerifier));
     }
 
     /// @notice Verifies a certificate. The caller must compare the signed stake with its threshold.
     /// @return signedStakes The signed stake.
     /// @return signers The addresses of the signing keys, in ascending order.
-    function verifyCertificate(OperatorSet calldata set, ECDSACertificate calldata cert)
+    /// @dev The certificate is decoded into memory, because Solidity's accessors for calldata accept negative offsets.
+    function verifyCertificate(OperatorSet calldata set, ECDSACertificate memory cert)
         external
         view
         returns (uint256[] memory signedStakes, address[] memory signers)
@@ -116,18 +119,14 @@ contract EcdsaAvsVerifier is AvsVerifier, IECDSACertificateVerifierErrors, IECDS
     }
 
     /// @dev Requires ascending addresses, so that no key counts twice. `tryRecover` rejects a high `s`.
-    function _recoverSigners(bytes32 digest, bytes calldata signatures)
-        private
-        pure
-        returns (address[] memory signers)
-    {
+    function _recoverSigners(bytes32 digest, bytes memory signatures) private pure returns (address[] memory signers) {
         if (signatures.length == 0 || signatures.length % SIGNATURE_BYTES != 0) {
             revert InvalidSignatureLength();
         }
         signers = new address[](signatures.length / SIGNATURE_BYTES);
         for (uint256 i = 0; i < signers.length; ++i) {
             (address signer, ECDSA.RecoverError failure,) =
-                ECDSA.tryRecoverCalldata(digest, signatures[i * SIGNATURE_BYTES:(i + 1) * SIGNATURE_BYTES]);
+                ECDSA.tryRecover(digest, Bytes.slice(signatures, i * SIGNATURE_BYTES, (i + 1) * SIGNATURE_BYTES));
             if (failure != ECDSA.RecoverError.NoError) revert InvalidSignature();
             if (i > 0 && signer <= signers[i - 1]) revert SignersNotOrdered();
             signers[i] = signer;

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contracts.builds import builds_of
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.workflow.identifiers import Address
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 
 
 class VerifierOrigin(NamedTuple):
@@ -21,6 +21,8 @@ class VerifierOrigin(NamedTuple):
     stake_chain: int
     allocation_manager: Address
     key_registrar: Address
+    source_verifier: Address = ZERO_ADDRESS
+    """Zero on the stake chain."""
 
 
 async def is_genuine_verifier(

@@ -18,10 +18,12 @@ class RefreshCause(IntEnum):
 
     NONE = 0
     ROSTER = 1
-    """There is no table yet, or a member has joined, left, registered its key or been slashed."""
+    """There is no table yet, the strategies have changed, or a member has joined, left, registered its key, gained its
+    first stake or been slashed.
+    """
     AGE = 2
     STAKE = 3
-    """A member has gained its first or lost its last stake, or a twentieth of the stake has moved."""
+    """More than a twentieth of the stake has moved."""
 
 
 @dataclass(frozen=True, slots=True)
