@@ -25,7 +25,12 @@ from hourglass.certificate.operator_set_checks import (
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.certificate.stake_tally import FULL_BASIS_POINTS as FULL_BPS
 from hourglass.certificate.table_rule import TRANSPORT_GRACE_S
-from hourglass.chain.quorum_limits import DEFAULT_TABLE_AGE_S, MAX_TABLE_AGE_S
+from hourglass.chain.quorum_limits import (
+    DEFAULT_TABLE_AGE_S,
+    MAX_TABLE_AGE_S,
+    OWN_TABLE_LIFETIME_S,
+    REFRESH_INTERVAL_S,
+)
 from hourglass.cli.avs.init import PRESETS, Networks
 from hourglass.operations.project.templates import TEMPLATES, templates
 from hourglass.project.workflow_files import load_workflow
@@ -307,10 +312,25 @@ def test_a_phase_needs_tables_that_outlast_it_also_before_the_next_one(
 
 
 @pytest.mark.parametrize("template", templates())
+def test_a_template_can_start_for_two_days_after_the_alert_about_a_missed_refresh(template: str) -> None:
+    late = replace(
+        state(),
+        max_staleness_s=OWN_TABLE_LIFETIME_S,
+        max_table_age_s=MAX_TABLE_AGE_S,
+        renewed_every_s=REFRESH_INTERVAL_S + TRANSPORT_GRACE_S + 2 * DAY_S,
+        is_own=True,
+    )
+    phases = load_workflow(str(TEMPLATES / template / "workflow.py")).compile().phases
+    assert "table_too_short" not in {rule for _, _, rule in said(*phases, of=late)}
+
+
+@pytest.mark.parametrize("template", templates())
 def test_a_template_can_start_at_any_time_on_a_new_avs_if_tables_are_late(template: str) -> None:
     # Shorter executions of these three would exceed their goals in `bench gas`.
     late_days = 1 if template in ("keeper", "security-monitor", "yield") else 2
-    (entry,) = yaml.safe_load(PRESETS[Networks.mainnet].text())["operator_sets"]
+    (entry,) = yaml.safe_load(replace(PRESETS[Networks.mainnet], has_destination=True).text())[
+        "operator_sets"
+    ]
     lasts_s = OperatorSetConfig(**entry).max_staleness_s
     late = replace(
         state(),

@@ -6,7 +6,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from aiohttp import web
@@ -92,8 +92,10 @@ def settings(node: Node, **more: Any) -> ChainConfig:
     return ChainConfig(rpc_url=node.url, chain_id=node.chain_id, state_machine=str(ACCOUNT), **more)
 
 
-def client(rpc: RpcConnection, *aggregators: str) -> EvmChain:
-    return EvmChain(rpc, ChainId(1), ACCOUNT, load_contract("WorkflowStateMachine"), Mock(), aggregators)
+def client(rpc: RpcConnection, *aggregators: str, has_own_tables: bool = False) -> EvmChain:
+    chain = EvmChain(rpc, ChainId(1), ACCOUNT, load_contract("WorkflowStateMachine"), Mock(), aggregators)
+    chain.has_own_tables = AsyncMock(return_value=has_own_tables)
+    return chain
 
 
 @pytest.mark.parametrize(
@@ -222,6 +224,7 @@ async def test_each_role_is_warned_of_the_history_that_it_lacks(role: Role) -> N
 
     assert await reasons(client(FULL)) == ([] if role is Role.guardian else [Reason.TABLE_UNAVAILABLE])
     assert await reasons(client(FULL), **WITH_ARCHIVE) == []
+    assert await reasons(client(FULL, has_own_tables=True)) == []
     async with aggregator() as current, TestServer(web.Application()) as server:
         old = str(server.make_url(""))
         assert await reasons(client(FULL, old, current)) == []

@@ -26,6 +26,9 @@ class Views:
     async def head(self) -> Any:
         return SimpleNamespace(timestamp=400)
 
+    async def is_own_verifier(self, _verifier: Address) -> bool:
+        return False
+
     async def view(self, _contract: object, _to: Address, function: str, *_: object) -> tuple[Any]:
         values = {
             "resumedAt": self.resumed_at,
