@@ -25,7 +25,7 @@ from hourglass.checks.released_contracts import (
     known_flaws,
 )
 from hourglass.checks.results import CheckResult, passes, unclear, warns
-from hourglass.checks.verifier_tables import grade_table, read_feed_trust
+from hourglass.checks.verifier_tables import read_feed_trust
 from hourglass.errors import HourglassError
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote_deliveries
 from hourglass.extensions.fees.earlier.meter import StreamMeter
@@ -220,7 +220,7 @@ class _ContractScanner:
                 results.append(unclear(f"There is no contract at {place}.", advice="Check the address."))
                 continue
             feed = await read_feed_trust(chain, address)
-            if feed and (problem := grade_table(await feed.read_latest(), feed.limits)):
+            if feed and (problem := await feed.grade(await feed.read_latest())):
                 # A warning, because the feed may be another creator's.
                 results.append(warns(problem.seen, problem.reason, problem.advice, about=f"Feed {place}"))
             build = await identify_deployment(chain, address)

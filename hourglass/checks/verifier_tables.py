@@ -15,6 +15,10 @@ from hourglass.workflow.identifiers import Address, OperatorSetId, ReferenceTime
 STALE_WARNING_S = 6 * 3_600
 """A check warns if a table expires within this many seconds, or within a quarter of its lifetime if that is less."""
 TRANSPORT_ADVICE = "Request that a new operator table be transported to that chain."
+FIRST_REFRESH_ADVICE = (
+    "A running aggregator adds the stake of operators that have joined within minutes. Before the first aggregator "
+    "runs, the owner's `hourglass avs apply` adds it."
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,6 +33,12 @@ class TrustedSet:
     async def read_latest(self) -> TableFacts | None:
         """Return the set's latest table on the contract's chain, or None if there is none. Raises ChainError."""
         return await TableChecker().read(self.chain, TableId(self.operator_set, LATEST), self.verifier)
+
+    async def grade(self, latest: TableFacts | None) -> CheckResult | None:
+        """Grade the result of `read_latest` as `grade_table` does. Raises ChainError."""
+        if latest is None and await self.chain.is_own_verifier(self.verifier):
+            return fails("The set has no stake table yet.", Reason.TABLE_UNAVAILABLE, FIRST_REFRESH_ADVICE)
+        return grade_table(latest, self.limits)
 
 
 async def read_feed_trust(chain: EvmChain, feed: Address) -> TrustedSet | None:
@@ -71,7 +81,7 @@ async def check_trusted_set(source: EvmChain, trusted: TrustedSet) -> CheckResul
     whether a table is disabled or too old.
     """
     latest, operator_set = await trusted.read_latest(), trusted.operator_set
-    problem = grade_table(latest, trusted.limits)
+    problem = await trusted.grade(latest)
     if problem is not None:
         problem = replace(problem, seen=f"Set {operator_set}: {problem.seen}")
         if problem.verdict is CheckStatus.FAILS:

@@ -81,7 +81,7 @@ async def read_allocations(
 
 @dataclass(frozen=True, slots=True)
 class OperatorCall:
-    """A transaction to one of EigenLayer's core contracts, or to the AVS's judge."""
+    """A transaction to one of EigenLayer's core contracts, or to the AVS's judge or verifier."""
 
     contract: str
     description: str
@@ -106,17 +106,27 @@ async def find_table_waits(
     for key in sets:
         name = f"operator set {key.number}"
         try:
-            table = await require_table(source, await operator_set_state(source, key))
+            state = await operator_set_state(source, key)
+            table = await require_table(source, state)
         except ChainError as error:
             texts.append(f"The table of {name} could not be read: {error}")
             continue
         is_member = table is not None and operator in table.members
         if is_leaving and is_member:
-            texts.append(f"New phases of {name} count the operator's stake until EigenLayer's next table.")
-        elif not is_leaving and not is_member:
-            texts.append(
-                f"The operator is not in the table of {name}. EigenLayer's next table includes its allocated stake."
+            until = (
+                "the next refresh of its table, which a running aggregator sends within minutes"
+                if state.is_own
+                else "EigenLayer's next table"
             )
+            texts.append(f"New phases of {name} count the operator's stake until {until}.")
+        elif not is_leaving and not is_member:
+            outlook = (
+                "A running aggregator adds its allocated stake within minutes. Before the first aggregator runs, the "
+                "owner's `hourglass avs apply` adds it."
+                if state.is_own
+                else "EigenLayer's next table includes its allocated stake."
+            )
+            texts.append(f"The operator is not in the table of {name}. {outlook}")
     return [Wait("table", text) for text in texts]
 
 

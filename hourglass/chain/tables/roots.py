@@ -1,9 +1,20 @@
-"""Checks whether EigenLayer has disabled the Merkle root that an operator table belongs to."""
+"""Reads the Merkle roots to which EigenLayer's operator tables belong: their validity, and the latest one's date."""
 
-from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.encoding.codec import declare_functions, load_contract
 from hourglass.chain.reading.view_calls import ContractCalls
 from hourglass.errors import RevertedError
 from hourglass.workflow.identifiers import Address, ReferenceTimestamp
+
+UPDATER = declare_functions("getLatestReferenceTimestamp()(uint32)")
+
+
+async def read_latest_root(chain: ContractCalls, verifier: Address) -> int | None:
+    """Return the timestamp of the latest root of all tables, or None for a local verifier. Raises ChainError."""
+    updater = await chain.view_or_none(load_contract("TransportedTables"), verifier, "operatorTableUpdater")
+    if updater is None:
+        return None
+    timestamp: int | None = await chain.view_or_none(UPDATER, updater, "getLatestReferenceTimestamp")
+    return timestamp
 
 
 async def root_is_disabled(chain: ContractCalls, verifier: Address, timestamp: ReferenceTimestamp) -> bool:

@@ -8,6 +8,8 @@ from hourglass.avs.deployment import MANAGER, AvsDeployment
 from hourglass.avs.file_writing import network_settings
 from hourglass.avs.planning.preflight import check_applicable
 from hourglass.avs.steps import make_plan
+from hourglass.avs.transporter import list_late_roots
+from hourglass.avs.verifiers import find_verifier_flaw
 from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.gas_reserves import HALT_BALANCE_WEI
@@ -28,12 +30,17 @@ from hourglass.checks.avs.workflows import (
 from hourglass.checks.contracts import CHECK_NAME, check_contracts
 from hourglass.checks.node.account import LOW_BALANCE_WEI
 from hourglass.checks.results import CheckResult, fails, passes, stops, unclear, warns
+from hourglass.checks.table_supply import check_verifier_balances, grade_late_root
 from hourglass.errors import ConfigError, HourglassError
 from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.progress import Progress
 from hourglass.reasons import Reason
 
 APPLY_ADVICE = "Run `hourglass avs apply`."
+VERIFIER_ADVICE = (
+    "Check `tables` in the file, and that the .lock file belongs to it. If both are right, trust no result of this "
+    "state machine: a false verifier can certify anything."
+)
 
 
 async def run_checks(
@@ -47,10 +54,12 @@ async def run_checks(
     async with network.connect() as source:
         checks = [
             ("deployment", "", _check_applied(deployment)),
+            ("verifiers", "", _check_verifiers(deployment)),
             ("roles", "", check_contract_roles(deployment)),
             ("roles", "", check_eigenlayer_roles(deployment)),
             ("timelock", "", check_delays(deployment)),
             ("admission", "", _check_admission(deployment)),
+            ("tables", "", _check_transporter(deployment)),
         ]
         for entry in deployment.config.operator_sets:
             stake, about = StakeChecks(deployment, source, entry, value_at_risk), f"operator set {entry.id}"
@@ -68,6 +77,7 @@ async def run_checks(
             ("confirmations", "", check_confirmations(deployment, source)),
             ("consumers", "", check_consumers(deployment, source, network.chain)),
             ("funds", "", _check_funds(deployment, source)),
+            ("funds", "", check_verifier_balances(source)),
             (CHECK_NAME, "", check_contracts(source, network.chain, network.chains)),
         ]
         return [
@@ -120,6 +130,24 @@ async def _check_applied(deployment: AvsDeployment) -> AsyncIterator[CheckResult
         yield warns(seen, advice="Run `hourglass avs plan`.")
     else:
         yield passes("The chains match the file.")
+
+
+async def _check_verifiers(deployment: AvsDeployment) -> AsyncIterator[CheckResult]:
+    site = deployment.source
+    claims = deployment.avs, site.contracts, site.config.eigenlayer_addresses, deployment.stake.chain_id
+    if flaw := await find_verifier_flaw(site.chain, *claims):
+        yield fails(flaw, advice=VERIFIER_ADVICE)
+    elif deployment.config.has_own_tables:
+        yield passes(
+            "The verifiers are the AVS's own, of a known build that reads EigenLayer's stake and keys."
+        )
+    else:
+        yield passes("The verifiers are EigenLayer's.")
+
+
+async def _check_transporter(deployment: AvsDeployment) -> AsyncIterator[CheckResult]:
+    for root in await list_late_roots(deployment):
+        yield replace(grade_late_root(root), about=f"chain {root.chain_id}")
 
 
 async def _check_admission(deployment: AvsDeployment) -> AsyncIterator[CheckResult]:

@@ -152,11 +152,12 @@ async def check_eigenlayer_roles(deployment: AvsDeployment) -> AsyncIterator[Che
         ]
     for entry in deployment.config.operator_sets:
         key = OperatorSetId(avs, entry.id)
-        owner, _ = await site.read(
-            TABLE_REGISTRY, site.eigenlayer("cross_chain_registry"), "getOperatorSetConfig", key
-        )
-        if any(owner):
-            holders.append(Holder(site, f"table owner of set {entry.id}", owner))
+        if not deployment.config.has_own_tables:
+            owner, _ = await site.read(
+                TABLE_REGISTRY, site.eigenlayer("cross_chain_registry"), "getOperatorSetConfig", key
+            )
+            if any(owner):
+                holders.append(Holder(site, f"table owner of set {entry.id}", owner))
         for exposure in await read_exposures(deployment.slashing_scope, key):
             role = f"{'next ' if exposure.from_block else ''}slasher of set {entry.id}"
             holders += [Holder(site, role, account) for account in exposure.unchecked_accounts]

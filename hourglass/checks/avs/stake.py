@@ -15,6 +15,7 @@ from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.table_rule import TableFacts, TableLimits, judge_table
 from hourglass.chain.client import EvmChain
 from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.quorum_limits import OWN_TABLE_LIFETIME_S
 from hourglass.chain.tables.acceptance import LATEST, TableChecker, TableId
 from hourglass.chain.tables.operator_sets import operator_set_state, read_earlier_tables, require_table
 from hourglass.checks.avs.roles import (
@@ -24,7 +25,7 @@ from hourglass.checks.avs.roles import (
     find_obstacle,
 )
 from hourglass.checks.results import CheckResult, CheckStatus, fails, passes, unclear, warns
-from hourglass.checks.verifier_tables import grade_table
+from hourglass.checks.verifier_tables import FIRST_REFRESH_ADVICE, grade_table
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow
@@ -37,6 +38,7 @@ MORE_STAKE_ADVICE = "Admit more operators, or ask operators to allocate more sta
 ARCHIVE_ADVICE = (
     "Use an archive node for the chain that holds the stake, or check again once that table has expired."
 )
+LOGS_ADVICE = "Use an endpoint that keeps ten days of logs, or check again once that table has expired."
 ARBITER_ADVICE = (
     "Apply `slashing` with an `arbiter`, and give each phase a threshold and, if it observes, a tolerance. Let a later "
     "phase act on a stream only with `when=found(…)`. No ruling covers a keyed stream."
@@ -76,6 +78,10 @@ class StakeChecks:
     def key(self) -> OperatorSetId:
         """The operator set's ID."""
         return OperatorSetId(self.deployment.avs, self.entry.id)
+
+    @property
+    def _has_own_tables(self) -> bool:
+        return self.deployment.config.has_own_tables
 
     @property
     def _history(self) -> LogHistory:
@@ -131,6 +137,8 @@ class StakeChecks:
 
     async def check_calculator(self) -> AsyncIterator[CheckResult]:
         """Report a table calculator that is obsolete, or whose latest table nodes cannot rebuild."""
+        if self._has_own_tables:
+            return
         site = self.deployment.stake
         registry = site.eigenlayer("cross_chain_registry")
         calculator = await site.read(TABLE_REGISTRY, registry, "getOperatorTableCalculator", self.key)
@@ -156,19 +164,23 @@ class StakeChecks:
         """Check on each chain that the latest table exists, expires, is still valid and has enough stake."""
         source, next_staleness_s = self.deployment.source, await self._staleness_s()
         for site in (source, *self.destinations):
-            verifier, where = site.eigenlayer(f"{self.entry.curve}_verifier"), f"on chain {site.chain_id}"
+            verifier, where = site.verifier(self.entry.curve), f"on chain {site.chain_id}"
             if (latest := await TableChecker().read(site.chain, TableId(self.key, LATEST), verifier)) is None:
-                yield fails(f"There is no table {where}.", Reason.TABLE_UNAVAILABLE, MORE_STAKE_ADVICE)
+                advice = FIRST_REFRESH_ADVICE if self._has_own_tables else MORE_STAKE_ADVICE
+                yield fails(f"There is no table {where}.", Reason.TABLE_UNAVAILABLE, advice)
                 continue
             holder = site.addresses["state_machine" if site is source else "deliveries"]
             own_s = await site.chain.view_or_none(site.chain.machine, holder, "maxTableAge") or 0
-            yield grade_expiry(where, latest, next_staleness_s, own_s)
+            # An own table without stake is not replaced because of its age.
+            if latest.total_stake or not latest.is_own:
+                yield grade_expiry(where, latest, next_staleness_s, own_s)
             if site is source and judge_table(latest, TableLimits(max_age_s=own_s)).is_accepted:
                 for result in _grade_starts(await self.uses(), latest, own_s):
                     yield result
             if (total := latest.total_stake or 0) < self.entry.min_stake:
                 seen = f"The table {where} has {format_shares(total)}, less than `min_stake`."
-                yield fails(seen, advice=MORE_STAKE_ADVICE)
+                refresh = f" {FIRST_REFRESH_ADVICE}" if self._has_own_tables else ""
+                yield fails(seen, advice=MORE_STAKE_ADVICE + refresh)
 
     async def check_concentration(self) -> AsyncIterator[CheckResult]:
         """Check the largest operator's share of the latest table."""
@@ -234,7 +246,7 @@ class StakeChecks:
                 if result.verdict is CheckStatus.PASSES:
                     result = warns(result.seen, advice=VERSION_ADVICE)
             if has_unreadable and result.verdict is CheckStatus.PASSES:
-                result = unclear(result.seen, advice=ARCHIVE_ADVICE)
+                result = unclear(result.seen, advice=LOGS_ADVICE if self._has_own_tables else ARCHIVE_ADVICE)
         if len(strategies) > 1:
             result = replace(result, seen=f"{result.seen} The strategies' shares are added without weights.")
         yield result
@@ -273,6 +285,8 @@ class StakeChecks:
             yield weight, penalty * counted // max(total, 1)
 
     async def _staleness_s(self) -> int:
+        if self._has_own_tables:
+            return OWN_TABLE_LIFETIME_S
         site = self.deployment.stake
         registry = site.eigenlayer("cross_chain_registry")
         return int((await site.read(TABLE_REGISTRY, registry, "getOperatorSetConfig", self.key))[1])

@@ -13,7 +13,7 @@ from hourglass.chain.quorum_limits import DAY_S, MAX_TABLE_AGE_S
 from hourglass.checks.avs.stake import read_latest_workflows
 from hourglass.checks.contracts import find_consumers
 from hourglass.checks.results import CheckResult, fails, passes, unclear, warns
-from hourglass.checks.verifier_tables import grade_table, read_feed_trust
+from hourglass.checks.verifier_tables import read_feed_trust
 from hourglass.extensions.delivery.contracts.trust_policy import TrustPolicy, policy_of
 from hourglass.extensions.schedules.contracts.client import open_schedules
 from hourglass.operations.feeds.site import REMEDY, RISK
@@ -125,7 +125,7 @@ async def check_feed_tables(
         lifetime_s = entry.max_staleness_s and table_lifetime(
             entry.max_staleness_s, deployment.config.chain.max_table_age_s
         )
-        problem = grade_table(await trusted.read_latest(), trusted.limits) or grade_feed_limits(
+        problem = await trusted.grade(await trusted.read_latest()) or grade_feed_limits(
             trusted.limits, lifetime_s, max([entry.min_stake, *required])
         )
         if problem is not None:

@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from aggregator.config import AggregatorConfig
 from hourglass.avs.membership.endpoint_needs import EndpointNeeds
 from hourglass.avs.membership.roles import Role
+from hourglass.avs.transporter import find_late_root
 from hourglass.bus.node_health import inspect_server
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import (
@@ -37,6 +38,7 @@ from hourglass.checks.contracts import find_consumers
 from hourglass.checks.node.account import cost_of_result, evaluate_balance
 from hourglass.checks.node.resources import NodeResources, ResourceUnavailableError
 from hourglass.checks.results import CheckResult, CheckStatus, fails, passes, stops, warns
+from hourglass.checks.table_supply import grade_late_root
 from hourglass.checks.verifier_tables import TrustedSet, check_trusted_set, read_feed_trust
 from hourglass.errors import BusError, ChainError, ConfigError, HourglassError
 from hourglass.extensions.delivery.contracts.remote_deliveries import (
@@ -291,6 +293,7 @@ async def _check_chain(
         return results
     try:
         async with open_remote_deliveries(settings) as remote:
+            results += await _check_transporter(remote)
             results.append(await check_remote_deliveries(source_chain, remote, node.chain))
             if isinstance(node, AggregatorConfig) and isinstance(config, OtherChainConfig):
                 account = (await open_account(config.key or node.key)).address
@@ -302,6 +305,13 @@ async def _check_chain(
         result = CheckResult.from_error(error, CheckStatus.FAILS)
         results.append(replace(result, seen=result.seen.removeprefix(f"Chain {config.chain_id}: ")))
     return results
+
+
+async def _check_transporter(remote: EvmRemoteDeliveries) -> list[CheckResult]:
+    terms = await remote.read_config()
+    if (root := await find_late_root(remote.chain, terms.verifier)) is None:
+        return []
+    return [grade_late_root(root.under_limits([receiver_limits(terms.limits).max_age_s]))]
 
 
 async def _check_connection(resources: NodeResources, config: ConnectionConfig) -> list[CheckResult]:

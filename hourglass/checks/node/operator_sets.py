@@ -3,6 +3,7 @@
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import replace
 
+from hourglass.avs.membership.late_tables import find_late_tables
 from hourglass.certificate.certification import AnyTable, registered_key
 from hourglass.certificate.operator_set_checks import OperatorSetState
 from hourglass.certificate.table_rule import TableLimits
@@ -12,7 +13,7 @@ from hourglass.chain.port import Block
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.checks.node.resources import NodeResources
 from hourglass.checks.results import CheckResult, CheckStatus, fails, passes, warns
-from hourglass.checks.verifier_tables import grade_table
+from hourglass.checks.verifier_tables import FIRST_REFRESH_ADVICE, grade_table
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.execution.events import PhaseStarted
@@ -44,20 +45,32 @@ async def active_operator_sets(resources: NodeResources) -> tuple[OperatorSetId,
 
 
 async def check_operator_sets(resources: NodeResources) -> AsyncIterator[CheckResult]:
-    """Check each operator set. If every set fails, the node has no work and the status is `STOPS`."""
+    """Check each operator set. If every set fails, the node has no work and the status is `STOPS`.
+
+    An aggregator of an AVS with its own tables always has work, because it refreshes them.
+    """
     chain, sets = resources.chain.get(), await active_operator_sets(resources)
+    is_refresher = not resources.operator_sets and await chain.has_own_tables()
+    if is_refresher:
+        # No phase starts under an expired table, so the recent phases do not reveal its set.
+        late = [table.operator_set for table in await find_late_tables(chain, {})]
+        sets = tuple(dict.fromkeys([*sets, *late]))
     head = await chain.head()
     findings = []
     for operator_set in sets:
         try:
             state = await operator_set_state(chain, operator_set)
+            if state.is_own and not any(state.total_weights):
+                seen = "The operator set has no table with stake yet."
+                findings.append(fails(seen, Reason.TABLE_UNAVAILABLE, FIRST_REFRESH_ADVICE))
+                continue
             if state.reference_timestamp is not None and state.table is None:
                 # Request the table again to get the error: it may be empty or disabled.
                 await chain.operator_table(operator_set, state.reference_timestamp)
             findings.append(_evaluate_operator_set(state, head, resources))
         except ChainError as error:
             findings.append(CheckResult.from_error(error, CheckStatus.FAILS))
-    all_failed = all(finding.verdict is CheckStatus.FAILS for finding in findings)
+    all_failed = not is_refresher and all(finding.verdict is CheckStatus.FAILS for finding in findings)
     for operator_set, finding in zip(sets, findings, strict=True):
         yield replace(
             finding, about=str(operator_set), verdict=CheckStatus.STOPS if all_failed else finding.verdict
@@ -77,7 +90,8 @@ def _evaluate_operator_set(state: OperatorSetState, head: Block, resources: Node
     keys = resources.keys.get()
     index = state.table.index_of(keys.address)
     if index is None:
-        return fails(f"{keys.address} is not in its table.", Reason.NOT_A_MEMBER)
+        advice = f"Check its registration and allocation. {FIRST_REFRESH_ADVICE}" if state.is_own else ""
+        return fails(f"{keys.address} is not in its table.", Reason.NOT_A_MEMBER, advice)
     if (
         keys.public_keys is not None
         and (key_failure := _check_registered_key(state.table, keys.address, keys.public_keys)) is not None

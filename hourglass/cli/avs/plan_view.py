@@ -15,6 +15,7 @@ from hourglass.avs.planning.preflight import check_applicable
 from hourglass.avs.steps import AvsPlan, make_plan
 from hourglass.avs.steps.fees import describe_newer_vault
 from hourglass.avs.steps.own_tables import plan_upkeep
+from hourglass.avs.transporter import LATE_ROOT_ADVICE, list_late_roots
 from hourglass.cli.avs.files import describe_misread_numbers
 from hourglass.cli.common.output import print_wrapped
 from hourglass.common.amounts import ETHER_DECIMALS, format_gwei, format_units
@@ -39,6 +40,10 @@ async def review_plan(deployment: AvsDeployment, file: Path) -> tuple[AvsPlan, d
         notes["notes"].append({"chain": deployment.source.chain_id, "detail": NO_AGGREGATOR_URLS})
     if text := await _warn_of_transporter(deployment):
         notes["notes"].append({"chain": deployment.source.chain_id, "detail": text})
+    notes["notes"] += [
+        {"chain": root.chain_id, "detail": f"{root.describe()} {LATE_ROOT_ADVICE}"}
+        for root in await list_late_roots(deployment)
+    ]
     if text := await describe_newer_vault(deployment):
         notes["notes"].append({"chain": deployment.source.chain_id, "detail": text})
     for site in deployment.sites.values():

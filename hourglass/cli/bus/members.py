@@ -101,7 +101,8 @@ async def find_members(
         raise unknown_name_error(
             f"--public-key {unknown_nodes[0]}: unknown node; expected one of {', '.join(sorted(plans))}. "
             "The key of an operator that has just joined is accepted once an operator table lists the operator: run "
-            "this command again after EigenLayer's next table update."
+            "this command again after the next table update. With `tables: own`, `hourglass avs apply` or a running "
+            "aggregator sends that update."
         )
     return tuple(BusMember(name, plan, keys.get(name)) for name, plan in plans.items())
 
@@ -193,9 +194,14 @@ async def _read_latest_members(
     for operator_set in sets:
         state = await operator_set_state(chain, operator_set, with_members=False)
         if state.reference_timestamp is None and not is_new_bus:
+            first = (
+                "create its first table with `hourglass avs apply`"
+                if state.is_own
+                else "wait for its first table"
+            )
             detail = (
-                f"{operator_set} has no table, so its operators would lose access to the bus: wait for its first "
-                "table, omit the set, or name each --operator."
+                f"{operator_set} has no table, so its operators would lose access to the bus: {first}, omit the set, "
+                "or name each --operator."
             )
             raise ConfigError(Reason.TABLE_UNAVAILABLE, detail)
         try:
@@ -209,8 +215,9 @@ async def _read_latest_members(
             raise error from cause
         if table is None or not any(state.total_weights):
             # A new AVS needs its bus, and the bus's certificate, before it invites operators.
+            refresh = " `hourglass avs apply` adds the operators that have joined." if state.is_own else ""
             print_warning(
-                f"{operator_set} has no operator in its table yet. Run this command again once it has."
+                f"{operator_set} has no operator in its table yet. Run this command again once it has.{refresh}"
             )
             continue
         members[TableId(operator_set, table.reference_timestamp)] = table.members
