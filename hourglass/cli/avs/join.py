@@ -16,7 +16,6 @@ from hourglass.avs.membership.roles import Role
 from hourglass.cli.common.arguments import KeyPassword, parse_address_argument
 from hourglass.cli.common.context import SafeContext, SafeFolderOption, SafeOption
 from hourglass.cli.common.output import Format, Output, YesOption, print_wrapped, show_record
-from hourglass.cli.common.progress import await_with_progress
 from hourglass.operations.safe_mode import is_for_safe
 from hourglass.settings.loading import load_settings
 from hourglass.settings.usage_errors import invalid_config_error
@@ -55,7 +54,10 @@ async def join(
     ] = None,
     stake_rpc_url: Annotated[
         str | None,
-        typer.Option(help="Your endpoint of the stake chain. A node needs an archive. Default: --rpc-url."),
+        typer.Option(
+            help="Your endpoint of the stake chain. With EigenLayer's tables, a node needs an archive. Default: "
+            "--rpc-url."
+        ),
     ] = None,
     destination_rpc_urls: Annotated[
         list[str] | None,
@@ -110,8 +112,10 @@ async def join(
     waiting for. Run it again until nothing is left: it reads your endpoints and keys from the folder, and sends only
     what is missing.
 
-    For any other role, the command sends nothing. It writes `aggregator.yaml` for an aggregator, and otherwise
-    `network.yaml`.
+    For any other role, the command writes `aggregator.yaml` for an aggregator, and otherwise `network.yaml`.
+
+    If the AVS keeps its own operator tables and a refresh is overdue, any role with a key also sends that refresh. This
+    restores the work of an AVS whose tables have expired.
     """
     from hourglass.avs.membership.joining import Choices, check_invitation
     from hourglass.cli.avs.join_run import JoinRun
@@ -139,10 +143,7 @@ async def join(
         )
         safe = context.account.address if is_for_safe() else None
         urls = dict(map(_parse_endpoint, destination_rpc_urls or ()))
-        _show_party(
-            context.output,
-            await await_with_progress("Reading the chains", join_as_party(place, given, urls, safe)),
-        )
+        _show_party(context.output, await join_as_party(place, given, urls, safe, yes, context.progress))
         return
     home = OperatorFolder(folder.absolute(), invitation)
     if is_for_safe() and admin:
@@ -223,6 +224,8 @@ def _show_party(output: Format, result: dict[str, Any]) -> None:
     show_record(
         output, {name: result[name] for name in ("role", "account", "avs", "settings") if result[name]}
     )
+    for description in result["sent"]:
+        print_wrapped(f"Sent: {description.partition('. ')[0]}.")
     for wait in result["waiting"]:
         print_wrapped(f"Waiting for {wait['for']}: {wait['detail']}")
     if request := result["bus request"]:

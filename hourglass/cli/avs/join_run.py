@@ -16,8 +16,9 @@ from hourglass.avs.membership.endpoint_needs import EndpointNeeds
 from hourglass.avs.membership.invitation import Invitation
 from hourglass.avs.membership.joining import Choices, Core, Joining, Wait, find_table_waits, list_judges
 from hourglass.avs.membership.roles import Role
-from hourglass.avs.networks import BUILT_IN, stake_settings
+from hourglass.avs.networks import stake_settings
 from hourglass.avs.slashing.slasher import Exposure, SlashingScope, read_exposures
+from hourglass.avs.verifiers import find_verifier_flaw
 from hourglass.bls.signatures import default_backend
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
@@ -25,11 +26,12 @@ from hourglass.bus.node_keys import public_key
 from hourglass.bus.server_version import UPGRADE_ADVICE, describe_outdated
 from hourglass.certificate.key_registration import KeyRegistration, bn254_registration, ecdsa_registration
 from hourglass.chain.client import EvmChain
-from hourglass.chain.config import ConnectionConfig
+from hourglass.chain.config import ChainConfig, ConnectionConfig
 from hourglass.chain.contracts.roles import ROLES
 from hourglass.chain.endpoints.opening import open_endpoints
 from hourglass.chain.transactions.account import SigningAccount, load_account, open_account
 from hourglass.chain.transactions.account_config import KeyConfig
+from hourglass.cli.avs.join_refresh import RefreshRun
 from hourglass.cli.avs.operator_calls import send_with_consent
 from hourglass.cli.avs.party_folder import Given, OperatorFolder, PartyFolder
 from hourglass.cli.common.node_network import find_account_key
@@ -103,6 +105,7 @@ class JoinRun:
             waits = await self._send_missing(
                 joining, config, self.safe or account, NetworkConfig(chain=stake)
             )
+            waits += await self._refresh_tables(joining, source, config, account)
             allocated = await joining.describe_allocations()
             has_departed = any(wait.subject == "deallocation delay" for wait in waits)
             waits += await await_with_progress(
@@ -180,11 +183,9 @@ class JoinRun:
         calls, waits = await await_with_progress("Reading EigenLayer", joining.next_steps())
         if not calls:
             return waits
-        if account is None:
-            if (key := find_account_key(config, self.home.settings_file)) is None:
-                text = f"To {calls[0].description.partition('. ')[0]}, run this command with --key or --safe."
-                return [*waits, Wait("account", text)]
-            self._require_operator(account := load_account(key), joining.operator)
+        if (account := account or self._load_saved_account(config, joining.operator)) is None:
+            text = f"To {calls[0].description.partition('. ')[0]}, run this command with --key or --safe."
+            return [*waits, Wait("account", text)]
         if not self.safe and not await chain.balance(account.address):
             return [Wait("funds", f"Send ether for gas to {account.address} on chain {chain.chain_id}.")]
         payer = create_payer(account, chain, network, self.progress)
@@ -196,6 +197,29 @@ class JoinRun:
             if must_wait or not calls:
                 break
         return waits + [Wait("transaction", f"Still to do: {step.description}.") for step in calls]
+
+    def _load_saved_account(self, config: AgentConfig, operator: Address) -> SigningAccount | None:
+        if (key := find_account_key(config, self.home.settings_file)) is None:
+            return None
+        self._require_operator(account := load_account(key), operator)
+        return account
+
+    async def _refresh_tables(
+        self, joining: Joining, source: EvmChain, config: AgentConfig, account: SigningAccount | None
+    ) -> list[Wait]:
+        async def open_own_account() -> SigningAccount | None:
+            return account or self._load_saved_account(config, joining.operator)
+
+        contracts, joined = self.home.invitation.chain.contracts, {}
+        for entry in self.sets:
+            key, verifier = (
+                OperatorSetId(joining.core.avs, entry.id),
+                getattr(contracts, f"{entry.curve}_verifier"),
+            )
+            if verifier and await joining.core.read("isMemberOfOperatorSet", joining.operator, key):
+                joined[key] = Address.parse(verifier)
+        run = RefreshRun(source, config.chain, open_own_account, self.yes, self.progress, self.sent)
+        return await run.send_overdue(joined)
 
     async def _waits(
         self, joining: Joining, source: EvmChain, config: AgentConfig, has_departed: bool
@@ -223,20 +247,18 @@ class JoinRun:
 
 
 async def verify_state_machine(source: EvmChain, invitation: Invitation) -> None:
-    """Raise ConfigError unless the state machine has the invitation's AVS and EigenLayer's verifiers."""
-    genuine = BUILT_IN.get(source.chain_id, {})
-    expected = {
-        "avs": invitation.avs,
-        "verifier": genuine.get("bn254_verifier"),
-        "ecdsaVerifier": genuine.get("ecdsa_verifier"),
-    }
-    for function, address in expected.items():
-        (found,) = await source.view(source.machine, source.state_machine, function)
-        if address and found not in (Address.parse(address), ZERO_ADDRESS):
-            raise invalid_config_error(
-                f"The invitation's state machine has {found} as its {function}, not {address}. Do not use this "
-                "invitation."
-            )
+    """Raise ConfigError unless the state machine has the invitation's AVS and genuine verifiers."""
+    avs, chain, stake = Address.parse(invitation.avs), invitation.chain, invitation.stake_chain
+    (served,) = await source.view(source.machine, source.state_machine, "avs")
+    if served not in (avs, ZERO_ADDRESS):
+        raise invalid_config_error(
+            f"The invitation's state machine has {served} as its avs, not {avs}. Do not use this invitation."
+        )
+    # An own verifier must read the contracts with which operators register, which the stake chain's entry names.
+    core = stake.eigenlayer.model_dump(include={"allocation_manager", "key_registrar"})
+    eigenlayer = chain.eigenlayer.model_copy(update=core)
+    if flaw := await find_verifier_flaw(source, avs, chain.contracts, eigenlayer, stake.chain_id):
+        raise invalid_config_error(f"{flaw} Do not use this invitation.")
 
 
 def _note(text: str) -> None:
@@ -271,10 +293,36 @@ async def try_bus(config: BusConfig) -> str | None:
 
 
 async def join_as_party(
-    home: PartyFolder, given: Given, destination_urls: Mapping[int, str], safe: Address | None
+    home: PartyFolder,
+    given: Given,
+    destination_urls: Mapping[int, str],
+    safe: Address | None,
+    yes: bool,
+    progress: Progress,
 ) -> dict[str, Any]:
-    """Write the party's settings, and return the command's result. Sends nothing. Raises ChainError or ConfigError."""
-    role, account = home.role, await _find_account(home, given, safe)
+    """Write the party's settings, send overdue refreshes, and return the result. Raises ChainError or ConfigError."""
+    signer = await _open_account(home, given, safe)
+    account = signer.address if signer else safe
+    writing = _write_settings(home, given, destination_urls, account)
+    chain, result = await await_with_progress("Reading the chains", writing)
+    result["sent"] = []
+    if home.invitation.chain.contracts.bn254_verifier:
+
+        async def open_own_account() -> SigningAccount | None:
+            return signer
+
+        async with EvmChain.connect(chain, monotonic=True) as source:
+            run = RefreshRun(source, chain, open_own_account, yes, progress, result["sent"])
+            result["waiting"] += [
+                {"for": wait.subject, "detail": wait.text} for wait in await run.send_overdue({})
+            ]
+    return result | {"ready": not result["waiting"]}
+
+
+async def _write_settings(
+    home: PartyFolder, given: Given, destination_urls: Mapping[int, str], account: Address | None
+) -> tuple[ChainConfig, dict[str, Any]]:
+    role = home.role
     values = home.draft(given, destination_urls, account)
     raw = RawSettings(values, None)
     config = (
@@ -315,7 +363,7 @@ async def join_as_party(
         "detail": f"Ask the owner to apply an AVS file with {account} in `{setting}`. Then run this command again, "
         "which completes the settings.",
     }
-    return {
+    return config.chain, {
         "role": role.value,
         "account": account and str(account),
         "avs": home.invitation.avs,
@@ -327,17 +375,17 @@ async def join_as_party(
     }
 
 
-async def _find_account(home: PartyFolder, given: Given, safe: Address | None) -> Address | None:
-    """Return the party's address, which only a guardian and a payer may leave open."""
+async def _open_account(home: PartyFolder, given: Given, safe: Address | None) -> SigningAccount | None:
+    """Return the party's account, or None for a Safe. Only a guardian and a payer may have neither."""
     if safe and home.role is Role.aggregator:
         raise invalid_config_error("An aggregator signs by itself, so it cannot be a Safe: pass --key.")
     if safe:
-        return safe
+        return None
     key, saved = given.key_config, home.read().get("key")
     if key is None and saved:
         key = check_settings(RawSettings(saved, None), KeyConfig)
     if key is not None:
-        return (await open_account(key)).address
+        return await open_account(key)
     if home.role in (Role.aggregator, Role.author):
         options = "--key" if home.role is Role.aggregator else "--key or --safe"
         raise invalid_config_error(f"The bus admits an {home.role.value} by its account: pass {options}.")

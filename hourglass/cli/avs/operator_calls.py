@@ -1,4 +1,4 @@
-"""Shows an operator's transactions to EigenLayer, asks for consent, and sends them."""
+"""Shows the transactions of joining or leaving, asks for consent, and sends them."""
 
 from collections.abc import Sequence
 
@@ -12,6 +12,13 @@ from hourglass.operations.payer import Payer
 
 async def send_with_consent(calls: Sequence[OperatorCall], payer: Payer, yes: bool) -> list[str]:
     """Send the calls in order, and return their descriptions. Raises ChainError or ConfigError."""
+    require_consent_to(calls, payer, yes)
+    await send_operator_calls(payer, calls)
+    return [step.description for step in calls]
+
+
+def require_consent_to(calls: Sequence[OperatorCall], payer: Payer, yes: bool) -> None:
+    """Show the calls, and exit as `require_consent` does unless the user agrees."""
     chain_id = payer.chain.chain_id
     lines = [f"Transactions from {payer.address} on chain {chain_id}. They transfer no ether and no tokens."]
     for number, step in enumerate(calls, 1):
@@ -25,5 +32,3 @@ async def send_with_consent(calls: Sequence[OperatorCall], payer: Payer, yes: bo
             f"EigenLayer's addresses on chain {chain_id} are not built in. Verify these with another source."
         )
     require_consent("Send these transactions?", yes)
-    await send_operator_calls(payer, calls)
-    return [step.description for step in calls]
