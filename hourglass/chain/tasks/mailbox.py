@@ -26,6 +26,7 @@ from hourglass.chain.tasks.values import (
 )
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
+from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.encoding.abi import decode_leniently
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
@@ -133,6 +134,8 @@ async def open_mailbox(chain: EvmChain, config: ChainConfig) -> EvmTaskMailbox |
     Raises ChainError(CONTRACT_MISSING) if there is no mailbox at the address, and ChainError(MAILBOX_UNSUITED) if the
     mailbox expects a different signed message than this release produces. Mailboxes before EigenLayer v1.8.1 expect a
     signature over the result alone. They lack `getMessageHash`, and are recognized by `MAX_TASK_SLA`.
+
+    Raises ConfigError if the AVS keeps its own tables, and the mailbox has other verifiers.
     """
     if config.task_mailbox is None:
         return None
@@ -154,7 +157,23 @@ async def open_mailbox(chain: EvmChain, config: ChainConfig) -> EvmTaskMailbox |
             f"The mailbox {mailbox.address} on chain {chain.chain_id} expects a different message hash than "
             "operators sign.",
         )
+    if await chain.has_own_tables():
+        await _require_same_verifier(mailbox)
     return mailbox
+
+
+async def _require_same_verifier(mailbox: EvmTaskMailbox) -> None:
+    """Raise ConfigError unless tasks pin the tables of the state machine's verifier, the only ones that nodes read."""
+    (own,), theirs = (
+        await mailbox.chain.read("verifier"),
+        await mailbox.read_one("BN254_CERTIFICATE_VERIFIER"),
+    )
+    if theirs != own:
+        raise invalid_config_error(
+            f"`chain.task_mailbox`: the mailbox {mailbox.address} verifies results with the operator tables of "
+            f"{theirs}, but this AVS keeps its own tables in {own}, and nodes read only those. Remove the setting. "
+            "TaskMailbox tasks need a state machine with `tables: eigenlayer`."
+        )
 
 
 def build_task_event(name: str, fields: dict[str, Any]) -> TaskEvent | None:
