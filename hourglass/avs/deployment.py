@@ -21,6 +21,8 @@ MACHINE, TIMELOCK, REGISTRAR = "WorkflowStateMachine", "TimelockController", "Wo
 MANAGER, PERMISSIONS = "LocalAllocationManager", "LocalPermissionController"
 KEYS, TABLE_REGISTRY = "LocalKeyRegistrar", "LocalCrossChainRegistry"
 """The stand-ins have the function signatures of EigenLayer's contracts, so their ABIs serve for both."""
+MACHINE_ROLES = frozenset({"deliveries", "schedules", "reports", "fee_vault", "slasher", "judge"})
+"""The roles of the contracts that serve only one state machine. A slasher's judge is permanent."""
 OWN_VERIFIERS: dict[Curve, str] = {"bn254": BN254_VERIFIER, "ecdsa": ECDSA_VERIFIER}
 """The contracts that keep an AVS's own tables. Each has the role `CURVE_verifier`."""
 
@@ -139,6 +141,8 @@ class AvsDeployment:
     config: AvsConfig
     avs: Address
     sites: Mapping[int, AvsSite]
+    is_recorded: bool = False
+    """True if the record names the AVS's address, which it does once the AVS has had a state machine."""
 
     @property
     def source(self) -> AvsSite:

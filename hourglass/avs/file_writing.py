@@ -26,7 +26,9 @@ SOURCE_ROLES = {"state_machine", "deliveries", "schedules", "reports", "releases
 async def write_record(path: Path, deployment: AvsDeployment) -> None:
     """Record the contracts that exist. Raises ChainError or ConfigError."""
     chains = {site.chain_id: await _chain_record(site) for site in deployment.sites.values()}
-    avs = str(deployment.avs) if chains[deployment.source.chain_id].contracts.state_machine else None
+    # An AVS that is getting a new state machine keeps its address, which nothing else may state.
+    is_settled = deployment.is_recorded or chains[deployment.source.chain_id].contracts.state_machine
+    avs = str(deployment.avs) if is_settled else None
     record = Record(avs=avs, chains=chains)
     write_yaml(
         path, RECORD_HEADER, record.model_dump(exclude_none=True, mode="json") | {"chains": _dump(chains)}

@@ -21,6 +21,7 @@ from hourglass.avs.config import (
 )
 from hourglass.avs.deployment import (
     MACHINE,
+    MACHINE_ROLES,
     MANAGER,
     OWN_VERIFIERS,
     REGISTRAR,
@@ -86,7 +87,8 @@ async def find_deployment(
         named = keccak(salt + config.name.encode())
         site.place("timelock", TIMELOCK, 0, owners, owners, str(ZERO_ADDRESS), salt=named)
     source, stake = sites[config.chain.chain_id], sites[config.core_chain.chain_id]
-    deployment = AvsDeployment(config, await _find_avs(config, record, source) or stake.timelock, sites)
+    avs = await _find_avs(config, record, source) or stake.timelock
+    deployment = AvsDeployment(config, avs, sites, is_recorded=record.avs is not None)
     await _place_on_source(deployment)
     if config.operator_sets:
         await _place_registrar(deployment)
@@ -101,7 +103,14 @@ def _site(
     config: AvsConfig, entry: AvsChain, record: Record, chains: Mapping[int, EvmChain], salt: bytes
 ) -> AvsSite:
     recorded = record.of_chain(entry.chain_id)
-    known = recorded.contracts.model_dump(exclude_none=True) | entry.contracts.model_dump(exclude_none=True)
+    # To move an AVS to its own tables, the owner deletes the state machine from the record.
+    is_moving = config.has_own_tables and not (
+        recorded.contracts.state_machine or recorded.contracts.bn254_verifier or entry.contracts.state_machine
+    )
+    known = recorded.contracts.model_dump(
+        exclude_none=True, exclude=set(MACHINE_ROLES) if is_moving else None
+    )
+    known |= entry.contracts.model_dump(exclude_none=True)
     owner = Address.parse(entry.owner or config.owner)
     guardian = Address.parse(entry.guardian or config.guardian)
     addresses = {role: Address.parse(address) for role, address in known.items()}

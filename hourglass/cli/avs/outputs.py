@@ -58,7 +58,7 @@ def read_network_settings(path: Path, deployment: AvsDeployment) -> dict[str, An
     own = (placeholder, str(deployment.source.addresses["state_machine"]).lower())
     if not isinstance(chain, dict) or str(chain.get("state_machine", placeholder)).lower() not in own:
         raise invalid_config_error(
-            f"{path} belongs to another network: move it, or pass another --network-file."
+            f"{path} belongs to another network or an earlier state machine: move it, or pass another --network-file."
         )
     return dict(settings)
 

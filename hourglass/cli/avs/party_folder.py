@@ -15,6 +15,7 @@ import yaml
 
 from agent.config import AgentConfig
 from hourglass.avs.config import OperatorSetConfig
+from hourglass.avs.deployment import MACHINE_ROLES
 from hourglass.avs.file_writing import SOURCE_ROLES, write_text
 from hourglass.avs.membership.invitation import Invitation
 from hourglass.avs.membership.roles import Role
@@ -42,6 +43,10 @@ ACCOUNT_HEADER = (
     "# Where commands find the key of the operator's account. The agent does not need that key.\n"
 )
 AGENT_CONTRACTS = {"state_machine", "deliveries", "schedules", "reports", "releases"}
+MOVE_ADVICE = (
+    "If the AVS confirms that it has moved to a new state machine, delete `chain.state_machine` from that file "
+    "instead, and join again: the manual's page upgrade#move-an-avs-to-its-own-tables."
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,8 +82,24 @@ class OperatorFolder:
         """Return the numbers of the AVS's operator sets that the settings already have."""
         if not self.settings_file.exists():
             return []
-        entries = load_settings(self.settings_file, AgentConfig).operator_sets
-        return [entry.number for entry in entries if entry.avs == self.invitation.avs]
+        raw = read_raw_settings(self.settings_file)
+        config = (
+            check_settings(RawSettings(self._read(), None), AgentConfig)
+            if _is_moving(raw.values, self.invitation)
+            else load_settings(self.settings_file, AgentConfig)
+        )
+        return [entry.number for entry in config.operator_sets if entry.avs == self.invitation.avs]
+
+    def _read(self) -> Any:
+        """Return the existing settings. If their state machine was deleted, they get the invitation's."""
+        values: Any = deepcopy(read_raw_settings(self.settings_file).values)
+        if _is_moving(values, self.invitation):
+            values["chain"] = _move_chain(values["chain"], self.invitation, AGENT_CONTRACTS)
+            # An agent still reads other chains, but their deliveries contracts accept only the former reports.
+            for entry in values.get("chains") or ():
+                if isinstance(entry, dict):
+                    entry.pop("deliveries", None)
+        return values
 
     def draft(
         self, given: Given, sets: Sequence[OperatorSetConfig], operator: Address | None
@@ -88,11 +109,7 @@ class OperatorFolder:
         New settings name `operator`, or else a new account.
         """
         exists, joined = self.settings_file.exists(), self.joined_sets()
-        values: Any = (
-            deepcopy(read_raw_settings(self.settings_file).values)
-            if exists
-            else self._new_settings(given, operator)
-        )
+        values: Any = self._read() if exists else self._new_settings(given, operator)
         if given.rpc_url:
             values["chain"]["rpc_url"] = given.rpc_url
         if given.stake_rpc_url:
@@ -107,7 +124,7 @@ class OperatorFolder:
         if not is_same_machine or (exists and not joined):
             raise invalid_config_error(
                 f"{self.settings_file} belongs to another AVS. Each AVS has its own agent, signing keys and journal: "
-                "pass another --folder."
+                f"pass another --folder. {MOVE_ADVICE if joined else ''}".rstrip()
             )
         return values, config
 
@@ -243,10 +260,16 @@ class PartyFolder:
         if not self.settings_file.exists():
             return {}
         values: Any = read_raw_settings(self.settings_file).values
+        if _is_moving(values, self.invitation):
+            # The judge and the destination chains' contracts serve only the former state machine.
+            values = {name: value for name, value in values.items() if name not in ("judge", "chains")}
+            values["chain"] = _move_chain(values["chain"], self.invitation, SOURCE_ROLES)
         chain = values.get("chain") if isinstance(values, dict) else None
         machine = str(self.invitation.chain.contracts.state_machine).lower()
         if not isinstance(chain, dict) or str(chain.get("state_machine")).lower() != machine:
-            raise invalid_config_error(f"{self.settings_file} belongs to another AVS: pass another --folder.")
+            raise invalid_config_error(
+                f"{self.settings_file} belongs to another AVS: pass another --folder. {MOVE_ADVICE}"
+            )
         return dict(values)
 
     def draft(
@@ -276,7 +299,7 @@ class PartyFolder:
         before = self.read()
         if self.uses_bus and values["bus"] != before.get("bus"):
             save_bus_files(self.path, self.invitation)
-        if values != before:
+        if not before or values != read_raw_settings(self.settings_file).values:
             # RPC URLs often contain API keys.
             write_text(self.settings_file, HEADER + yaml.safe_dump(values, sort_keys=False), is_secret=True)
 
@@ -346,6 +369,26 @@ class PartyFolder:
                     f"`--destination-rpc-url {chain_id}=URL`."
                 )
         return list(entries.values())
+
+
+def _is_moving(values: object, invitation: Invitation) -> bool:
+    """Return True if the party has deleted the state machine from its settings, to accept the invitation's.
+
+    An invitation alone never replaces it, because anyone can deploy a state machine that names the AVS.
+    """
+    chain = values.get("chain") if isinstance(values, dict) else None
+    return (
+        isinstance(chain, dict)
+        and chain.get("chain_id") == invitation.chain.chain_id
+        and not chain.get("state_machine")
+    )
+
+
+def _move_chain(chain: dict[str, Any], invitation: Invitation, roles: set[str]) -> dict[str, Any]:
+    """Return a `chain` section with the invitation's state machine, and with the contracts that serve it."""
+    replaced = roles & (MACHINE_ROLES | {"state_machine"})
+    kept = {name: value for name, value in chain.items() if name not in replaced}
+    return kept | invitation.chain.contracts.model_dump(include=replaced, exclude_none=True)
 
 
 def _endpoint(url: str | None) -> dict[str, str]:
