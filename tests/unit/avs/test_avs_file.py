@@ -36,7 +36,7 @@ def write_new_file(folder: Path, *options: str) -> Path:
     return file
 
 
-@pytest.mark.parametrize(("networks", "chain_ids"), [("mainnet", [1, 8_453]), ("testnet", [11_155_111])])
+@pytest.mark.parametrize(("networks", "chain_ids"), [("mainnet", [1]), ("testnet", [11_155_111])])
 def test_a_new_file_is_valid_once_its_placeholders_are_replaced(
     tmp_path: Path, networks: str, chain_ids: list[int]
 ) -> None:
@@ -50,6 +50,7 @@ def test_a_new_file_is_valid_once_its_placeholders_are_replaced(
         CliRunner().invoke(app, words, catch_exceptions=False)
     assert [chain.chain_id for chain in load_avs(file)[0].all_chains] == chain_ids
     assert yaml.safe_load(file.read_text())["fees"]["at_cost"] is True
+    assert load_avs(file)[0].has_own_tables
 
 
 @pytest.mark.parametrize(
@@ -74,13 +75,21 @@ def test_a_new_file_has_the_stake_delay_and_fees_that_suit_its_network(
     assert (config.slashing is not None) == slashes
 
 
-def test_a_testnet_file_gains_base_sepolia_and_slashing_when_its_sections_are_uncommented(
-    tmp_path: Path,
+@pytest.mark.parametrize(
+    ("networks", "chain_ids"), [("mainnet", [1, 8_453]), ("testnet", [11_155_111, 84_532])]
+)
+def test_a_new_file_gains_base_and_slashing_when_its_sections_are_uncommented(
+    tmp_path: Path, networks: str, chain_ids: list[int]
 ) -> None:
-    file = write_new_file(tmp_path)
+    file = write_new_file(tmp_path, "--networks", networks)
     file.write_text(re.sub(r"(?m)^# (chains:|slashing:|  )", r"\1", file.read_text()))
+    with pytest.raises(ConfigError, match="set `tables: eigenlayer`"):
+        load_avs(file)
+    text = file.read_text().replace("tables: own", "tables: eigenlayer")
+    file.write_text(text.replace("# max_staleness_s", "max_staleness_s"))
     config, _ = load_avs(file)
-    assert [chain.chain_id for chain in config.all_chains] == [11_155_111, 84_532]
+    assert [chain.chain_id for chain in config.all_chains] == chain_ids
+    assert config.operator_sets[0].max_staleness_s == (12 * 24 + 13) * 3_600
     assert config.slashing is not None
     assert config.slashing.vetoer == A
 
@@ -107,7 +116,8 @@ def test_a_price_is_accepted_up_to_what_the_vault_can_store(tmp_path: Path, name
 def test_the_manuals_example_is_valid(tmp_path: Path) -> None:
     page = (Path(__file__).parents[3] / "docs/reference/avs-file.md").read_text("utf-8")
     example = yaml.safe_load(page.split('title="avs.yaml"')[1].split("```")[0])
-    assert load(tmp_path, **example).chains[0].threshold == 6_667
+    config = load(tmp_path, **example)
+    assert (config.has_own_tables, config.slashing and config.slashing.penalty) == (True, 5_000)
 
 
 def test_a_state_machine_on_base_uses_the_stake_on_ethereum(tmp_path: Path) -> None:
@@ -145,6 +155,40 @@ def test_mistakes_are_explained(tmp_path: Path, settings: dict[str, Any], messag
     with pytest.raises(ConfigError, match=message) as raised:
         load(tmp_path, **settings)
     assert "hunter2" not in str(raised.value)
+
+
+@pytest.mark.parametrize(
+    ("settings", "message"),
+    [
+        ({"chains": [ON_BASE | {"operator_set": 1}]}, "do not reach destination chains"),
+        ({"chain": ON_BASE}, "make `chain` Ethereum or Sepolia"),
+        ({"chain": ON_BASE, "stake_chain": ETHEREUM}, "remove `stake_chain`"),
+        ({"open_registration": True}, "more members than one refresh can hold"),
+        ({"operator_sets": [SET | {"table_calculator": A}]}, "remove the `table_calculator`"),
+        ({"operator_sets": [SET | {"max_staleness_s": "12d"}]}, "always last 10 days, not 1,036,800 s"),
+        ({"chain": ETHEREUM | {"chain_id": 5}}, "no built-in address for allocation_manager"),
+        (
+            {"slashing": {"vetoer": A, "penalty": "50%", "veto_window_s": "4d"}},
+            "must leave 10 days for a table",
+        ),
+        (
+            {"tables": "eigenlayer", "chain": ETHEREUM | {"contracts": {"ecdsa_verifier": A}}},
+            "needs `tables: own`",
+        ),
+        ({"tables": "mine"}, "tables"),
+    ],
+)
+def test_what_own_tables_cannot_do_is_rejected(
+    tmp_path: Path, settings: dict[str, Any], message: str
+) -> None:
+    with pytest.raises(ConfigError, match=message):
+        load(tmp_path, **{"tables": "own"} | settings)
+
+
+def test_a_file_without_the_setting_keeps_eigenlayers_tables(tmp_path: Path) -> None:
+    unstated, own = load(tmp_path), load(tmp_path, tables="own")
+    assert unstated == load(tmp_path, tables="eigenlayer")
+    assert [bool(each.table_calculator(each.operator_sets[0])) for each in (unstated, own)] == [True, False]
 
 
 def test_addresses_are_accepted_as_safe_copies_them(tmp_path: Path) -> None:

@@ -1,0 +1,273 @@
+"""`hourglass avs plan`, `apply`, `check`, `leave` and the nodes' checks, for an AVS that keeps its own tables."""
+
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+from support.chain.real_safe import RealSafe
+from support.guides.avs_launch import Launch, join
+from support.guides.avs_operators import make_keystores_cheap
+from support.guides.avs_own_tables import (
+    advance,
+    check_avs,
+    choose_own_tables,
+    editing,
+    examine,
+    join_as,
+    latest_table,
+    launch_with_own_tables,
+    read_invitation,
+    verifier_of,
+)
+from support.guides.saved_launches import SavedLaunches
+
+from hourglass.avs import applying
+from hourglass.avs.deployment import TABLE_REGISTRY
+from hourglass.avs.networks import TRANSPORTER_WARNING
+from hourglass.chain.quorum_limits import DAY_S, REFRESH_INTERVAL_S
+from hourglass.chain.tables.own import BN254_VERIFIER
+from hourglass.chain.tables.refresh_gas import max_members
+from hourglass.checks.node.chain import check_endpoint_limits, check_state_machine
+from hourglass.checks.node.operator_sets import check_operator_sets
+from hourglass.checks.node.tables import check_table_supply
+from hourglass.errors import ConfigError
+from hourglass.localnet.deployment import DeploymentScript
+from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import Address
+
+pytestmark = pytest.mark.processes
+
+REFRESH = "refresh the table of operator set 1"
+OPERATOR_OPTIONS = "--operator-set", "1", "--allocate", "50%"
+
+
+@pytest.fixture
+async def launch(
+    launches: SavedLaunches, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> AsyncIterator[Launch]:
+    make_keystores_cheap(monkeypatch)
+    async with launches.restore(tmp_path, launch_with_own_tables) as restored:
+        yield restored
+
+
+@pytest.fixture
+async def unlaunched(launches: SavedLaunches, tmp_path: Path) -> AsyncIterator[Launch]:
+    async with launches.restore(tmp_path) as restored:
+        yield restored
+
+
+def sent(output: Any) -> list[str]:
+    return [row["change"] for row in output["sent"]]
+
+
+def upkeep_waits(output: Any) -> list[str]:
+    return [wait["detail"] for wait in output["waiting"] if wait["for"] == "upkeep"]
+
+
+def verdicts(results: Any) -> list[tuple[str, Reason | None]]:
+    return [(result.verdict.value, result.reason) for result in results]
+
+
+async def test_a_launch_has_a_table_and_a_funded_verifier_without_a_reservation(launch: Launch) -> None:
+    plan, registry = await launch.plan(), launch.rehearsal.addresses.cross_chain_registry
+    assert (plan["complete"], plan["upkeep"], "archive" in str(plan["notes"])) == (True, [], False)
+    assert not await launch.view(TABLE_REGISTRY, registry, "getActiveGenerationReservations")
+    rows = await check_avs(launch)
+    graded = {(row["check"], row["about"]): row for row in rows}
+    assert graded["verifiers", None]["verdict"] == "passes"
+    assert graded["tables", "operator set 1"]["verdict"] == "passes"
+    assert graded["funds", f"verifier {verifier_of(launch)}"]["verdict"] == "passes"
+    assert "The cost is zero" not in graded["value at risk", "operator set 1"]["seen"]
+    for text in ("did not finish", "table owner", "archive", "calculator", "publish", "never expire"):
+        assert text not in str(rows)
+
+
+async def test_upkeep_waits_for_a_key_and_for_ether_and_blocks_nothing(launch: Launch) -> None:
+    await launch.source.request("anvil_setBalance", verifier_of(launch), "0x0")
+    await advance(launch, REFRESH_INTERVAL_S)
+    refresh, top_up = (await launch.plan())["upkeep"]
+    assert (refresh["change"], refresh["wei"], top_up["wei"] > 0) == (REFRESH, 0, True)
+
+    launch.edit(key=None)
+    keyless = await launch.command("avs", "apply", str(launch.file))
+    assert (keyless["complete"], sent(keyless), len(upkeep_waits(keyless))) == (True, [], 2)
+    for balance_wei, expected in ((1, []), (top_up["wei"] // 2, [REFRESH])):
+        await launch.source.request("anvil_setBalance", launch.address("deployer"), hex(balance_wei))
+        output = await launch.apply()
+        assert (output["complete"], sent(output)) == (True, expected)
+        assert ["too little ether" in wait for wait in upkeep_waits(output)] == [True] * (2 - len(expected))
+    assert sent(await launch.apply("guardian")) == [top_up["change"]]
+    assert (await launch.plan())["upkeep"] == []
+
+
+async def test_apply_succeeds_if_an_aggregator_refreshes_first(
+    launch: Launch, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await advance(launch, REFRESH_INTERVAL_S)
+    plan_upkeep, key = applying.plan_upkeep, (read_invitation(launch)["avs"], 1)
+
+    async def plan_and_lose(deployment: Any) -> Any:
+        changes = await plan_upkeep(deployment)
+        assert [change.description for change in changes] == [REFRESH]
+        await launch.send(launch.account("aggregator"), BN254_VERIFIER, verifier_of(launch), "refresh", key)
+        return changes
+
+    monkeypatch.setattr(applying, "plan_upkeep", plan_and_lose)
+    output = await launch.apply()
+    assert (sent(output), upkeep_waits(output)) == ([], [])
+
+
+async def test_after_a_safes_launch_the_first_operator_to_join_creates_the_table(
+    unlaunched: Launch, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    make_keystores_cheap(monkeypatch)
+    launch, safe = unlaunched, await RealSafe.deploy(unlaunched.source)
+    choose_own_tables(launch, owner=str(safe.address), fees=None, slashing=None, bus=None)
+    output = await launch.apply()
+    assert REFRESH not in sent(output)
+    assert verifier_of(launch) in sent(output)[-1], "the deployer funds the verifier"
+    assert (await join_as(launch, "payer", key="payer"))["ready"], (
+        "a party can join before the owner has signed"
+    )
+    (batch,) = output["batches"]
+    await safe.execute_file(batch["file"])
+    assert [row["change"] for row in (await launch.plan())["upkeep"]] == [REFRESH]
+    (missing,) = await check_avs(launch, "tables")
+    assert (missing["verdict"], "avs apply" in str(missing)) == ("fails", True)
+
+    assert (await join_as(launch, "payer"))["sent"] == []
+    await join_as(launch, "operator", key="operator-1")
+    assert await latest_table(launch) == 0, "an operator that has not joined sends no refresh"
+    joined = await join_as(launch, "operator", *OPERATOR_OPTIONS)
+    assert joined["sent"][-1].startswith(REFRESH)
+    assert [wait["for"] for wait in joined["waiting"]] == ["bus credentials"]
+
+
+async def test_plan_rejects_a_set_that_one_refresh_cannot_hold(unlaunched: Launch) -> None:
+    addresses = [str(Address(number.to_bytes(20))) for number in range(2**16, 2**16 + 32)]
+    choose_own_tables(unlaunched, fees=None, slashing=None)
+    (entry,), limit = unlaunched.settings()["operator_sets"], max_members(len(addresses))
+    unlaunched.edit(operator_sets=[entry | {"strategies": addresses}], operators=addresses[: limit + 1])
+    for command in (unlaunched.plan, unlaunched.apply):
+        with pytest.raises(ConfigError, match=f"can have {limit + 1} members, .* only {limit} with 32"):
+            await command()
+    assert await unlaunched.nonces("deployer") == [0, 0]
+    unlaunched.edit(operators=addresses[:limit])
+    assert TRANSPORTER_WARNING not in str((await unlaunched.plan())["notes"])
+
+
+async def test_only_a_new_launch_with_eigenlayers_tables_is_warned_and_its_files_suit_release_0_9(
+    unlaunched: Launch,
+) -> None:
+    launch = unlaunched
+    launch.edit(fees=None, slashing=None)
+    stated = await launch.plan()
+    assert [TRANSPORTER_WARNING in note["detail"] for note in stated["notes"]].count(True) == 1
+    launch.file.write_text(
+        yaml.safe_dump({name: v for name, v in launch.settings().items() if name != "tables"})
+    )
+    unstated = await launch.plan()
+    assert [chain["changes"] for chain in unstated["chains"]] == [
+        chain["changes"] for chain in stated["chains"]
+    ]
+    assert "AvsVerifier" not in str(await launch.apply("owner"))
+    plan = await launch.plan()
+    assert (TRANSPORTER_WARNING in str(plan["notes"]), plan["upkeep"]) == (False, [])
+
+    # Release 0.9.0 rejects a file with a field that it does not know.
+    invitation, lock = read_invitation(launch), yaml.safe_load(launch.file.with_suffix(".lock").read_text())
+    assert "tables" not in invitation.keys() | lock.keys()
+    for chain in (
+        invitation["chain"],
+        invitation["stake_chain"],
+        *invitation["chains"],
+        *lock["chains"].values(),
+    ):
+        assert chain.keys() <= {"chain_id", "contracts", "eigenlayer", "owners", "first_block"}
+        assert not [role for role in chain["contracts"] if "verifier" in role]
+
+
+async def test_check_and_doctor_report_a_low_balance_and_an_expired_table_with_their_remedies(
+    launch: Launch,
+) -> None:
+    aggregator = await join_as(launch, "aggregator", key="aggregator-1")
+    assert verdicts(await examine(aggregator, check_table_supply)) == [("passes", None)]
+    assert await examine(aggregator, check_operator_sets) == []
+    await launch.source.request("anvil_setBalance", verifier_of(launch), hex(10**15))
+    await advance(launch, 10 * DAY_S + 1)
+
+    (low,) = await examine(aggregator, check_table_supply)
+    assert (low.verdict.value, verifier_of(launch) in low.remedy) == ("warns", True)
+    (expired,) = await examine(aggregator, check_operator_sets)
+    assert verdicts([expired]) == [("fails", Reason.TABLE_STALE)], "the aggregator must still be started"
+    assert "avs join" in expired.remedy
+    rows = {(row["check"], row["about"]): row for row in await check_avs(launch, "tables", "funds")}
+    assert rows["funds", f"verifier {verifier_of(launch)}"]["verdict"] == "warns"
+    assert rows["tables", "operator set 1"]["verdict"] == "fails"
+    assert "avs join" in str(rows["tables", "operator set 1"])
+
+
+async def test_an_operator_joins_and_leaves_without_waiting_for_eigenlayer(launch: Launch) -> None:
+    before = await latest_table(launch)
+    joined = await join_as(launch, "operator", *OPERATOR_OPTIONS, key="operator-1")
+    (wait,) = [wait["detail"] for wait in joined["waiting"] if wait["for"] == "table"]
+    assert (await latest_table(launch), "aggregator" in wait, "avs apply" in wait) == (before, True, True)
+    (absent,) = await examine(joined, check_operator_sets)
+    assert (absent.reason, "avs apply" in absent.remedy) == (Reason.NOT_A_MEMBER, True)
+
+    await advance(launch, 2)
+    assert sent(await launch.apply()) == [REFRESH]
+    assert verdicts(await examine(joined, check_operator_sets)) == [("passes", None)]
+    assert await examine(joined, check_table_supply) == await examine(joined, check_endpoint_limits) == []
+    slashes = await launch.text("evidence", "slashes", f"{joined['avs']}/1", "--network", joined["settings"])
+    assert "if anyone proves double-signing" in slashes
+
+    left = await launch.command("avs", "leave", joined["settings"], "--yes")
+    (wait,) = [wait["detail"] for wait in left["waiting"] if wait["for"] == "table"]
+    assert (left["agent needed"], "EigenLayer" in wait) == (True, False)
+    await advance(launch, 2)
+    assert sent(await launch.apply()) == [REFRESH]
+    assert not (await launch.command("avs", "leave", joined["settings"], "--yes"))["agent needed"]
+
+
+async def test_a_key_change_ends_with_the_next_refresh(launch: Launch, tmp_path: Path) -> None:
+    joined = await join_as(launch, "operator", *OPERATOR_OPTIONS, key="operator-1")
+    words = "keys", "change", str(tmp_path / "new.json"), "--operator-set", "1", "--no-password", "--yes"
+    words += ("--network", joined["settings"])
+    assert (await launch.command(*words))["done"]
+    await launch.source.request("anvil_mine", 51)
+    assert "Give the node the new key now" in (await launch.command(*words))["next"]
+    await advance(launch, 2)
+    assert sent(await launch.apply()) == [REFRESH]
+    assert "latest operator table contains the new key" in (await launch.command(*words))["next"]
+
+
+async def test_bus_init_names_the_refresh_that_admits_an_operator(launch: Launch, tmp_path: Path) -> None:
+    await join(launch, "operator-1", Address.parse(read_invitation(launch)["avs"]))
+    name = f"agent-{launch.account('operator-1').address.hex()}"
+    words = "bus", "init", str(tmp_path / "bus"), "--operator-set", "1", "-n", str(tmp_path / "network.yaml")
+    key = (await join_as(launch, "aggregator", key="aggregator-1"))["bus public key"]
+    with pytest.raises(ConfigError, match="`hourglass avs apply` or a running aggregator"):
+        await launch.command(*words, "--public-key", f"{name}={key}")
+    await advance(launch, 2)
+    await launch.apply()
+    await launch.command(*words, "--public-key", f"{name}={key}")
+
+
+async def test_a_node_rejects_a_mailbox_that_has_eigenlayers_verifiers(launch: Launch) -> None:
+    joined, eigenlayer = await join_as(launch, "aggregator", key="aggregator-1"), launch.rehearsal.addresses
+    script = await DeploymentScript.for_account(launch.source, launch.account("deployer"))
+    stock = script.deploy("TaskMailbox", eigenlayer.bn254_verifier, eigenlayer.ecdsa_verifier)
+    own = script.deploy("TaskMailbox", verifier_of(launch), verifier_of(launch, "ecdsa"))
+    await script.run()
+
+    async def examine_with(mailbox: Address) -> Any:
+        with editing(joined["settings"]) as settings:
+            settings["chain"]["task_mailbox"] = str(mailbox)
+        return await examine(joined, check_state_machine)
+
+    with pytest.raises(ConfigError, match=r"`chain.task_mailbox`.*keeps its own tables.*Remove the setting"):
+        await examine_with(stock)
+    assert verdicts(await examine_with(own)) == [("passes", None)]
