@@ -143,7 +143,7 @@ STALE = define_metric(
 TABLE_DUE = define_metric(
     "table_due_timestamp_seconds",
     GAUGE,
-    "Unix time after which EigenLayer's next operator table is late on some chain, for the sets in use.",
+    "Unix time after which the next operator table is late on some chain, for the sets in use.",
     "operator_set",
 )
 TABLE_REJECTED = define_metric(

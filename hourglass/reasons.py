@@ -154,15 +154,15 @@ class Reason(Enum):
         "The operator is not in the operator set's table at the reference timestamp.",
         "The operator registered later, deregistered, or has no stake or key in that operator table.",
         (
-            "If this is your operator, check its registration and allocation, then wait for the next operator "
-                "table, which later phases will use."
+            "If this is your operator, check its registration and allocation. Later phases use the next operator "
+            "table, which takes minutes if the AVS keeps its own tables, and up to a week with EigenLayer's."
         ),
     )
     TABLE_UNAVAILABLE = (
         "table_unavailable", Fault.WORLD,
         "The operator table could not be read.",
         "The chain has no table for this operator set and reference timestamp, or the RPC endpoint did not respond.",
-        "Check the RPC endpoint, and that the set's operator table was published. The node retries automatically.",
+        "Check the RPC endpoint, and that the set has a table: `hourglass avs check`. The node retries automatically.",
     )
     TABLE_DISABLED = (
         "table_disabled", Fault.WORLD,
@@ -194,8 +194,8 @@ class Reason(Enum):
             "returned incorrect data."
         ),
         (
-            "Use another RPC endpoint. If the error stays, the AVS's owner must replace the table calculator: "
-            "`hourglass avs check` tests it. Nothing is signed with a table that fails this check."
+            "Use another RPC endpoint. If the error stays with EigenLayer's tables, the AVS's owner must replace the "
+            "table calculator: `hourglass avs check` tests it. Nothing is signed with a table that fails this check."
         ),
     )
     TABLE_STALE = (
@@ -203,15 +203,24 @@ class Reason(Enum):
         "The operator table is too old.",
         "The table exceeds the age limit of the verifier or of a contract, or would before the phase's deadline.",
         (
-            "Wait for EigenLayer's next table, and report it to EigenLayer if it is overdue. If a newer table exists, "
-            "start a new execution. If tables are punctual, shorten the phase's timeout."
+            "If a newer table exists, start a new execution. If tables are punctual, shorten the phase's timeout. "
+            "Anyone can refresh an AVS's own overdue table with "
+            "`hourglass avs join invitation.yaml --as payer --key FILE`. Report a late table of EigenLayer's to "
+            "EigenLayer."
         ),
     )
     TABLE_OVERDUE = (
         "table_overdue", Fault.WORLD,
-        "EigenLayer's next operator table is late.",
-        "A chain has had no new table of the operator set for longer than EigenLayer's update interval.",
-        "Report the delay to EigenLayer. Work continues until the table expires, and resumes with the next one.",
+        "The next operator table is late.",
+        (
+            "No aggregator has refreshed the AVS's own table for 83 hours, or EigenLayer has missed its update "
+            "interval."
+        ),
+        (
+            "Anyone can refresh an AVS's own table with `hourglass avs join invitation.yaml --as payer --key FILE`. "
+            "Report a late table of EigenLayer's to EigenLayer. Work continues until the table expires, and resumes "
+            "with the next one."
+        ),
     )
 
     # ── Proposals ─────────────────────────────────────────────────────────────────────────────────

@@ -190,7 +190,9 @@ class TableOutlook:
                 )
                 if stops_at is not None:
                     detail += f" {subject} needs a newer one by {format_timestamp(stops_at)}."
-                return HourglassError(Reason.TABLE_OVERDUE, detail)
+                problem = HourglassError(Reason.TABLE_OVERDUE, detail)
+                problem.advice = facts.remedy_for_age.value
+                return problem
             if stops_at is not None and stops_at < (facts.overdue_at or facts.as_of + SHORT_NOTICE_S):
                 detail = f"{subject} on chain {chain_id} needs a newer table by {format_timestamp(stops_at)}."
                 return HourglassError(Reason.TABLE_STALE, detail)

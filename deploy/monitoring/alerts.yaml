@@ -29,7 +29,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The signatures of {{ $labels.instance }} do not count in operator set {{ $labels.operator_set }}."
-          description: "The latest operator table does not include the operator, or lists a different key. `hourglass doctor` compares the table with the registration. After a new registration, wait for the next table."
+          description: "The latest operator table does not include the operator, or lists a different key. `hourglass doctor` compares the table with the registration. A new registration counts from the next table, which takes minutes if the AVS keeps its own tables."
 
       - alert: HourglassReleaseWaits
         expr: >-
@@ -189,7 +189,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The next operator table of set {{ $labels.operator_set }} is {{ $value | humanizeDuration }} overdue."
-          description: "Report the delay to EigenLayer. `hourglass health URL` shows the chain, what stops first, and when."
+          description: "If the AVS keeps its own tables, anyone can refresh a late one with `hourglass avs join invitation.yaml --as payer --key FILE` or `hourglass avs apply --key FILE`. Otherwise, report the delay to EigenLayer. `hourglass health URL` shows the chain, what stops first, and when."
 
       - alert: HourglassTableGoingStale
         expr: >-
@@ -198,7 +198,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The operator table of set {{ $labels.operator_set }} goes stale in {{ $value | humanizeDuration }}."
-          description: "A feed then stops, or a phase cannot start. `hourglass health URL` shows which. If a table is overdue, report that to EigenLayer. Otherwise, the author must shorten the phase's timeout."
+          description: "A feed then stops, or a phase cannot start. `hourglass health URL` shows which. If the AVS keeps its own tables, anyone can refresh a late one with `hourglass avs join invitation.yaml --as payer --key FILE` or `hourglass avs apply --key FILE`. Otherwise, report the delay to EigenLayer. If no table is late, the author must shorten the phase's timeout."
 
       - alert: HourglassTableRejected
         expr: >-
@@ -208,6 +208,24 @@ groups:
         annotations:
           summary: "A feed or a phase cannot use the latest operator table of set {{ $labels.operator_set }}: {{ $labels.reason }}."
           description: "`hourglass health URL` shows the workflow and the limit. Work resumes with the next table that meets it."
+
+      - alert: HourglassRefreshFails
+        expr: >-
+          hourglass_aggregator_table_refresh_failing > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot refresh the operator table of set {{ $labels.operator_set }}: {{ $labels.reason }}."
+          description: "Work stops when the table expires. Check the aggregator's balance, `chain.max_fee_gwei` and `chain.budget_ether_per_day`, or refresh from another account with `hourglass avs apply --key FILE`."
+
+      - alert: HourglassVerifierBalanceLow
+        expr: >-
+          hourglass_aggregator_verifier_funded_refreshes < 5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The verifier {{ $labels.verifier }} can reimburse only {{ $value }} more refreshes of its operator tables."
+          description: "Send ether to the verifier, or run `hourglass avs apply --key FILE`. Without ether, aggregators pay for refreshes themselves, and moved stake counts only from the next regular refresh."
 
       - alert: HourglassBalanceLow
         expr: >-

@@ -39,7 +39,7 @@ tests:
           - exp_labels: {severity: warning, instance: agent-1, operator_set: 0x02/1}
             exp_annotations:
               summary: "The signatures of agent-1 do not count in operator set 0x02/1."
-              description: "The latest operator table does not include the operator, or lists a different key. `hourglass doctor` compares the table with the registration. After a new registration, wait for the next table."
+              description: "The latest operator table does not include the operator, or lists a different key. `hourglass doctor` compares the table with the registration. A new registration counts from the next table, which takes minutes if the AVS keeps its own tables."
       - eval_time: 15m
         alertname: HourglassNodeNotReady
         exp_alerts:
@@ -543,18 +543,18 @@ tests:
           - exp_labels: {severity: warning, instance: a, operator_set: 0x01/1}
             exp_annotations:
               summary: "The operator table of set 0x01/1 goes stale in 5h 0m 0s."
-              description: "A feed then stops, or a phase cannot start. `hourglass health URL` shows which. If a table is overdue, report that to EigenLayer. Otherwise, the author must shorten the phase's timeout."
+              description: "A feed then stops, or a phase cannot start. `hourglass health URL` shows which. If the AVS keeps its own tables, anyone can refresh a late one with `hourglass avs join invitation.yaml --as payer --key FILE` or `hourglass avs apply --key FILE`. Otherwise, report the delay to EigenLayer. If no table is late, the author must shorten the phase's timeout."
           - exp_labels: {severity: warning, instance: late, operator_set: 0x01/1}
             exp_annotations:
               summary: "The operator table of set 0x01/1 goes stale in 20h 0m 0s."
-              description: "A feed then stops, or a phase cannot start. `hourglass health URL` shows which. If a table is overdue, report that to EigenLayer. Otherwise, the author must shorten the phase's timeout."
+              description: "A feed then stops, or a phase cannot start. `hourglass health URL` shows which. If the AVS keeps its own tables, anyone can refresh a late one with `hourglass avs join invitation.yaml --as payer --key FILE` or `hourglass avs apply --key FILE`. Otherwise, report the delay to EigenLayer. If no table is late, the author must shorten the phase's timeout."
       - eval_time: 30m
         alertname: HourglassTableOverdue
         exp_alerts:
           - exp_labels: {severity: warning, instance: late, operator_set: 0x01/1}
             exp_annotations:
               summary: "The next operator table of set 0x01/1 is 20m 0s overdue."
-              description: "Report the delay to EigenLayer. `hourglass health URL` shows the chain, what stops first, and when."
+              description: "If the AVS keeps its own tables, anyone can refresh a late one with `hourglass avs join invitation.yaml --as payer --key FILE` or `hourglass avs apply --key FILE`. Otherwise, report the delay to EigenLayer. `hourglass health URL` shows the chain, what stops first, and when."
       - eval_time: 30m
         alertname: HourglassTableRejected
         exp_alerts:
@@ -562,6 +562,34 @@ tests:
             exp_annotations:
               summary: "A feed or a phase cannot use the latest operator table of set 0x01/1: table_stale."
               description: "`hourglass health URL` shows the workflow and the limit. Work resumes with the next table that meets it."
+
+  - name: a refresh that cannot be sent, and a verifier that runs out of ether
+    interval: 1m
+    input_series:
+      - series: hourglass_aggregator_table_refresh_failing{instance="a", operator_set="0x01/1", reason="spend_capped"}
+        values: "1x40"
+      - series: hourglass_aggregator_verifier_funded_refreshes{instance="a", verifier="0x02"}
+        values: "4x40"
+      - series: hourglass_aggregator_verifier_funded_refreshes{instance="a", verifier="0x03"}
+        values: "5x40"
+    alert_rule_test:
+      - eval_time: 14m
+        alertname: HourglassRefreshFails
+        exp_alerts: []
+      - eval_time: 16m
+        alertname: HourglassRefreshFails
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, operator_set: 0x01/1, reason: spend_capped}
+            exp_annotations:
+              summary: "a cannot refresh the operator table of set 0x01/1: spend_capped."
+              description: "Work stops when the table expires. Check the aggregator's balance, `chain.max_fee_gwei` and `chain.budget_ether_per_day`, or refresh from another account with `hourglass avs apply --key FILE`."
+      - eval_time: 16m
+        alertname: HourglassVerifierBalanceLow
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, verifier: "0x02"}
+            exp_annotations:
+              summary: "The verifier 0x02 can reimburse only 4 more refreshes of its operator tables."
+              description: "Send ether to the verifier, or run `hourglass avs apply --key FILE`. Without ether, aggregators pay for refreshes themselves, and moved stake counts only from the next regular refresh."
 
   - name: a chain that stands still, events that are not followed, a bus that takes nothing, a second signature refused
     interval: 1m

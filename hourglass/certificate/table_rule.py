@@ -105,9 +105,16 @@ class TableFacts:
         return Remedy.REFRESH if self.is_own else Remedy.AWAIT_TABLE
 
     @property
+    def awaits_stake(self) -> bool:
+        """True for an AVS's own latest table without stake, which no refresh replaces because of its age."""
+        return self.is_own and self.timestamp == self.latest and self.total_stake == 0
+
+    @property
     def overdue_at(self) -> int | None:
-        """The time after which the successor of the latest table is late, or None if that is unknown."""
-        return self.latest + self.interval_s + TRANSPORT_GRACE_S if self.interval_s else None
+        """The time after which the successor of the latest table is late, or None if no such time is known."""
+        if not self.interval_s or self.awaits_stake:
+            return None
+        return self.latest + self.interval_s + TRANSPORT_GRACE_S
 
 
 @dataclass(frozen=True, slots=True)
@@ -151,7 +158,9 @@ def judge_table(
     The remedy for a table that has a successor is known only with `latest`, the chain's latest table.
     """
     lifetime_s = table_lifetime(table.staleness_s, limits.max_age_s)
-    valid_until = table.timestamp + lifetime_s - limits.needed_s if lifetime_s else None
+    valid_until = (
+        table.timestamp + lifetime_s - limits.needed_s if lifetime_s and not table.awaits_stake else None
+    )
     if (fault := _find_fault(table, limits)) is None:
         return TableVerdict(None, valid_until)
     remedy = None
@@ -166,6 +175,8 @@ def judge_table(
 def _find_fault(table: TableFacts, limits: TableLimits) -> TableFault | None:
     if table.total_stake is None:
         return TableFault.MISSING
+    if table.awaits_stake:
+        return TableFault.TOO_LITTLE_STAKE
     age_s, behind_s = table.as_of + limits.needed_s - table.timestamp, table.latest - table.timestamp
     checks = {
         TableFault.DISABLED: table.is_disabled,

@@ -53,6 +53,11 @@ TABLE_STALE_AT = MetricSeries("hourglass_aggregator_table_stale_timestamp_second
 TABLE_DUE_AT = MetricSeries("hourglass_aggregator_table_due_timestamp_seconds")
 CONFIRMATIONS = MetricSeries("hourglass_aggregator_setting", {"name": "chain.confirmations"})
 LIST_SLASHES = "Run `hourglass evidence slashes {{ $labels.operator_set }} --network agent.yaml`"
+LATE_TABLE_ADVICE = (
+    "If the AVS keeps its own tables, anyone can refresh a late one with "
+    "`hourglass avs join invitation.yaml --as payer --key FILE` or `hourglass avs apply --key FILE`. Otherwise, "
+    "report the delay to EigenLayer."
+)
 SUSPECT_VALUE = (
     "Transaction {{ $labels.transaction }} gave feed {{ $labels.feed }} on chain {{ $labels.chain }} the value "
     "{{ $labels.price }}"
@@ -114,7 +119,8 @@ RULES = (
         AlertSeverity.WARNING,
         "The signatures of {{ $labels.instance }} do not count in operator set {{ $labels.operator_set }}.",
         "The latest operator table does not include the operator, or lists a different key. `hourglass doctor` "
-        "compares the table with the registration. After a new registration, wait for the next table.",
+        "compares the table with the registration. A new registration counts from the next table, which takes "
+        "minutes if the AVS keeps its own tables.",
     ),
     Rule(
         "HourglassReleaseWaits",
@@ -267,7 +273,7 @@ RULES = (
         5 * MINUTE_S,
         AlertSeverity.WARNING,
         "The next operator table of set {{ $labels.operator_set }} is {{ $value | humanizeDuration }} overdue.",
-        "Report the delay to EigenLayer. `hourglass health URL` shows the chain, what stops first, and when.",
+        f"{LATE_TABLE_ADVICE} `hourglass health URL` shows the chain, what stops first, and when.",
     ),
     Rule(
         "HourglassTableGoingStale",
@@ -280,8 +286,8 @@ RULES = (
         5 * MINUTE_S,
         AlertSeverity.WARNING,
         "The operator table of set {{ $labels.operator_set }} goes stale in {{ $value | humanizeDuration }}.",
-        "A feed then stops, or a phase cannot start. `hourglass health URL` shows which. If a table is overdue, "
-        "report that to EigenLayer. Otherwise, the author must shorten the phase's timeout.",
+        "A feed then stops, or a phase cannot start. `hourglass health URL` shows which. "
+        f"{LATE_TABLE_ADVICE} If no table is late, the author must shorten the phase's timeout.",
     ),
     Rule(
         "HourglassTableRejected",
@@ -292,6 +298,27 @@ RULES = (
         "A feed or a phase cannot use the latest operator table of set {{ $labels.operator_set }}: "
         "{{ $labels.reason }}.",
         "`hourglass health URL` shows the workflow and the limit. Work resumes with the next table that meets it.",
+    ),
+    Rule(
+        "HourglassRefreshFails",
+        MetricSeries("hourglass_aggregator_table_refresh_failing") > 0,
+        15 * MINUTE_S,
+        AlertSeverity.WARNING,
+        "{{ $labels.instance }} cannot refresh the operator table of set {{ $labels.operator_set }}: "
+        "{{ $labels.reason }}.",
+        "Work stops when the table expires. Check the aggregator's balance, `chain.max_fee_gwei` and "
+        "`chain.budget_ether_per_day`, or refresh from another account with `hourglass avs apply --key FILE`.",
+        shows_cause=False,
+    ),
+    Rule(
+        "HourglassVerifierBalanceLow",
+        # `avs apply` tops a balance up once it pays for fewer than ten refreshes.
+        MetricSeries("hourglass_aggregator_verifier_funded_refreshes") < 5,
+        5 * MINUTE_S,
+        AlertSeverity.WARNING,
+        "The verifier {{ $labels.verifier }} can reimburse only {{ $value }} more refreshes of its operator tables.",
+        "Send ether to the verifier, or run `hourglass avs apply --key FILE`. Without ether, aggregators pay for "
+        "refreshes themselves, and moved stake counts only from the next regular refresh.",
     ),
     Rule(
         "HourglassBalanceLow",

@@ -44,8 +44,8 @@ async def choose_remote_trust(
     limits = RemoteLimits(choose_min_stake(min_stake, state), parse_table_age(max_table_age))
     if (await source.head()).timestamp > (state.reference_timestamp or 0) + limits.max_table_age_s:
         progress.warn(
-            "The latest operator table is older than --max-table-age. Results cannot be delivered until a new "
-            "table is published."
+            "The latest operator table is older than --max-table-age. Results cannot be delivered until the "
+            "chain has a newer table."
         )
     if limits.max_table_age_s < (avs_age_s := avs_table_age(state)):
         progress.warn(

@@ -41,8 +41,7 @@ from hourglass.workflow.streams.series import keyed_plan_of, stream_format_of
 EARLIER_OVERLAP_S = 8 * DAY_S
 """The `tableOverlap` of the feeds that releases up to 0.7.0 deployed."""
 TRANSPORT_DELAY_S = DAY_S
-"""Extra seconds added to the default of `--max-table-age`, in case EigenLayer publishes the next operator table late.
-"""
+"""Extra seconds added to the default of `--max-table-age`, in case the next operator table is late."""
 
 DEFAULT_MAX_AGE_S = 60
 
@@ -280,7 +279,7 @@ def expiry_warning(age_s: int, phase: PhaseDefinition, state: OperatorSetState, 
     """Return a warning if the maximum table age could make the feed reject valid values, or an empty string."""
     limit = f"The feed accepts an operator table for {age_s / DAY_S:g} days"
     if replace(state, max_staleness_s=0, max_table_age_s=age_s).is_stale(now):
-        return f"{limit}, and the latest one is older. It accepts no value until a new table is published."
+        return f"{limit}, and the latest one is older. It accepts no value until there is a newer table."
     if state.renewed_every_s + phase.timeout_s > age_s:
         return (
             f"{limit}, but an execution may use one for {(state.renewed_every_s + phase.timeout_s) / DAY_S:.3g} "

@@ -209,8 +209,9 @@ class ImpliedArguments:
     def _is_ecdsa(self) -> bool:
         if self.operator_set not in self.uses_ecdsa and not self.is_preview:
             raise ValueError(
-                f"operator set {self.operator_set[1]} has no stake table yet, so its verifier is unknown: wait for "
-                "the table, or state `source.verifier` and `source.is_ecdsa`"
+                f"operator set {self.operator_set[1]} has no stake table yet, so its verifier is unknown: run "
+                "`hourglass avs apply`, wait for EigenLayer's table if the AVS uses those, or state "
+                "`source.verifier` and `source.is_ecdsa`"
             )
         return self.uses_ecdsa.get(self.operator_set, False)
 

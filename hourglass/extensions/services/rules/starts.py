@@ -135,7 +135,10 @@ def judge_table_use(use: TableUse, start_state: ServiceState) -> Iterator[Servic
         is_overdue = table.overdue_at is not None and table.as_of > table.overdue_at
         if is_overdue or verdict.valid_until < (table.overdue_at or table.as_of + SHORT_NOTICE_S):
             detail = f"{use.subject} needs a newer operator table by {format_time(verdict.valid_until)}."
-            yield build_problem(AT_RISK, Reason.TABLE_OVERDUE if is_overdue else Reason.TABLE_STALE, detail)
+            if is_overdue:
+                yield build_problem(AT_RISK, Reason.TABLE_OVERDUE, detail, table.remedy_for_age.value)
+            else:
+                yield build_problem(AT_RISK, Reason.TABLE_STALE, detail)
 
 
 def judge_funds(facts: ServiceFacts) -> Iterator[ServiceProblem]:
