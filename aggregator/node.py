@@ -107,6 +107,8 @@ class Contracts:
     """
     table_checks: Mapping[ChainId, TableCheck] = field(default_factory=dict)
     """For each chain, starting with the source chain, a function that reads the facts of an operator table."""
+    has_own_tables: bool = False
+    """True if the state machine uses the AVS's own verifiers."""
     tables: TableRoutes | None = None
     """Serves copies of operator tables. If None, the API has no such route."""
     covers: Covers | None = None
@@ -215,7 +217,7 @@ def _build_node(
         accusations.add,
         metrics,
         tracer=tracer,
-        proofs=NonSignerProofs(costs, chain.stored_non_signers),
+        proofs=NonSignerProofs(costs, chain.stored_non_signers, contracts.has_own_tables),
         clock=chain.clock,
         streams=streams,
     )

@@ -1,7 +1,8 @@
 """Estimates the gas cost of non-signer proofs, and removes unnecessary proofs from certificates.
 
 A certificate needs a proof for each operator that did not sign. EigenLayer's verifier stores every operator that has
-been proven. Later certificates for the same operator table can therefore omit that operator's proof.
+been proven. Later certificates for the same operator table can therefore omit that operator's proof. An
+AVS's own verifier stores nobody, so each of its certificates pays a smaller amount for every non-signer.
 """
 
 from collections.abc import Awaitable, Callable, Collection, Set
@@ -12,9 +13,10 @@ from aggregator.attempt.events import Decision, ProofCostRead
 from aggregator.attempt.terms import AttemptContext
 from hourglass.certificate.certificates import Certificate
 from hourglass.certificate.certification import AnyCertificate
+from hourglass.certificate.slots import ContractKind
 from hourglass.chain.calls import FeeQuote
 from hourglass.chain.endpoints.shared_reads import CachedRead
-from hourglass.chain.transactions.measured_gas import non_signer_gas
+from hourglass.chain.transactions.measured_gas import OWN_NON_SIGNER_GAS, non_signer_gas
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.workflow.identifiers import Address, ExecutionId, OperatorSetId, ReferenceTimestamp
@@ -44,6 +46,7 @@ class NonSignerProofs:
 
     If None, every certificate includes a proof for each non-signer.
     """
+    has_own_tables: bool = False
     _proven: BoundedCache[Table, frozenset[Address]] = field(default_factory=lambda: BoundedCache(MAX_TABLES))
     _stored: dict[Table, frozenset[int]] = field(default_factory=dict)
     """For each operator table, the indices of the non-signers that the verifier reported as stored."""
@@ -65,7 +68,7 @@ class NonSignerProofs:
     def record_proven_non_signers(self, terms: AttemptContext, decision: Decision) -> None:
         """Record that the non-signers of a closed phase's certificate have been proven to the verifier."""
         absent = terms.table.members - set(decision.signers)
-        if not absent:
+        if not absent or not self._is_cached(terms):
             return
         self._proven.put_most_recent(_table_key(terms), self.proven_non_signers(terms) | absent)
         for evicted in self._stored.keys() - self._proven.keys():
@@ -78,7 +81,12 @@ class NonSignerProofs:
     def proof_cost(self, terms: AttemptContext, quote: FeeQuote, slot_gas: int) -> ProofCostRead:
         """Return the cost of proving non-signers for this phase at the given prices."""
         price_wei = quote.base_fee_wei + quote.priority_fee_wei
-        return ProofCostRead(price_wei, non_signer_gas(slot_gas), self.proven_non_signers(terms))
+        gas = non_signer_gas(slot_gas) if self._is_cached(terms) else OWN_NON_SIGNER_GAS
+        return ProofCostRead(price_wei, gas, self.proven_non_signers(terms))
+
+    def _is_cached(self, terms: AttemptContext) -> bool:
+        """Return True if the attempt's verifier stores non-signers. The TaskMailbox always uses EigenLayer's."""
+        return not self.has_own_tables or terms.slot.kind is ContractKind.TASK
 
     async def strip_stored_proofs(self, terms: AttemptContext, certificate: AnyCertificate) -> AnyCertificate:
         """Return the certificate without its unnecessary non-signer proofs, to save gas.

@@ -343,6 +343,10 @@ class Chain(ChainState, Protocol):
         """
         ...
 
+    async def is_own_verifier(self, verifier: Address) -> bool:
+        """Return True if a verifier keeps an AVS's own tables. Such a verifier stores no non-signers."""
+        ...
+
     async def check_chain_id(self) -> None:
         """Raise ChainError(WRONG_CHAIN) if the endpoint no longer serves the configured chain."""
         ...

@@ -40,6 +40,8 @@ NON_SIGNER_LIMIT = NON_SIGNER.gas_at_prices(AMSTERDAM) * 11 // 10
 """An upper bound, for any chain, on the gas that the verifier needs to store one operator that did not sign. It
 includes 10% extra for the longer Merkle proofs of large operator tables.
 """
+OWN_NON_SIGNER_GAS = 30_000
+"""The most gas for one non-signer with an AVS's own verifier, which stores nobody and so charges it every time."""
 ECDSA_SIGNATURE_BYTES = 65
 ECDSA_SUBMIT = GasCost(95_188, 1)
 """Cost of submitting a result for an ECDSA operator set, excluding the cost per signer."""

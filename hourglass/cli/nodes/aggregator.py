@@ -136,6 +136,7 @@ async def open_contracts(
         mailbox=mailbox,
         initiators=initiators,
         committed_at=committed_at,
+        has_own_tables=await chain.has_own_tables(),
         tables=TableRoutes(chain),
         covers=VaultCovers(chain),
         get_execution_number=None if deliveries is None else deliveries.get_execution_number,
@@ -156,7 +157,7 @@ async def open_contracts(
         renewals=open_renewals(chain, config.chain),
         meters=EvmMeters(chain),
         fee_records=FolderStore(),
-        verifiers=partial(open_own_verifiers, chain) if await chain.has_own_tables() else None,
+        verifiers=partial(open_own_verifiers, chain) if contracts.has_own_tables else None,
         services=partial(
             open_paced_sources,
             chain,

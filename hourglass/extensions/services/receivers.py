@@ -17,7 +17,7 @@ from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.fees.gas_deposits import GasDeposits, build_call
 from hourglass.chain.port import ChainLog
 from hourglass.chain.reading.scan_cache import narrow_range_of
-from hourglass.chain.transactions.measured_gas import non_signer_gas
+from hourglass.chain.transactions.measured_gas import OWN_NON_SIGNER_GAS, non_signer_gas
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.consumer_errors import error_text
@@ -199,12 +199,14 @@ class ReceiverReader(ConsumerReader):
         return min(max(receipt.gas_used, ACTION.gas), ACTION.gas + forwarder.gas_limit)
 
     async def _first_absences_gas(self, receiver: Receiver) -> int:
-        """Return the gas for storing the operators that are absent from the latest tick, and new to the verifier."""
+        """Return the gas for the latest tick's absent operators that the verifier has not stored."""
         chain, count, weight_types = self.window.chain, 0, 1
         # An ECDSA certificate has no non-signers.
         with suppress(ValueError, RevertedError):
             certificate = Certificate.decode(StreamProof.decode(self._idle_proof(receiver)).certificate)
             stored = await read_stored_non_signers(chain, receiver.address, certificate)
+            if stored is None:
+                return len(certificate.non_signer_indices) * OWN_NON_SIGNER_GAS
             count = len(certificate.non_signer_indices - stored)
             witnesses = certificate.non_signer_witnesses
             weight_types = max((len(each.operator_info.weights) for each in witnesses), default=1)

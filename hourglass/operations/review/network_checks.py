@@ -15,6 +15,7 @@ from hourglass.chain.fees.tokens import ETHER, Currency, balance_of, build_appro
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.tables.operator_sets import latest_table_info, operator_set_state
 from hourglass.chain.transactions.measured_gas import (
+    OWN_NON_SIGNER_GAS,
     STORE_HASHES,
     execution_gas,
     non_signer_gas,
@@ -205,7 +206,10 @@ async def operator_sets_of(chain: EvmChain, definition: WorkflowDefinition) -> t
 
 
 async def read_absences_gas(chain: EvmChain, *definitions: WorkflowDefinition) -> int:
-    """Return the gas of the absences that a `watch`'s funds should allow for: a tenth of its BLS operators, or one."""
+    """Return the gas of the absences that a `watch`'s funds should allow for: a tenth of its BLS operators, or one.
+
+    An AVS's own verifier charges every action for all absent operators, so a third of them count.
+    """
     view, gas = partial(chain.view, load_contract("OperatorTable")), ABSENCE_GAS
     for workflow in definitions:
         for phase, operator_set in zip(workflow.phases, await operator_sets_of(chain, workflow), strict=True):
@@ -213,6 +217,9 @@ async def read_absences_gas(chain: EvmChain, *definitions: WorkflowDefinition) -
                 verifier, timestamp, is_ecdsa = await latest_table_info(chain, operator_set)
                 if timestamp and not is_ecdsa:
                     (size,) = await view(verifier, "getOperatorCount", operator_set, timestamp)
+                    if await chain.is_own_verifier(verifier):
+                        gas = max(gas, size // 3 * OWN_NON_SIGNER_GAS)
+                        continue
                     (totals,) = await view(verifier, "getTotalStakeWeights", operator_set, timestamp)
                     gas = max(gas, max(size // 10, 1) * non_signer_gas(AMSTERDAM.slot, len(totals)))
     return gas

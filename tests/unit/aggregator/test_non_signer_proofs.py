@@ -13,7 +13,8 @@ from aggregator.leader_rotation import TimingConfig
 from aggregator.sending.non_signer_proofs import NonSignerProofs
 from aggregator.session_driver import SessionDependencies, SessionDriver
 from hourglass.certificate.certification import verify_certificate_for_curve
-from hourglass.chain.calls import Call, Receipt, SubmitPhaseResult
+from hourglass.chain.calls import Call, FeeQuote, Receipt, SubmitPhaseResult
+from hourglass.chain.transactions.measured_gas import OWN_NON_SIGNER_GAS
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import BlockNumber, TxHash
@@ -92,6 +93,15 @@ async def test_only_cached_non_signers_omit_proofs_and_the_verifier_is_queried_o
     assert await unproven_after(known) == ABSENT
     assert await unproven_after(known) == ABSENT
     assert verifier.asked == [ABSENT]
+
+
+async def test_with_own_tables_every_absence_costs_the_same_small_amount_and_no_request() -> None:
+    verifier = Verifier(3, 4)
+    known = NonSignerProofs(read_stored=verifier.among, has_own_tables=True)
+    assert await unproven_after(known) == await unproven_after(known) == set()
+    assert verifier.asked == []
+    cost = known.proof_cost(TERMS, FeeQuote(1, 1), slot_gas=110_020)
+    assert (cost.operator_gas, cost.proven) == (OWN_NON_SIGNER_GAS, frozenset())
 
 
 async def test_uncached_non_signer_is_proven_and_queried_again() -> None:

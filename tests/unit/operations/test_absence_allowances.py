@@ -8,7 +8,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from hourglass.chain.fees.gas_deposits import GasTarget
-from hourglass.chain.transactions.measured_gas import NON_SIGNER
+from hourglass.chain.transactions.measured_gas import NON_SIGNER, OWN_NON_SIGNER_GAS
 from hourglass.chain.transactions.storage_costs import AMSTERDAM
 from hourglass.extensions.services import receivers
 from hourglass.operations.declared import gas
@@ -27,6 +27,7 @@ async def test_a_destination_chains_advice_allows_for_a_tenth_of_the_operators_a
 ) -> None:
     views = {"getOperatorCount": (100,), "getTotalStakeWeights": ((7, 8, 9),)}
     source = Mock(view=AsyncMock(side_effect=lambda contract, at, name, *_: views[name]))
+    source.is_own_verifier = AsyncMock(return_value=False)
     site = Mock(source=Mock(chain=source), target=Mock(chain=Mock(chain_id=8453)))
     definition = Mock(phases=[phase := Mock()])
     monkeypatch.setattr(network_checks, "operator_sets_of", AsyncMock(return_value=[1]))
@@ -37,6 +38,8 @@ async def test_a_destination_chains_advice_allows_for_a_tenth_of_the_operators_a
         monkeypatch.setattr(module, "sends_calls", lambda _: True)
     (covered,) = await gas.find_covered(site, [definition], [])
     assert covered.actions == forecast.ActionCosts.of(phase, FORWARDER, 10 * ABSENCE_WITH_THREE_TYPES)
+    source.is_own_verifier.return_value = True
+    assert await network_checks.read_absences_gas(source, definition) == 33 * OWN_NON_SIGNER_GAS
 
 
 async def test_the_status_allows_for_each_weight_type_of_a_first_absence(
@@ -49,6 +52,8 @@ async def test_the_status_allows_for_each_weight_type_of_a_first_absence(
     monkeypatch.setattr(receivers, "read_stored_non_signers", AsyncMock(return_value={2}))
     reader = Mock(window=Mock(chain=Mock(new_storage_slot_gas=AsyncMock(return_value=AMSTERDAM.slot))))
     assert await receivers.ReceiverReader._first_absences_gas(reader, Mock()) == 2 * ABSENCE_WITH_THREE_TYPES
+    monkeypatch.setattr(receivers, "read_stored_non_signers", AsyncMock(return_value=None))
+    assert await receivers.ReceiverReader._first_absences_gas(reader, Mock()) == 3 * OWN_NON_SIGNER_GAS
 
 
 @pytest.mark.parametrize(

@@ -247,16 +247,21 @@ def build_update_call(feed: Address, proof: StreamProof) -> CallContract:
     return CallContract(feed, load_contract("StreamFeed").encode_call("update", proof.encode()))
 
 
-async def read_stored_non_signers(chain: Chain, receiver: Address, certificate: Certificate) -> set[int]:
+async def read_stored_non_signers(
+    chain: Chain, receiver: Address, certificate: Certificate
+) -> set[int] | None:
     """Return the indices of the certificate's non-signers that need no proof. Raises ChainError or ValueError.
 
     `receiver` is a feed, a forwarder or a `RemoteDeliveries` contract. Each chain's verifier stores other operators,
-    and a reorg can remove them, so every attempt reads them again.
+    and a reorg can remove them, so every attempt reads them again. Returns None for an AVS's own verifier, which never
+    stores any.
     """
     if not (absent := sorted(certificate.non_signer_indices)):
         return set()
     read = await reader_at_head(chain, receiver, "StreamFeed")
     verifier, *operator_set = await gather_or_cancel(map(read, ("verifier", "avs", "operatorSetId")))
+    if await chain.is_own_verifier(verifier):
+        return None
     read, table = await reader_at_head(chain, verifier, "OperatorTable"), certificate.reference_timestamp
     stored = await gather_or_cancel(read("isNonsignerCached", operator_set, table, index) for index in absent)
     return {index for index, is_stored in zip(absent, stored, strict=True) if is_stored}

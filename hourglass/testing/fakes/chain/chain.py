@@ -46,6 +46,7 @@ from hourglass.testing.fakes.chain.report_rules import REPORTS, call_report_of
 from hourglass.testing.fakes.chain.rules import AttemptStart, ContractState
 from hourglass.testing.fakes.chain.schedule_state import EventScheduleState
 from hourglass.testing.fakes.chain.transitions import CallState
+from hourglass.testing.fakes.chain.verifier_state import OWN_VERIFIER
 from hourglass.workflow.definition import Consumer, RegisteredWorkflow
 from hourglass.workflow.encoding.log_filters import Emitters, TopicFilter, alternatives, matches_topics
 from hourglass.workflow.execution.events import LoggedEvent, PhaseFailed, PhaseStarted, WorkflowEvent
@@ -413,6 +414,10 @@ class MemoryChain(MockStateReads):
         empty.
         """
         return frozenset()
+
+    async def is_own_verifier(self, verifier: Address) -> bool:
+        """Return True for the fake of an AVS's own verifier."""
+        return verifier == OWN_VERIFIER
 
     # ── Sending ───────────────────────────────────────────────────────────────────────────────────────
 

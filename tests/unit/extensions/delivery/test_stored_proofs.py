@@ -26,6 +26,10 @@ WHOLE = Certificate(TABLE, b"\x09" * 32, G1Point(1, 2), G2Point(1, 2, 3, 4), WIT
 class VerifierChain:
     stored: set[int] = field(default_factory=set)
     is_down: bool = False
+    is_own: bool = False
+
+    async def is_own_verifier(self, verifier: Address) -> bool:
+        return self.is_own and verifier == VERIFIER
 
     async def head(self) -> None:
         if self.is_down:
@@ -38,8 +42,14 @@ class VerifierChain:
             return contract.encode_result(
                 view, {"verifier": VERIFIER, "avs": AVS, "operatorSetId": SET}[view]
             )
+        assert not self.is_own
         assert (to, view, arguments[0][1], arguments[1]) == (VERIFIER, "isNonsignerCached", SET, TABLE)
         return contract.encode_result(view, arguments[2] in self.stored)
+
+
+async def test_an_own_verifier_gets_every_proof_and_no_request_for_stored_operators() -> None:
+    chain: Any = VerifierChain({3}, is_own=True)
+    assert await omit_stored_proofs(chain, FEED, WHOLE.encode()) == WHOLE.encode()
 
 
 async def test_a_proof_returns_after_a_reorg_or_a_failed_read() -> None:
