@@ -25,21 +25,15 @@ def find_cause(stored: StoredSet, now: int) -> RefreshCause:
     """Return the first cause that allows a refresh at the time `now`."""
     if now <= stored.latest:
         return RefreshCause.NONE
-    if not stored.latest or stored.roster != stored.current_roster:
+    if not stored.latest or stored.roster != stored.current_roster or stored.staked - stored.counted:
         return RefreshCause.ROSTER
-    has_moved = _has_stake_moved(stored)
-    if now >= stored.latest + REFRESH_INTERVAL_S:
-        return RefreshCause.AGE if stored.rows or has_moved else RefreshCause.NONE
-    is_limited = stored.limited_until > now + (STAKE_BURST - 1) * STAKE_SPACING_S
-    return RefreshCause.STAKE if has_moved and not is_limited else RefreshCause.NONE
-
-
-def _has_stake_moved(stored: StoredSet) -> bool:
     earlier = {row.address: row.weights[0] for row in stored.rows}
-    pairs = [(earlier.get(member.address, 0), member.weights[0]) for member in stored.members]
-    moved = sum(abs(before - after) for before, after in pairs)
-    has_toggled = any(bool(before) != bool(after) for before, after in pairs)
-    return has_toggled or moved * STAKE_CHANGE_DIVISOR > sum(earlier.values())
+    moved = sum(abs(member.weights[0] - earlier.get(member.address, 0)) for member in stored.members)
+    if now >= stored.latest + REFRESH_INTERVAL_S:
+        return RefreshCause.AGE if stored.rows or moved else RefreshCause.NONE
+    is_large = moved * STAKE_CHANGE_DIVISOR > sum(earlier.values())
+    is_limited = stored.limited_until > now + (STAKE_BURST - 1) * STAKE_SPACING_S
+    return RefreshCause.STAKE if is_large and not is_limited else RefreshCause.NONE
 
 
 def refresh_set(stored: StoredSet, now: int) -> StoredSet:
@@ -49,7 +43,8 @@ def refresh_set(stored: StoredSet, now: int) -> StoredSet:
     if cause is RefreshCause.STAKE:
         stored = replace(stored, limited_until=max(stored.limited_until, now) + STAKE_SPACING_S)
     rows = tuple(member for member in stored.members if member.weights[0])
-    return replace(stored, latest=now, roster=stored.current_roster, rows=rows)
+    counted = stored.staked | stored.counted if stored.roster == stored.current_roster else stored.staked
+    return replace(stored, latest=now, roster=stored.current_roster, counted=counted, rows=rows)
 
 
 def perform_refresh(call: CallState, data: bytes) -> None:

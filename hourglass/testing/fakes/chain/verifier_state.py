@@ -21,7 +21,14 @@ class StoredSet:
     latest: int = 0
     limited_until: int = 0
     roster: Roster = ((), 0)
+    counted: frozenset[Address] = frozenset()
+    """The members that have had a row under `roster`."""
     rows: tuple[Operator, ...] = ()
+
+    @property
+    def staked(self) -> frozenset[Address]:
+        """The members that have stake now."""
+        return frozenset(member.address for member in self.members if member.weights[0])
 
     @property
     def current_roster(self) -> Roster:

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
+from unittest.mock import patch
 
 import pytest
 import pytest_asyncio
@@ -138,8 +139,14 @@ async def test_the_fake_verifier_finds_the_same_causes_as_the_contract(avs):
     await compare(STAKE_SPACING_S)
     await compare(REFRESH_INTERVAL_S - 600)
     await compare(600)
-    await join(launch, "operator-2", avs.key.avs)
+    with patch(
+        "support.guides.avs_launch.STRATEGY", Address(b"\x01" * 20)
+    ):  # The set does not count this one.
+        await join(launch, "operator-2", avs.key.avs)
+    await compare(operator_2=0)
+    await avs.allocate("operator-2", 10**15)
+    await compare(operator_2=10**15)
     await avs.allocate("operator-2", 0)
     await compare(operator_2=0)
     none, roster, age, stake = RefreshCause
-    assert seen == [none, roster, none, *[stake] * STAKE_BURST, none, stake, none, age, roster]
+    assert seen == [none, roster, none, *[stake] * STAKE_BURST, none, stake, none, age, roster, roster, none]

@@ -1,0 +1,353 @@
+"""Aggregators refresh an AVS's own tables, on virtual time with Ethereum's block time."""
+
+import asyncio
+from collections import Counter
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field, replace
+from functools import partial
+
+import pytest
+from support import samples
+from support.waiting import on_virtual_time
+
+from aggregator.extensions.tables.metrics import refresh_metric_families
+from aggregator.extensions.tables.refresh_rule import (
+    FIRST_PAUSE_S,
+    MAX_GAS_WAIT_S,
+    MAX_POLL_S,
+    poll_interval_s,
+)
+from aggregator.extensions.tables.refreshes import POLLS_PER_SURVEY, RefreshWork
+from aggregator.leader_rotation import LeaderRotation, TimingConfig
+from aggregator.tables.outlook import TableNeed, TableOutlook
+from hourglass.certificate.table_rule import TRANSPORT_GRACE_S, Remedy, TableFacts, TableLimits, judge_table
+from hourglass.chain.gas_limits import GAS_CAP
+from hourglass.chain.quorum_limits import OWN_TABLE_LIFETIME_S, REFRESH_INTERVAL_S
+from hourglass.chain.tables.acceptance import LATEST, TableId
+from hourglass.chain.tables.refresh_gas import max_members
+from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.chain.transactions.spending import RollingBudget, SpendingLimits
+from hourglass.devtools.simulator.network import derive_account
+from hourglass.extensions.services.facts import TableUse
+from hourglass.extensions.services.health import ServiceState
+from hourglass.extensions.services.rules.starts import judge_table_use
+from hourglass.monitoring.alerts.expressions import MetricHistory
+from hourglass.monitoring.alerts.rules import DAY_S, HOUR_S, RULES
+from hourglass.reasons import Reason
+from hourglass.testing.fakes.chain.chain import MemoryChain, read_memory_table
+from hourglass.testing.fakes.chain.ledger import Ledger
+from hourglass.testing.fakes.chain.own_verifier import (
+    MemoryVerifier,
+    build_refresh_call,
+    set_members,
+    set_verifier_balance,
+)
+from hourglass.testing.fakes.chain.rules import StateMachineSettings
+from hourglass.workflow.identifiers import Address, ChainId, OperatorSetId
+
+BLOCK_S, GWEI, ETHER = 12, 10**9, 10**18
+POLLED_S = MAX_POLL_S + 3 * BLOCK_S
+"""The time within which a leader's refresh is mined."""
+KEY = samples.TABLE.operator_set
+FIRST, SECOND, THIRD = (replace(row, weights=(100,)) for row in samples.TABLE.operators[:3])
+MOVED = replace(FIRST, weights=(150,))
+ACCOUNTS = [derive_account(f"aggregator {number}") for number in range(2)]
+STRANGER = derive_account("stranger")
+
+
+@dataclass
+class Avs:
+    ledger: Ledger
+    group: asyncio.TaskGroup
+    tasks: list = field(default_factory=list)
+    jobs: list = field(default_factory=list)
+    senders: list = field(default_factory=list)
+    requests: Counter = field(default_factory=Counter)
+    receipts: list = field(default_factory=list)
+    """The receipts of the aggregators' transactions."""
+    front_run: object = None
+    """A function that runs before each block with a transaction."""
+
+    @property
+    def stored(self):
+        return self.ledger.latest_block.state.own_verifier.sets[KEY]
+
+    def set_members(self, *members):
+        set_members(self.ledger, KEY, members)
+
+    def refresh(self, key=KEY):
+        """Refresh from a third party's account, ahead of the pending transactions."""
+        waiting, self.ledger._pool = self.ledger._pool, []
+        self.ledger.send(build_refresh_call(key), STRANGER)
+        self.ledger.mine(1)
+        self.ledger._pool = waiting
+
+    def age_to(self, age_s):
+        self.ledger.mine(self.stored.latest + age_s - self.ledger.head.timestamp)
+
+    def start(self, account=ACCOUNTS[0], listed=ACCOUNTS[:1], **limits):
+        async def count(method):
+            self.requests[method] += 1
+
+        chain = MemoryChain(self.ledger, before=count)
+        sender = TransactionSender(chain, account, spending=SpendingLimits(**limits))
+        addresses = tuple(each.address for each in listed)
+        job = RefreshWork(
+            turns=LeaderRotation(account.address, TimingConfig(block_s=BLOCK_S), addresses),
+            chain=chain,
+            open_verifiers=MemoryVerifier(chain).open_all,
+            send=sender.send,
+            head_poll_s=1.0,
+        )
+        self.jobs.append(job)
+        self.senders.append(sender)
+        self.tasks.append(self.group.create_task(job.run(self.group)))
+        return job
+
+    async def run_for(self, seconds):
+        for _ in range(int(seconds) // BLOCK_S):
+            await asyncio.sleep(BLOCK_S)
+            if self.ledger._pool and self.front_run:
+                self.front_run()
+            self.ledger.mine(BLOCK_S)
+            self.receipts += self.ledger.latest_block.receipts
+
+    def alerts(self, *families):
+        metrics = MetricHistory()
+        metrics.update(families or list(refresh_metric_families(self.jobs[0])), self.ledger.head.timestamp)
+        return {
+            f"{rule.name} {dict(labels).get('reason', '')}".strip()
+            for rule in RULES
+            for labels in rule.condition.evaluate(metrics)
+        }
+
+
+@asynccontextmanager
+async def launch(*members, balance_wei=ETHER):
+    home = StateMachineSettings(ChainId(1), Address(b"\xaa" * 20), KEY.avs, STRANGER.address, samples.BACKEND)
+    async with asyncio.TaskGroup() as group:
+        avs = Avs(Ledger(home, (), auto_mine=False), group)
+        avs.set_members(*members)
+        avs.refresh()
+        set_verifier_balance(avs.ledger, balance_wei)
+        yield avs
+        for task in avs.tasks:
+            task.cancel()
+
+
+@pytest.mark.parametrize(
+    ("block_s", "head_poll_s", "expected_s"),
+    [(12, 1, 180), (60, 1, 180), (2, 1, 30), (0, 1, 2), (12, 0.2, 2)],
+)
+def test_polls_follow_the_block_time(block_s, head_poll_s, expected_s):
+    assert poll_interval_s(block_s, head_poll_s) == expected_s
+
+
+@on_virtual_time
+async def test_an_idle_set_costs_about_700_requests_a_day_and_no_transaction():
+    async with launch(FIRST) as avs:
+        avs.start()
+        await avs.run_for(HOUR_S)
+        assert 24 * avs.requests.total() <= 700
+        assert (avs.receipts, avs.alerts()) == ([], set())
+
+
+@pytest.mark.parametrize("late", [0, 1])
+@on_virtual_time
+async def test_only_one_of_two_aggregators_pays_for_a_join_whichever_polls_first(late):
+    async with launch(FIRST) as avs:
+        avs.start(ACCOUNTS[late], ACCOUNTS)
+        await avs.run_for(BLOCK_S)
+        avs.start(ACCOUNTS[1 - late], ACCOUNTS)
+        await avs.run_for(BLOCK_S)
+        avs.set_members(FIRST, SECOND)
+        await avs.run_for(POLLED_S)
+        assert avs.stored.rows == (FIRST, SECOND)
+        await avs.run_for(3 * POLLED_S)
+        (receipt,) = avs.receipts
+        assert (receipt.succeeded, receipt.net_cost_wei) == (True, 0)
+
+
+@on_virtual_time
+async def test_a_backup_refreshes_one_turn_after_an_absent_leader():
+    waits_s = []
+    for account in ACCOUNTS:
+        async with launch(FIRST) as avs:
+            avs.set_members(FIRST, SECOND)
+            before = avs.stored.latest
+            avs.start(account, ACCOUNTS)
+            await avs.run_for(3 * POLLED_S)
+            waits_s.append(avs.stored.latest - before)
+    assert 0 < min(waits_s) <= POLLED_S < max(waits_s) <= min(waits_s) + MAX_POLL_S + 5 * BLOCK_S
+
+
+@on_virtual_time
+async def test_a_set_that_appears_later_is_refreshed_too():
+    other = OperatorSetId(KEY.avs, KEY.number + 1)
+    async with launch(FIRST) as avs:
+        avs.start()
+        await avs.run_for(BLOCK_S)
+        avs.refresh(other)
+        set_members(avs.ledger, other, [SECOND])
+        await avs.run_for(POLLS_PER_SURVEY * MAX_POLL_S + POLLED_S)
+        assert avs.ledger.latest_block.state.tables[other][-1].members == {SECOND.address}
+
+
+@pytest.mark.parametrize("cause", ["roster", "age"])
+@on_virtual_time
+async def test_a_needed_refresh_is_sent_without_reimbursement_and_raises_an_alert(cause):
+    async with launch(FIRST, balance_wei=0) as avs:
+        avs.set_members(FIRST, SECOND) if cause == "roster" else avs.age_to(REFRESH_INTERVAL_S)
+        job = avs.start()
+        await avs.run_for(POLLED_S)
+        (receipt,) = avs.receipts
+        assert (receipt.succeeded, job.unpaid_wei) == (True, receipt.cost_wei)
+        assert avs.alerts() == {"HourglassVerifierBalanceLow"}
+
+
+@on_virtual_time
+async def test_moved_stake_is_refreshed_only_once_the_balance_covers_it():
+    async with launch(FIRST, SECOND, balance_wei=10**15) as avs:
+        avs.set_members(MOVED, SECOND)
+        avs.start()
+        await avs.run_for(HOUR_S)
+        assert avs.receipts == []
+        assert 24 * avs.requests.total() <= 1_000
+        set_verifier_balance(avs.ledger, ETHER)
+        await avs.run_for(POLLS_PER_SURVEY * MAX_POLL_S + POLLED_S)
+        assert (avs.stored.rows, avs.alerts()) == ((MOVED, SECOND), set())
+
+
+@on_virtual_time
+async def test_a_regular_refresh_waits_for_cheaper_gas_but_not_until_it_is_overdue():
+    async with launch(FIRST) as avs:
+        avs.ledger.base_fee_wei, before = 50 * GWEI, avs.stored.latest
+        avs.age_to(REFRESH_INTERVAL_S)
+        avs.start()
+        await avs.run_for(TRANSPORT_GRACE_S)
+        assert 0 <= avs.stored.latest - before - REFRESH_INTERVAL_S - MAX_GAS_WAIT_S <= POLLED_S
+        avs.set_members(FIRST, SECOND)
+        await avs.run_for(POLLED_S)
+        assert len(avs.stored.rows) == 2, "a join never waits"
+
+
+@pytest.mark.parametrize(
+    ("limit", "reason"),
+    [({"max_fee_gwei": 0.5}, Reason.FEE_TOO_LOW), ({"budget": RollingBudget(10**15)}, Reason.SPEND_CAPPED)],
+)
+@on_virtual_time
+async def test_a_limit_that_blocks_a_refresh_raises_an_alert_until_it_ends(limit, reason):
+    async with launch(FIRST) as avs:
+        avs.age_to(REFRESH_INTERVAL_S)
+        avs.start(**limit)
+        await avs.run_for(2 * POLLED_S)
+        assert avs.alerts() == {f"HourglassRefreshFails {reason.code}"}
+        spending = avs.senders[0].spending
+        spending.max_fee_gwei, spending.budget = 500, RollingBudget(ETHER)
+        await avs.run_for(POLLED_S)
+        assert (len(avs.receipts), avs.alerts()) == (1, set())
+        assert avs.senders[0].budget_left_wei == ETHER
+
+
+@on_virtual_time
+async def test_the_largest_set_is_refreshed_within_the_gas_limit_of_a_transaction():
+    idle = [
+        replace(SECOND, address=Address(number.to_bytes(20)), weights=(0,))
+        for number in range(1, max_members(1))
+    ]
+    async with launch(FIRST) as avs:
+        avs.set_members(FIRST, *idle)
+        avs.start()
+        await avs.run_for(POLLED_S)
+        (sent,) = avs.ledger.get_block(avs.receipts[0].block).transactions
+        assert 14_000_000 < avs.receipts[0].gas_used < sent.plan.gas_limit == GAS_CAP
+
+
+@pytest.mark.parametrize("attack", ["undo", "refresh first"])
+@on_virtual_time
+async def test_a_staker_makes_one_refresh_a_day_revert_and_delays_no_join(attack):
+    async with launch(FIRST, SECOND) as avs:
+        avs.front_run = partial(avs.set_members, FIRST, SECOND) if attack == "undo" else avs.refresh
+        job = avs.start()
+        for number in range(8):
+            avs.set_members(replace(FIRST, weights=(200 << number,)), SECOND)
+            await avs.run_for(POLLED_S)
+        assert [receipt.succeeded for receipt in avs.receipts] == [False]
+        assert avs.alerts() == set()
+        due = job.sets[KEY].due
+        assert [
+            due.tracked.losses.is_paused(due.cause, 0, job.now + hours * HOUR_S) for hours in (23, 24)
+        ] == [
+            True,
+            False,
+        ]
+        avs.front_run = None
+        avs.set_members(FIRST, SECOND, THIRD)
+        await avs.run_for(POLLED_S)
+        assert len(avs.stored.rows) == 3
+
+
+@on_virtual_time
+async def test_an_undone_first_stake_backs_off_and_does_not_delay_the_regular_refresh():
+    without_stake = replace(SECOND, weights=(0,))
+    async with launch(FIRST, without_stake) as avs:
+        avs.front_run, before = partial(avs.set_members, FIRST, without_stake), avs.stored.latest
+        avs.start()
+        for _ in range(int(4 * FIRST_PAUSE_S // 60)):
+            avs.set_members(FIRST, SECOND)
+            await avs.run_for(60)
+        assert [receipt.succeeded for receipt in avs.receipts] == [False] * 3
+        avs.age_to(REFRESH_INTERVAL_S)
+        await avs.run_for(POLLED_S)
+        assert avs.stored.latest > before
+
+
+@on_virtual_time
+async def test_a_lost_race_does_not_delay_the_next_join():
+    async with launch(FIRST) as avs:
+        avs.front_run = avs.refresh
+        avs.set_members(FIRST, SECOND)
+        avs.start()
+        await avs.run_for(POLLED_S)
+        avs.front_run = None
+        avs.set_members(FIRST, SECOND, THIRD)
+        await avs.run_for(POLLED_S)
+        assert [receipt.succeeded for receipt in avs.receipts] == [False, True]
+
+
+@on_virtual_time
+async def test_an_empty_set_costs_no_refresh_and_raises_no_alert():
+    async with launch(balance_wei=0) as avs:
+        avs.age_to(2 * OWN_TABLE_LIFETIME_S)
+        avs.start()
+        await avs.run_for(POLLED_S)
+        assert (avs.receipts, avs.alerts()) == ([], set())
+
+
+def test_a_service_that_needs_an_empty_table_is_advised_to_get_stake_and_not_a_refresh():
+    terms = {"staleness_s": OWN_TABLE_LIFETIME_S, "interval_s": REFRESH_INTERVAL_S, "is_own": True}
+    facts = TableFacts(as_of=30 * DAY_S, timestamp=1, latest=1, total_stake=0, **terms)
+    verdict = judge_table(facts)
+    assert (verdict.remedy, verdict.valid_until, facts.overdue_at) == (Remedy.ADD_STAKE, None, None)
+
+
+@on_virtual_time
+async def test_without_a_refresh_an_aggregator_and_the_status_warn_six_days_before_the_table_expires():
+    async def list_needs():
+        return [TableNeed(KEY, "A new phase")]
+
+    async with launch(FIRST) as avs:
+        check = partial(read_memory_table, MemoryChain(avs.ledger))
+        outlook, found = TableOutlook({ChainId(1): check}, [list_needs]), []
+        for age_s in (REFRESH_INTERVAL_S + TRANSPORT_GRACE_S, OWN_TABLE_LIFETIME_S - 6 * DAY_S):
+            avs.age_to(age_s)
+            await outlook.refresh()
+            use = TableUse("A phase", await check(TableId(KEY, LATEST)), TableLimits())
+            problems = [*outlook.warnings(), *judge_table_use(use, ServiceState.UNHEALTHY)]
+            found.append(
+                (avs.alerts(*outlook.metric_families()), [(each.reason, each.advice) for each in problems])
+            )
+        assert found == [
+            (set(), []),
+            ({"HourglassTableOverdue"}, [(Reason.TABLE_OVERDUE, Remedy.REFRESH.value)] * 2),
+        ]
