@@ -19,9 +19,11 @@ import {EventSchedule} from "../../src/schedules/EventSchedule.sol";
 import {RenewalAccount} from "../../src/schedules/RenewalAccount.sol";
 import {ScheduleAccount} from "../../src/schedules/ScheduleAccount.sol";
 import {TimedSchedule} from "../../src/schedules/TimedSchedule.sol";
+import {AvsVerifier} from "../../src/tables/AvsVerifier.sol";
 import {AtCostVaults} from "../support/AtCostVaults.sol";
 import {NotingConsumer} from "../support/Consumers.sol";
 import {MeteredStreams} from "../support/MeteredStreams.sol";
+import {OwnTables} from "../support/OwnTables.sol";
 import {Reported} from "../support/Reported.sol";
 import {Scheduling} from "../support/Scheduling.sol";
 import {Test} from "../support/Test.sol";
@@ -435,5 +437,32 @@ contract AtCostReimbursementsTest is AtCostVaults, Inflating {
         resultBy(listed[1], fromBalance(action), 0);
         skip(7 days);
         return pageOf(tables[0]);
+    }
+}
+
+contract TableReimbursementsTest is OwnTables, Inflating {
+    address private sender = named("sender");
+
+    function setUp() public {
+        setUpOwnTables();
+        MoneyVm(address(vm)).deal(sender, 1);
+        advance(REFRESH_INTERVAL);
+    }
+
+    function test_AvsVerifier_refresh_paysForNothingAdded() external onBothCurves {
+        MoneyVm(address(vm)).deal(address(verifier), 1 ether);
+        assertPaysForNothingAdded(sender, address(verifier), abi.encodeCall(verifier.refresh, (tested)), 2, 0);
+    }
+
+    function test_AvsVerifier_handOver_paysForNothingAdded() external onBothCurves {
+        verifier.refresh(tested);
+        (bytes memory first, bytes memory next) = (snapshotAt(FIRST), snapshotAt(latest()));
+        vm.chainId(STAKE_CHAIN + 1);
+        vm.prank(TIMELOCK);
+        verifier.reset(tested, first, AvsVerifier.HandoverTerms(address(0), TWO_THIRDS, 1));
+        MoneyVm(address(vm)).deal(address(verifier), 1 ether);
+        bytes memory certificate = certificateBy(15, FIRST, verifier.handoverHash(tested, address(0), FIRST, next));
+        bytes memory call = abi.encodeCall(verifier.handOver, (tested, next, certificate));
+        assertPaysForNothingAdded(sender, address(verifier), call, 4, 1 << 2 | 1 << 3);
     }
 }
