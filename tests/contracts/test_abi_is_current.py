@@ -18,9 +18,11 @@ PACKAGE_DATA = ROOT / "hourglass" / "chain" / "abi"
 EXPORTED = (
     "AllocationManagerSlasher",
     "AtCostVault",
+    "Bn254AvsVerifier",
     "CoverAccount",
     "Deliveries",
     "ERC1967Proxy",
+    "EcdsaAvsVerifier",
     "EcdsaOperatorTable",
     "EquivocationJudge",
     "EventSchedule",
