@@ -38,6 +38,8 @@ SLASHABLE_S = 14 * DAY_S
 """EigenLayer's deallocation delay on Ethereum. Stake that began to leave this long ago cannot be slashed."""
 EXECUTION_S = 3_600
 """The time that is kept free for executing a slash after its veto window."""
+LEAST_OWN_TABLE_AGE_S = 5 * DAY_S
+"""The lowest limit on the age of an AVS's own tables. A phase of one day can then start while a refresh is late."""
 NATIVE_ETHER = "0xbeaC0eeEeeeeEEeEeEEEEeeEEeEeeeEeeEEBEaC0"
 """The strategy of natively restaked ether."""
 CORE_NAMES = (
@@ -479,9 +481,13 @@ class AvsConfig(StrictModel):
             if entry.max_staleness_s != OWN_TABLE_LIFETIME_S:
                 raise ValueError(
                     f"an AVS's own tables always last 10 days, not {entry.max_staleness_s:,} s: remove the "
-                    f"`max_staleness_s` of operator set {entry.id}. To use newer tables only, set "
-                    "`chain.max_table_age_s`"
+                    f"`max_staleness_s` of operator set {entry.id}"
                 )
+        if 0 < (age_s := self.chain.max_table_age_s) < LEAST_OWN_TABLE_AGE_S:
+            raise ValueError(
+                f"`chain.max_table_age_s` is {age_s:,} s, but an unchanged table can be refreshed only after 80 hours, "
+                "so work would stop before each refresh: remove the setting, or make it at least 5 days"
+            )
         _require_addresses(self.chain, *CORE_NAMES)
         return self
 

@@ -67,6 +67,12 @@ async def create_operator_sets(deployment: AvsDeployment) -> Findings:
             if removed := [strategy for strategy in current if strategy not in wanted]:
                 description = f"remove the strategies {format_addresses(removed)} from {name}"
                 yield manager.change(description, "removeStrategiesFromOperatorSet", *key, removed)
+                yield Note(
+                    site.chain_id,
+                    f"Stake in {format_addresses(removed)} cannot be slashed once {name} drops it, although the "
+                    "tables that count it stay valid until they expire. Let operators deallocate it first, and wait "
+                    "for those tables to expire.",
+                )
         if exists and not deployment.config.slashing and await _needs_new_slasher(manager, key):
             yield manager.change(
                 f"make the timelock the slasher of {name}", "updateSlasher", key, site.timelock

@@ -271,3 +271,10 @@ async def test_a_node_rejects_a_mailbox_that_has_eigenlayers_verifiers(launch: L
     with pytest.raises(ConfigError, match=r"`chain.task_mailbox`.*keeps its own tables.*Remove the setting"):
         await examine_with(stock)
     assert verdicts(await examine_with(own)) == [("passes", None)]
+
+
+async def test_the_plan_warns_that_a_dropped_strategy_is_counted_but_not_slashable(launch: Launch) -> None:
+    (entry,) = launch.settings()["operator_sets"]
+    assert "cannot be slashed" not in str((await launch.plan())["notes"])
+    launch.edit(operator_sets=[entry | {"strategies": [launch.address("payer")]}])
+    assert f"Stake in {entry['strategies'][0]} cannot be slashed" in str((await launch.plan())["notes"])
