@@ -1,6 +1,6 @@
 """Run seeded lives, and print each template's work and alerts. Exits with 1 if the oracle finds a fault.
 
-PYTHONPATH=tests python -m life [TEMPLATE ...] [--seed 0] [--seeds 1] [--days 90]
+PYTHONPATH=tests python -m life [TEMPLATE ...] [--seed 0] [--seeds 1] [--days 90] [--tables own]
 
 Each life writes its events, blocks, alerts and the nodes' logs to build/lives/.
 """
@@ -40,7 +40,20 @@ COLUMNS = (
     "wrong bill",
     "unpaid",
 )
-COLUMNS += ("events", "transactions", "reverted", "crashes", "top-ups", "payouts", "simulated s", "CPU s")
+COLUMNS += (
+    "events",
+    "transactions",
+    "reverted",
+    "crashes",
+    "top-ups",
+    "payouts",
+    "paid gwei",
+    "old pools",
+    "old gwei",
+    "refreshes",
+    "simulated s",
+    "CPU s",
+)
 
 
 def write(line):
@@ -55,7 +68,13 @@ def run(template, seed, options):
         OLD_FAULTS.get(options.put_back, nullcontext)(),
         (TRACES / f"{template}-{seed}.log").open("w") as trace,
     ):
-        verdict = run_life(template, seed, options.days, trace=partial(print, file=trace))
+        verdict = run_life(
+            template,
+            seed,
+            options.days,
+            trace=partial(print, file=trace),
+            has_own_tables=options.tables == "own",
+        )
     verdict.counts.update({"lives": 1, "CPU s": round(time.process_time() - began)})
     return template, seed, verdict
 
@@ -68,6 +87,7 @@ def main() -> int:
     parser.add_argument("--seed", type=int, default=0, help="the first seed")
     parser.add_argument("--seeds", type=int, default=1, help="the number of lives of each template")
     parser.add_argument("--days", type=float, default=90)
+    parser.add_argument("--tables", choices=("own", "eigenlayer"), default="own")
     parser.add_argument("--jobs", type=int, help="the number of processes; by default one per core")
     parser.add_argument("--put-back", choices=OLD_FAULTS, help="run with a fault of release 0.7.0")
     options = parser.parse_args()

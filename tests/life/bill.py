@@ -1,7 +1,7 @@
 """The author's bill. It compares the chain's transactions and the vault's events with what really happened.
 
 1. Fees are paid for each completed phase and each certified tick, give or take what a recount would cost.
-2. The sender of a transaction gets back nearly its gas, and never more.
+2. The sender of a transaction gets back nearly its gas, and never more. An empty verifier cannot repay a refresh.
 3. No transaction is needless. One may revert if an event has overtaken it, and a few after an outage.
 """
 
@@ -11,10 +11,12 @@ from math import inf
 from hourglass.chain.fees.gas_deposits import GAS_DEPOSITS
 from hourglass.chain.transactions.pricing import refunded_tip
 from hourglass.devtools.simulator.oracle.vault_books import read_entries
+from hourglass.testing.fakes.chain.verifier_state import OWN_VERIFIER
 from hourglass.workflow.execution.state import ExecutionStatus
 from hourglass.workflow.streams.series import interval_of
 from life import oracle
 from life.author import ACCOUNT, TERMS
+from life.chain import DEPLOYER
 from life.launch import BLOCK_S, HOUR, MINUTE
 from life.target import most_repeats
 
@@ -66,7 +68,7 @@ class Books:
             (block, transaction, receipt)
             for block in self.blocks
             for transaction, receipt in zip(block.transactions, block.receipts, strict=True)
-            if transaction.sender != ACCOUNT.address
+            if transaction.sender not in (ACCOUNT.address, DEPLOYER.address)
         ]
 
     def judge(self, verdict, end):
@@ -163,6 +165,10 @@ class Books:
             )
             if is_wasted(transaction, receipt) or getattr(transaction.call, "to", None) == GAS_DEPOSITS:
                 continue
+            if getattr(transaction.call, "to", None) == OWN_VERIFIER:
+                wei = receipt.credited_wei
+                if kind == "RefreshTable" and not block.state.own_verifier.balance_wei:
+                    continue  # Work depends on this refresh, so an aggregator pays what the verifier cannot.
             owed[transaction.sender] += receipt.cost_wei * (kind == "Recount")  # The refund pays for it.
             if moved.get(transaction.tx_hash, inf) < LEAST_REIMBURSED * receipt.cost_wei:
                 yield time, f"a {kind} was not worth its gas"

@@ -13,9 +13,11 @@ from hourglass.common.keccak import keccak
 from hourglass.devtools.bench.distant_network import DistantChain
 from hourglass.devtools.bench.long_chain import LongLedger
 from hourglass.devtools.simulator.cached_pairings import CachingBackend
+from hourglass.devtools.simulator.network import derive_account
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.testing.contract_answers import build_mock_contracts
+from hourglass.testing.fakes.chain.own_verifier import build_refresh_call, set_members
 from hourglass.testing.fakes.chain.rules import StateMachineSettings
 from hourglass.workflow.encoding.abi_signatures import parse_event_signature
 from hourglass.workflow.identifiers import Address, ChainId, to_address
@@ -24,6 +26,7 @@ from life.launch import BLOCK_S, OPERATOR_SET, STALENESS_S
 STATE_BLOCKS = 128
 """The number of recent blocks whose state go-ethereum keeps by default."""
 ROUND_TRIP_S = 0.08
+DEPLOYER = derive_account("deployer")
 REIMBURSED = parse_event_signature("Reimbursed(address indexed, address indexed, address indexed, uint256)")
 
 
@@ -81,7 +84,7 @@ class MemoizingLedger(LongLedger):
 class Chain:
     """Logs and tables wait for the next block, as transactions do."""
 
-    def __init__(self, admin, aggregators, first_table, table_age_s):
+    def __init__(self, admin, aggregators, first_table, table_age_s, has_own_tables):
         home = StateMachineSettings(
             ChainId(31_337),
             Address(b"\xaa" * 20),
@@ -90,7 +93,13 @@ class Chain:
             CachingBackend(copy(default_backend())),
         )
         self.ledger = MemoizingLedger(home, tuple(aggregators), auto_mine=False)
-        self.ledger.publish_table(OPERATOR_SET, first_table, STALENESS_S, BLOCK_S)
+        self.has_own_tables = has_own_tables
+        if has_own_tables:
+            set_members(self.ledger, OPERATOR_SET, first_table)
+            self.ledger.send(build_refresh_call(OPERATOR_SET), DEPLOYER)
+            self.ledger.mine(BLOCK_S)
+        else:
+            self.ledger.publish_table(OPERATOR_SET, first_table, STALENESS_S, BLOCK_S)
         self.ledger.skip_empty_blocks(table_age_s // BLOCK_S, BLOCK_S)
         self.epoch = self.ledger.head.timestamp
         self.next_table, self.is_congested = None, False
@@ -138,11 +147,15 @@ class Chain:
         after_s = self.epoch + slot - ledger.head.timestamp
         waiting = ledger._pool if self.is_congested else []
         ledger._pool = [] if self.is_congested else ledger._pool
-        if self.next_table and not is_orphaned:
-            ledger.publish_table(OPERATOR_SET, self.next_table, STALENESS_S, after_s)
-            self.next_table = None
-        else:
+        if not self.next_table or is_orphaned:
             ledger.mine(after_s)
+        elif self.has_own_tables:
+            ledger.mine(after_s)
+            set_members(ledger, OPERATOR_SET, self.next_table)
+        else:
+            ledger.publish_table(OPERATOR_SET, self.next_table, STALENESS_S, after_s)
+        if not is_orphaned:
+            self.next_table = None
         ledger._pool += waiting
         logs = [
             ChainLog(ledger.head.number, *log, keccak(ledger.head.hash + bytes([index])))

@@ -3,10 +3,12 @@
 from contextlib import contextmanager
 from random import Random
 
+from hourglass.certificate.table_rule import TRANSPORT_GRACE_S
+from hourglass.chain.quorum_limits import REFRESH_INTERVAL_S
 from hourglass.testing.fakes.chain.chain import PRIORITY_FEE_WEI
 from life import call_events as calls
 from life.chain import now
-from life.launch import BLOCK_S, DAY, GWEI, HOUR, MINUTE, OPERATORS, WEEK
+from life.launch import BLOCK_S, DAY, GWEI, HOUR, MINUTE, OPERATORS, STAKE, WEEK
 from life.oracle import GAS_UNPAID, NOTICE_S
 from life.responders import DepegGuard, Guard, Payer, Responder, Timer
 from life.services import CRASH_TIMES_S, RECOVERY, Keeper, Monitor, PriceOracle, PriceService, UntilKeeper
@@ -172,7 +174,7 @@ async def table_is_missed(world, random):
     """The table comes an hour after it has become too old for a start."""
     with calls.changed(world, is_table_withheld=True):
         await world.until(
-            world.chain.table.reference_timestamp - world.chain.epoch + world.usable_table_age_s + HOUR
+            world.chain.table.reference_timestamp - world.chain.epoch + world.tables.usable_age_s + HOUR
         )
     world.publish_table()
     await world.sleep(MINUTE)
@@ -183,8 +185,7 @@ async def operators_leave(world, random, counts=(1, 2, 2)):
     leaving = random.sample(world.operators, random.choice(counts))
     for operator in leaving:
         operator.is_retired = True
-    world.publish_table()
-    await world.sleep(BLOCK_S)
+    await world.tables.change()
     for operator in leaving:
         await operator.stop()
     await lasting(world, random, HOUR, 3 * DAY)
@@ -192,7 +193,27 @@ async def operators_leave(world, random, counts=(1, 2, 2)):
         operator.is_retired = False
         operator.start()
     await world.sleep(10 * MINUTE)
-    world.publish_table()
+    await world.tables.change()
+
+
+async def stake_moves(world, random):
+    """The change allows a refresh, and is too small to alter which operators form a quorum."""
+    operator = random.choice(world.operators)
+    for stake in (STAKE * 13 // 10, STAKE):
+        operator.stake = stake
+        await world.tables.change()
+        await lasting(world, random, HOUR, 12 * HOUR)
+
+
+async def aggregators_miss_a_refresh(world, random):
+    await world.until(world.chain.table.reference_timestamp - world.chain.epoch + REFRESH_INTERVAL_S - MINUTE)
+    for machine in world.aggregators:
+        await machine.stop()
+    await world.sleep(TRANSPORT_GRACE_S + 10 * MINUTE)
+    await world.watch(MINUTE)
+    await lasting(world, random, MINUTE, 6 * HOUR)
+    for machine in world.aggregators:
+        machine.start()
 
 
 async def day_is_busy(world, random):
@@ -234,6 +255,7 @@ EVENTS = (
     day_is_busy,
     release_is_published,
 )
+OWN_TABLE_EVENTS = (stake_moves, aggregators_miss_a_refresh)
 WATCHERS = (UntilKeeper, Monitor)
 CALLERS = (*WATCHERS, Responder)
 FURTHER_EVENTS = {
@@ -297,6 +319,7 @@ async def run_events(world, random, mean_gap_s):
     """Run every kind of event once, in random order, and then again. Work arrives between half of them."""
     kinds = [
         *EVENTS,
+        *(OWN_TABLE_EVENTS if world.chain.has_own_tables else ()),
         *(
             event
             for kind, events in FURTHER_EVENTS.items()
@@ -314,12 +337,13 @@ async def run_events(world, random, mean_gap_s):
             await run_event(world, event, random)
 
 
-def run_life(template, seed, days, mean_gap_s=None, trace=None, operators=OPERATORS):
+def run_life(template, seed, days, mean_gap_s=None, trace=None, operators=OPERATORS, has_own_tables=True):
     random = Random(f"{template} {seed}")
-    table_age_s = random.randrange(2 * HOUR, WEEK - HOUR, BLOCK_S)
+    table_age_s = random.randrange(2 * HOUR, (REFRESH_INTERVAL_S if has_own_tables else WEEK) - HOUR, BLOCK_S)
 
     async def script(world):
-        world.spawn(transport_tables(world, Random(random.random()), table_age_s))
+        if not has_own_tables:
+            world.spawn(transport_tables(world, Random(random.random()), table_age_s))
         await run_events(world, random, mean_gap_s)
 
-    return run_world(template, script, int(days * DAY), seed, table_age_s, trace, operators)
+    return run_world(template, script, int(days * DAY), seed, table_age_s, trace, operators, has_own_tables)

@@ -15,7 +15,7 @@ from hourglass.common.keccak import keccak
 from hourglass.testing.fakes.chain.rules import revert_error
 from hourglass.workflow.encoding import abi
 from hourglass.workflow.streams.feed_updates import decode_price
-from life.launch import DAY, OPERATOR_SET, STALENESS_S
+from life.launch import DAY, OPERATOR_SET
 
 UPDATE_GAS = 330_000
 """The gas of one reimbursed update, from `hourglass bench gas`."""
@@ -110,7 +110,7 @@ class Feed:
             raise revert_error("OldTable", latest.reference_timestamp, timestamp)
         if timestamp + self.max_table_age_s < now:
             raise revert_error("TableExpired", timestamp, timestamp + self.max_table_age_s)
-        if timestamp + STALENESS_S < now:
+        if timestamp + latest.max_staleness_s < now:
             raise revert_error("CertificateStale")
         if (total := state.table(OPERATOR_SET, timestamp).total_weights[0]) < self.min_stake:
             raise revert_error("TooLittleStake", self.min_stake, total)

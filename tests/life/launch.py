@@ -13,7 +13,7 @@ from support.guides.pages import uncomment_funding
 
 from hourglass.avs.config import DEFAULT_FEES, FeesConfig
 from hourglass.chain.quorum_limits import DEFAULT_TABLE_AGE_S
-from hourglass.cli.avs.init import TEMPLATE as AVS_FILE
+from hourglass.cli.avs.init import STALENESS
 from hourglass.operations.feeds.bounds import parse_bound_options
 from hourglass.operations.feeds.stream_feeds import DEFAULT_MAX_AGE_S
 from hourglass.operations.project.funding_settings import FundingConfig
@@ -33,7 +33,8 @@ OPERATORS, AGGREGATORS, CONFIRMATIONS = 5, 2, 2
 STAKE = 50 * ETHER
 OPERATOR_SET = OperatorSetId(Address(b"\xbb" * 20), 1)
 FEES = FeesConfig.model_validate(DEFAULT_FEES)
-STALENESS_S = whole_seconds(re.search(r"max_staleness_s: (\w+)", AVS_FILE)[1])
+STALENESS_S = whole_seconds(re.search(r"max_staleness_s: (\w+)", STALENESS)[1])
+"""The life of EigenLayer's tables."""
 UNTIL_KEEPER = "until-keeper"
 """The keeper template from before `watch`, as existing projects have it."""
 

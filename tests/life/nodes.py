@@ -20,11 +20,12 @@ from hourglass.testing.fakes.chain.chain import read_memory_table
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.fakes.chain.initiators import MemoryInitiators
 from hourglass.testing.fakes.chain.meters import MemoryMeters
+from hourglass.testing.fakes.chain.own_verifier import MemoryVerifier
 from hourglass.testing.fakes.chain.schedules import MemoryRenewals, MemorySchedules
 from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.testing.memory_settings import agent_settings, aggregator_settings, memory_chain_settings
 from hourglass.testing.mock_http import mock_egress
-from life.launch import AGGREGATORS, CONFIRMATIONS, OPERATOR_SET, OPERATORS, WEEK
+from life.launch import AGGREGATORS, CONFIRMATIONS, OPERATOR_SET, OPERATORS, STAKE, WEEK
 
 OPERATOR_KEYS = [
     OperatorKeys(derive_account(f"operator {number}").address, {OPERATOR_SET: derive_bls_key(number)}, {})
@@ -72,7 +73,7 @@ class Machine:
 
 class Operator(Machine):
     def __init__(self, world, number):
-        self.keys, self.journal = OPERATOR_KEYS[number], MemoryJournal()
+        self.keys, self.journal, self.stake = OPERATOR_KEYS[number], MemoryJournal(), STAKE
         super().__init__(world, f"operator {number}", self.keys.operator, 0.04 + 0.02 * number)
 
     async def run(self, bus):
@@ -99,6 +100,7 @@ class Aggregator(Machine):
         deliveries, initiators = MemoryDeliveries(chain, config.only_paid_deliveries), MemoryInitiators(chain)
         contracts = aggregator_node.Contracts(
             initiators=initiators,
+            has_own_tables=self.world.chain.has_own_tables,
             covers=VaultCovers(chain),
             get_execution_number=deliveries.get_execution_number,
             table_checks={chain.chain_id: partial(read_memory_table, chain, interval_s=WEEK)},
@@ -110,6 +112,7 @@ class Aggregator(Machine):
             renewals=MemoryRenewals(chain),
             meters=MemoryMeters(chain),
             fee_records=self.fee_records,
+            verifiers=MemoryVerifier(chain).open_all if self.world.chain.has_own_tables else None,
         )
         await aggregator_node.run(
             config, chain, bus, self.account, self.on_ready, contracts, extensions=extensions

@@ -8,8 +8,10 @@
 6. `hourglass status` says what is true (`status.py`).
 7. The author pays for certified work and needed gas, and for nothing else (`bill.py`).
 8. A need that has passed is no longer owed. A call for it comes soon or not at all (`target.py`).
+9. Aggregators refresh the AVS's own table within minutes of a cause (`tables.py`).
 
-One loss is a stated limit, and is counted as "expired": an event that a missed table delays for more than a day.
+One loss is a stated limit with EigenLayer's tables, and is counted as "expired": an event that a missed table delays
+for more than a day.
 """
 
 import re
@@ -109,6 +111,8 @@ TABLE_LATE = Cause(
     codes="table_overdue table_stale",
     shown_within_s=4 * HOUR,  # The manual gives a table three hours to arrive.
 )
+REFRESH_OVERDUE = replace(TABLE_LATE, name="nobody has refreshed the table", shown_within_s=SHOWN_S)
+VERIFIER_LOW = Cause("the verifier's balance is low", "VerifierBalanceLow", linger_s=30 * MINUTE)
 TABLE_TOO_OLD = Cause(
     "the latest table would expire during a new phase",
     TABLE_LATE.named_by,
@@ -210,7 +214,7 @@ SCHEDULE_PAUSED = Cause(
 AGGREGATORS_BROKE = Cause(
     "no aggregator can advance gas",
     "BalanceLow|NodeNotReady",
-    f"FeedStands|ScheduleStands|HaltUnaffordable|{STALL}",
+    f"RefreshFails|FeedStands|ScheduleStands|HaltUnaffordable|{STALL}",
     is_obstacle=True,
     codes="insufficient_funds",
     side_codes=f"quorum_not_reached {NO_START_CODES}",
@@ -252,7 +256,7 @@ NEED_REMAINS = Cause(
 TRANSACTIONS_LOST = Cause(
     "no transaction is mined",
     None,
-    "FeedStands|DeliveryGivenUp|ScheduleStands|PhaseAtRisk|StreamStalled",
+    "FeedStands|DeliveryGivenUp|ScheduleStands|PhaseAtRisk|StreamStalled|RefreshFails",
     is_obstacle=True,
     codes=f"quorum_not_reached stream_stalled {NO_START_CODES}",
     linger_s=HOUR,

@@ -39,6 +39,12 @@ def judge(world, books, verdict):
     ):
         verdict.add_fault("unpaid", time - world.chain.epoch, text)
     verdict.counts["payouts"] = sum(entry.name == "PoolSealed" for entry in books.entries)
+    vault, day = books.blocks[-1].state.at_cost, books.blocks[-1].header.timestamp // DAY
+    old_wei = [pool.total for pool in vault.pools.values() if pool.total and pool.since_day + 30 < day]
+    paid_wei = sum(sum(entry.fields["earnings"][:3]) for entry in books.entries if entry.name == "PoolSealed")
+    verdict.counts.update(
+        {"paid gwei": paid_wei // GWEI, "old pools": len(old_wei), "old gwei": sum(old_wei) // GWEI}
+    )
     verdict.counts["absences"] = sum(entry.name == "AbsencesReported" for entry in books.entries)
     verdict.counts["recounts"] = sum(entry.name == "Recounted" for entry in books.entries)
 

@@ -30,7 +30,7 @@ def skippable_s(world) -> int:
     """Return the length of the quiet stretch that begins now, in whole slots."""
     if now() < max(world.woke_at + WAKE_S, world.changed_at + SETTLE_S) or world.chain.ledger._pool:
         return 0
-    if is_catching_up(world) or world.awake_until > now():
+    if is_catching_up(world) or world.awake_until > now() or world.tables.is_awaiting_refresh:
         return 0
     is_blocked = _is_blocked(world)
     calm_s, service = now() - world.changed_at, world.service
@@ -130,7 +130,9 @@ def _due_times(world):
     """Yield the chain times at which a node has something to do."""
     state, time = world.chain.state, world.chain.epoch + now()
     phases = list(_open_phases(state))
-    yield world.chain.table.reference_timestamp + world.usable_table_age_s
+    yield world.chain.table.reference_timestamp + world.tables.usable_age_s
+    # Nodes wake after a refresh has become due, so that their first poll finds it.
+    yield from (due_at + WAKE_S + BLOCK_S for due_at in world.tables.due_times())
     yield from pay.due_times(state)
     for escrow in state.at_cost.escrows.values():
         # A backup's turn for a recount comes after the leader's.

@@ -13,10 +13,12 @@ from hourglass.workflow.authoring.action_streams import RESTART_EVERY
 from hourglass.workflow.durations import whole_seconds
 from hourglass.workflow.streams.keyed.keys import parse_chosen_keys
 from life.author import ACCOUNT
-from life.events import crash, reboot
+from life.chain import now
+from life.events import aggregators_miss_a_refresh, crash, reboot, stake_moves
 from life.feed import UPDATE_GAS
-from life.launch import BLOCK_S, DAY, ETHER, GWEI, HOUR, MINUTE, UNTIL_KEEPER, WEEK
+from life.launch import BLOCK_S, DAY, ETHER, GWEI, HOUR, MINUTE, OPERATOR_SET, UNTIL_KEEPER, WEEK
 from life.old_faults import deposit_without_a_reserve
+from life.scenarios import codes
 from life.services import HALT
 from life.world import LAUNCHED_S, run_world
 
@@ -184,6 +186,7 @@ def test_the_keeper_has_no_gap_while_its_execution_is_replaced(cause):
         script,
         restart_s + 6 * MINUTE,
         table_age_s=WEEK + DAY - restart_s if cause == "schedule" else HOUR,
+        has_own_tables=cause != "schedule",
     )
     assert [bool(each.open_phases) for each in world.chain.state.executions.values()] == [False, True]
     assert len(world.service.works) == 6
@@ -295,7 +298,7 @@ def test_a_missed_table_delays_a_recent_event_and_an_alert_reports_an_expired_on
         await world.sleep(HOUR)
         world.publish_table()
 
-    world = run("fraud-desk", script, 5 * DAY, table_age_s=11 * DAY)
+    world = run("fraud-desk", script, 5 * DAY, table_age_s=11 * DAY, has_own_tables=False)
     assert undone(world) == world.service.works[:1]
     assert {"TableOverdue", "ScheduleStands table_stale", "EventAbandoned"} <= alerts_of(world)
 
@@ -308,7 +311,22 @@ def test_thefts_that_wait_hours_for_a_table_are_still_found():
             await world.sleep(delay_s)
         world.publish_table()
 
-    world = run("fraud-desk", script, 2 * DAY, table_age_s=12 * DAY)
+    world = run("fraud-desk", script, 2 * DAY, table_age_s=12 * DAY, has_own_tables=False)
     assert len(world.chain.state.executions) == 3
     assert len(world.service.works) == 2
     assert not undone(world)
+
+
+def test_work_goes_on_while_aggregators_refresh_for_moved_stake_and_after_missing_a_refresh():
+    async def script(world):
+        await stake_moves(world, Random(0))
+        await aggregators_miss_a_refresh(world, Random(0))
+        await world.sleep(10 * MINUTE)
+        await demand(world)
+        world.end = now() + 10 * MINUTE
+        world.wake_at(world.end)
+
+    world = run("fraud-desk", script, 6 * DAY)
+    assert len(world.chain.state.tables[OPERATOR_SET]) == 4
+    assert not undone(world)
+    assert any("table_overdue" in codes(health) for _, health in world.status.readings)

@@ -148,8 +148,11 @@ def run_episode(name, trace=None):
 
 
 def run_in_order(template, kinds, operators, random, seed, trace):
+    has_own_tables = events.table_is_missed not in kinds
+
     async def script(world):
-        world.spawn(events.transport_tables(world, random, 2 * HOUR, delays_s=(0,)))
+        if not has_own_tables:
+            world.spawn(events.transport_tables(world, random, 2 * HOUR, delays_s=(0,)))
         await world.until(LAUNCHED_S)
         for event in kinds:
             await events.run_event(world, event, random)
@@ -160,4 +163,12 @@ def run_in_order(template, kinds, operators, random, seed, trace):
             await world.sleep(3 * HOUR)
         world.end = now()
 
-    return run_world(template, script, MAX_DAYS * DAY, seed, trace=trace, operators=operators)
+    return run_world(
+        template,
+        script,
+        MAX_DAYS * DAY,
+        seed,
+        trace=trace,
+        operators=operators,
+        has_own_tables=has_own_tables,
+    )

@@ -22,28 +22,24 @@ from life.chain import Chain, now
 from life.launch import (
     AGGREGATORS,
     BLOCK_S,
-    DAY,
     HOUR,
     MINUTE,
     OPERATOR_SET,
     OPERATORS,
     STAKE,
-    STALENESS_S,
-    WEEK,
 )
 from life.nodes import AGGREGATOR_ACCOUNTS, OPERATOR_KEYS, Aggregator, Operator
 from life.responders import RESPONDERS
 from life.services import HALT, SERVICES
 from life.status import Status
+from life.tables import OwnTables, TransportedTables
 
-TOLERATED_TABLE_AGE_S = WEEK + DAY + 2 * HOUR
-"""A table that is a day late is no obstacle, whatever the template."""
 LAUNCHED_S = 4 * MINUTE
 """The time by which every service has begun its work."""
 
 
 class World:
-    def __init__(self, template, group, table_age_s, trace, operators):
+    def __init__(self, template, group, table_age_s, trace, operators, has_own_tables):
         self._group, self._tasks, self._trace = group, set(), trace
         self.moments, self.periods, self.current, self.crashes = set(), [], {}, []
         self.changed_at = self.woke_at = self.skipped_s = self.awake_until = 0
@@ -54,7 +50,10 @@ class World:
         """The same, as pairs of a start and an end, which include skipped stretches."""
         aggregators = [account.address for account in AGGREGATOR_ACCOUNTS]
         rows = operator_table_rows(OPERATOR_SET, [STAKE] * operators, OPERATOR_KEYS[:operators])
-        self.chain, self.hub = Chain(ACCOUNT.address, aggregators, rows, table_age_s), MemoryHub()
+        self.chain, self.hub = (
+            Chain(ACCOUNT.address, aggregators, rows, table_age_s, has_own_tables),
+            MemoryHub(),
+        )
         self.alerts = Alerts(self.chain.epoch)
         self.service = (SERVICES | RESPONDERS)[template](self)
         self.author, self.published, self.neighbour = Author(self, self.service), {}, None
@@ -68,7 +67,7 @@ class World:
         self.aggregators = [Aggregator(self, number) for number in range(AGGREGATORS)]
         self.machines = [*self.operators, *self.aggregators]
         longest_s = max(phase.timeout_s for phase in self.service.project.workflow.compile().phases)
-        self.usable_table_age_s = max(TOLERATED_TABLE_AGE_S, STALENESS_S - longest_s)
+        self.tables = (OwnTables if has_own_tables else TransportedTables)(self, longest_s)
         self._firing, self._stated, self.is_table_withheld = set(), [], False
         self.status = Status(self)
 
@@ -107,7 +106,8 @@ class World:
             self._stated.remove(cause)
 
     def publish_table(self):
-        stakes = [0 if operator.is_retired else STAKE for operator in self.operators]
+        """Put the operators' stakes into the next block: as EigenLayer's table, or as the cause of a refresh."""
+        stakes = [0 if operator.is_retired else operator.stake for operator in self.operators]
         self.chain.next_table = operator_table_rows(OPERATOR_SET, stakes, OPERATOR_KEYS[: len(stakes)])
 
     async def launch_neighbour(self, kind):
@@ -202,6 +202,7 @@ class World:
         firings = self.alerts.firings[known:]
         for firing in firings:
             self.author.on_alert(firing)
+            self.tables.on_alert(firing)
         current = {firing.text for firing in firings}
         for text in sorted(current - self._firing):
             self.log(f"alert: {text}")
@@ -229,6 +230,7 @@ class World:
             self.current[cause] = oracle.Period(cause, now() - BLOCK_S)
             self.periods.append(self.current[cause])
             self.log(f"now: {cause.name}")
+        self.tables.observe()
 
     def _causes(self):
         table, active = self.chain.table, [machine for machine in self.machines if not machine.is_retired]
@@ -246,8 +248,8 @@ class World:
             oracle.NO_QUORUM: 3 * online <= 2 * len(table.members) or not has_aggregator,
             oracle.OPERATORS_LEFT: has_shrunk and age_s < 2 * BLOCK_S,
             oracle.OPERATOR_GONE: len(active) < len(self.machines),
-            oracle.TABLE_LATE: age_s > WEEK,
-            oracle.TABLE_TOO_OLD: age_s > self.usable_table_age_s,
+            oracle.TABLE_TOO_OLD: age_s > self.tables.usable_age_s,
+            **self.tables.causes(age_s),
         }
         return [*self._stated, *(cause for cause, is_true in holds.items() if is_true)]
 
@@ -262,6 +264,7 @@ class World:
         books.judge(verdict, end)
         pay.judge(self, books, verdict)
         self.status.judge(verdict)
+        self.tables.judge(verdict)
         for time, text in self.crashes:
             verdict.add_fault("node errors", time, text)
         verdict.counts.update(
@@ -293,13 +296,20 @@ class World:
 
 
 def run_world(
-    template, script, seconds, seed=0, table_age_s=2 * HOUR, trace=None, operators=OPERATORS
+    template,
+    script,
+    seconds,
+    seed=0,
+    table_age_s=2 * HOUR,
+    trace=None,
+    operators=OPERATORS,
+    has_own_tables=True,
 ) -> oracle.Verdict:
     """Launch a template, run `script(world)` beside it, and judge the first `seconds`."""
 
     async def main():
         group, backend = asyncio.TaskGroup(), default_backend()
-        world = World(template, group, table_age_s, trace, operators)
+        world = World(template, group, table_age_s, trace, operators, has_own_tables)
         with (
             world.alerts.installed(),
             world.hearing_logs(logging.ERROR if trace is None else logging.INFO),
