@@ -171,7 +171,10 @@ async def test_the_estimate_bounds_a_first_refresh_and_each_further_member(
             used.append((await chain.measure_first_refresh())[0])
             estimated.append(estimate_refresh_gas(members, strategies))
     assert used[0] <= estimated[0]
-    assert used[1] - used[0] <= estimated[1] - estimated[0] < 2 * (used[1] - used[0])
+    assert used[1] - used[0] <= estimated[1] - estimated[0]
+    # The estimate is for the more expensive curve.
+    if curve is CurveType.BN254:
+        assert estimated[1] - estimated[0] < 2 * (used[1] - used[0])
 
 
 @pytest.mark.processes
