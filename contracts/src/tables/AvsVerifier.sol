@@ -44,7 +44,8 @@ abstract contract AvsVerifier is ICertificateVerifierErrors, TableFund {
     /// @notice The threshold for handovers is out of range. Use `lowest` to 10,000 basis points.
     error HandoverThresholdOutOfRange(uint16 lowest, uint16 actual);
 
-    event TableRefreshed(bytes32 indexed setKey, uint32 indexed referenceTimestamp, RefreshRules.Cause cause);
+    /// @dev A refresh's timestamp is no topic, so that its simulation at another time has the same topics.
+    event TableRefreshed(bytes32 indexed setKey, uint32 referenceTimestamp, RefreshRules.Cause cause);
     /// @dev The snapshot and the certificate are the evidence against the signers of a false table.
     event TableHandedOver(bytes32 indexed setKey, uint32 indexed referenceTimestamp, bytes snapshot, bytes certificate);
     event TablesReset(bytes32 indexed setKey, uint32 indexed referenceTimestamp, HandoverTerms terms);
@@ -400,18 +401,18 @@ abstract contract AvsVerifier is ICertificateVerifierErrors, TableFund {
         return RefreshRules.History(stored.latest, stored.limitedUntil, stored.roster, stored.counted);
     }
 
-    /// @dev A key cannot change while its operator is a member, so the IDs stand for the keys too. The hash is cut to
-    /// fit the set's slot. A collision would only postpone a refresh until the table's age allows one.
+    /// @dev The hash is cut to fit the set's slot. A collision would only postpone a refresh until the table's age
+    /// allows one.
     function _hashRoster(Member[] memory members, address[] memory strategies, uint256 slashes)
         private
         pure
         returns (bytes20)
     {
-        address[] memory ids = new address[](members.length);
+        bytes32[] memory identities = new bytes32[](members.length);
         for (uint256 i = 0; i < members.length; ++i) {
-            ids[i] = members[i].id;
+            identities[i] = keccak256(abi.encodePacked(members[i].id, members[i].key));
         }
-        return bytes20(keccak256(abi.encode(ids, strategies, slashes)));
+        return bytes20(keccak256(abi.encode(identities, strategies, slashes)));
     }
 
     /// @dev Adds up an operator's shares of all strategies. The sum saturates, so that no deposit can make a refresh

@@ -21,7 +21,7 @@ contract Bn254AvsVerifier is AvsVerifier, IBN254CertificateVerifierErrors, IBN25
 
     /// @notice The `Member.key` of each row of a refreshed table. An operator that has left can deregister its key, and
     /// this event is then the only record of it.
-    event TableKeys(bytes32 indexed setKey, uint32 indexed referenceTimestamp, bytes[] keys);
+    event TableKeys(bytes32 indexed setKey, uint32 referenceTimestamp, bytes[] keys);
 
     bytes32 private constant CERTIFICATE_TYPEHASH =
         keccak256("BN254Certificate(uint32 referenceTimestamp,bytes32 messageHash)");

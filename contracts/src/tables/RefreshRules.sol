@@ -26,7 +26,7 @@ library RefreshRules {
     /// @notice What the rules remember about an operator set.
     /// @param latest The latest table's reference timestamp, or zero.
     /// @param limitedUntil The time at which the rate limit allows a whole burst again.
-    /// @param roster A hash of the members that had a key, the strategies and the number of slashes, at the latest
+    /// @param roster A hash of the members with their keys, the strategies and the number of slashes, at the latest
     /// refresh.
     /// @param counted A bit for each of that roster's members that has had a row under it. Members after the 256th have
     /// none, so only the other causes apply to them.

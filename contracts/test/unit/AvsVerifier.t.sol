@@ -105,6 +105,23 @@ contract TableRefreshTest is OwnTables {
         _refreshNext(RefreshRules.Cause.ROSTER, SHARES * (stakeOf(15) + 1));
     }
 
+    function test_aMemberThatReturnsWithAnotherKeyAllowsARefresh() external onBothCurves {
+        address operator = operatorAt(4);
+        deregisterMember(4);
+        vm.roll(block.number + manager.DEALLOCATION_DELAY() + 1);
+        vm.prank(operator);
+        keys.deregisterKey(operator, tested);
+        bytes memory key = signingKeyOf(5);
+        bytes32 digest = isEcdsa
+            ? keys.getECDSAKeyRegistrationMessageHash(operator, tested, keyAt(5))
+            : keys.getBN254KeyRegistrationMessageHash(operator, tested, key);
+        bytes memory proof = signatureOf(5, digest);
+        vm.prank(operator);
+        keys.registerKey(operator, tested, key, proof);
+        registerMember(4);
+        _refreshNext(RefreshRules.Cause.ROSTER, TOTAL);
+    }
+
     function test_aChangeOfStrategiesAllowsARefresh() external onBothCurves {
         address[] memory added = new address[](1);
         added[0] = named("strategy");

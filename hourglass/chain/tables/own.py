@@ -142,8 +142,8 @@ class OwnTables:
         self, verifier: Address, key: TableKey, block: BlockNumber
     ) -> tuple[bytes, ...]:
         """Return each row's key from the log of the refresh, or none if the endpoint lacks that log."""
-        (operator_set, timestamp), contract = key, load_contract(BN254_VERIFIER)
-        topics = contract.event_topic("TableKeys"), operator_set.key, timestamp.to_bytes(WORD_BYTES)
+        (operator_set, _), contract = key, load_contract(BN254_VERIFIER)
+        topics = contract.event_topic("TableKeys"), operator_set.key
         try:
             logs = await self.read_logs(verifier, topics, block, block)
         except ChainError as error:
