@@ -81,6 +81,10 @@ class Losses:
         first_s = MAX_PAUSE_S if cause is RefreshCause.STAKE else FIRST_PAUSE_S
         self._paused_until[key[0]] = now + backoff_s(self._reverts[key], first_s, MAX_PAUSE_S)
 
+    def resume_for_new_roster(self) -> None:
+        """End the pause of refreshes for the roster. Nobody can undo a join, an exit or a slash to make one revert."""
+        self._paused_until.pop(RefreshCause.ROSTER, None)
+
 
 def _pause_key(cause: RefreshCause, age_s: int) -> RefreshCause:
     """The verifier reports a changed roster even if the table's age allows a refresh too."""

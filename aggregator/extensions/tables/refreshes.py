@@ -5,7 +5,7 @@ restarts, reorgs and other senders harmless.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterable, Sequence
 from dataclasses import dataclass, field
 from math import inf
 from typing import Any
@@ -46,6 +46,8 @@ class TrackedSet:
     verifier: TableRefresher
     operator_set: OperatorSetId
     losses: Losses = field(default_factory=Losses)
+    roster: Hashable = None
+    """The roster when a refresh was last due for it."""
     due: "DueRefresh | None" = None
     failure: Reason | None = None
     """The error that kept the latest attempt from refreshing the table."""
@@ -159,6 +161,8 @@ class RefreshWork(Work[DueRefresh]):
             due = DueRefresh(tracked, latest, RetryState(self.now, RETRY_POLICY))
             tracked.due, tracked.failure = due, None
         due.cause, due.age_s = cause, (await self.chain.head()).timestamp - latest
+        if cause is RefreshCause.ROSTER:
+            await self._follow_roster(tracked)
         hold = await self._find_hold(due)
         if hold is not None and hold is not due.hold:
             log.info("a table's refresh is postponed", detail=hold.value, **self.log_fields(due))
@@ -167,6 +171,13 @@ class RefreshWork(Work[DueRefresh]):
         if hold is not None and cause is RefreshCause.STAKE:
             tracked.failure = None
         due.hold, due.is_ready = hold, hold is None
+
+    async def _follow_roster(self, tracked: TrackedSet) -> None:
+        """Keep a pause that a staker has caused from delaying a later join, exit or slash."""
+        roster = await tracked.verifier.roster(tracked.operator_set)
+        if roster != tracked.roster:
+            tracked.roster = roster
+            tracked.losses.resume_for_new_roster()
 
     async def _find_hold(self, due: DueRefresh) -> Hold | None:
         verifier, operator_set = due.tracked.verifier, due.tracked.operator_set

@@ -1,6 +1,6 @@
 """The client of an AVS's own verifiers, with which aggregators and commands refresh its operator tables."""
 
-from collections.abc import Sequence
+from collections.abc import Hashable, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
 from typing import Protocol
@@ -61,6 +61,9 @@ class TableRefresher(Protocol):
     async def count_rows(self, operator_set: OperatorSetId) -> int:
         """Return the number of operators in the set's latest table."""
 
+    async def roster(self, operator_set: OperatorSetId) -> Hashable:
+        """Return a value that changes with the set's members, strategies and slashes, but not with its stake."""
+
     async def balance(self) -> int:
         """Return the wei from which the verifier reimburses refreshes."""
 
@@ -95,6 +98,12 @@ class OwnVerifier(DeployedContract):
         """Return the number of operators in the set's latest table."""
         latest = await self.latest_timestamp(operator_set)
         return int(await self.read_one("getOperatorCount", operator_set, latest))
+
+    async def roster(self, operator_set: OperatorSetId) -> Hashable:
+        """Return the set's members, its strategies and the number of its slashes."""
+        abi, manager = load_contract("LocalAllocationManager"), await self.read_one("allocationManager")
+        views = "getMembers", "getStrategiesInOperatorSet", "getSlashCount"
+        return tuple([await self.chain.view(abi, manager, view, operator_set) for view in views])
 
     async def balance(self) -> int:
         """Return the wei from which the verifier reimburses refreshes."""

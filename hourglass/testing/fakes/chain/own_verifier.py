@@ -1,6 +1,6 @@
 """An in-memory fake of the client of an AVS's own verifier. It shares the state machine's ledger."""
 
-from collections.abc import Sequence
+from collections.abc import Hashable, Sequence
 from dataclasses import dataclass, replace
 
 from hourglass.certificate.operator_table import Operator
@@ -45,6 +45,10 @@ class MemoryVerifier(TableRefresher):
     async def count_rows(self, operator_set: OperatorSetId) -> int:
         """Return the number of operators in the set's latest table."""
         return len((await self._read_set(operator_set))[0].rows)
+
+    async def roster(self, operator_set: OperatorSetId) -> Hashable:
+        """Return the set's members and the number of its slashes."""
+        return (await self._read_set(operator_set))[0].current_roster
 
     async def balance(self) -> int:
         """Return the wei from which the verifier reimburses refreshes."""

@@ -302,6 +302,21 @@ async def test_an_undone_first_stake_backs_off_and_does_not_delay_the_regular_re
         assert avs.stored.latest > before
 
 
+@pytest.mark.parametrize("members", [(FIRST, THIRD), (THIRD,)], ids=["join", "exit"])
+@on_virtual_time
+async def test_an_undone_first_stake_delays_no_change_of_members(members):
+    without_stake = replace(SECOND, weights=(0,))
+    async with launch(FIRST, without_stake) as avs:
+        avs.front_run = partial(avs.set_members, FIRST, without_stake)
+        avs.set_members(FIRST, SECOND)
+        avs.start()
+        await avs.run_for(POLLED_S)
+        avs.front_run = None
+        avs.set_members(*members, without_stake)
+        await avs.run_for(POLLED_S)
+        assert ([receipt.succeeded for receipt in avs.receipts], avs.stored.rows) == ([False, True], members)
+
+
 @on_virtual_time
 async def test_a_lost_race_does_not_delay_the_next_join():
     async with launch(FIRST) as avs:
