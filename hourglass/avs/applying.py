@@ -129,9 +129,10 @@ class Applier:
         except ChainError as error:
             if error.reason is Reason.INSUFFICIENT_FUNDS:
                 return "The account has too little ether."
-            if not isinstance(error, RevertedError) or error.error_name != "RefreshNotDue":
+            # The cause of a mined transaction's revert is not always known. If an aggregator has sent the refresh
+            # first, it is no longer due.
+            if not isinstance(error, RevertedError) or change in await plan_upkeep(self.deployment):
                 raise
-            # An aggregator has sent the refresh first.
         return ""
 
     def require_useful_key(self) -> None:

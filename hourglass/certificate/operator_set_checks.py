@@ -9,7 +9,13 @@ from dataclasses import dataclass, replace
 
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.stake_tally import missing_stake, quorum_reached
-from hourglass.certificate.table_rule import TableFacts, TableLimits, judge_table, table_lifetime
+from hourglass.certificate.table_rule import (
+    TRANSPORT_GRACE_S,
+    TableFacts,
+    TableLimits,
+    judge_table,
+    table_lifetime,
+)
 from hourglass.workflow.conditions.trigger_conditions import TimeThreshold
 from hourglass.workflow.conditions.trigger_encoding import decode
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
@@ -273,6 +279,8 @@ def _check_table_renewal(phase: PhaseDefinition, state: OperatorSetState) -> Ite
     may have too little time left. For a stream with `until`, that is an error: anyone can predict when nothing watches.
     """
     lasts_s, every_s = state.lifetime_s, state.renewed_every_s
+    if state.is_own:
+        every_s += TRANSPORT_GRACE_S  # A regular refresh waits for cheaper gas.
     left_s = lasts_s - phase.timeout_s
     if not lasts_s or not every_s or not 0 <= left_s < every_s:
         return
@@ -283,7 +291,7 @@ def _check_table_renewal(phase: PhaseDefinition, state: OperatorSetState) -> Ite
         remedy = "shorten the timeout: the lifetime of an AVS's own tables is fixed"
     else:
         remedy = f"ask the set's owner to raise the maximum staleness to {_format_hours(every_s + phase.timeout_s)}"
-    renewer = "aggregators refresh them" if state.is_own else "EigenLayer publishes new ones"
+    renewer = "aggregators refresh them at least" if state.is_own else "EigenLayer publishes new ones"
     watches, shorter = alarm_plan_of(phase) is not None, "Allow several shorter `attempts`"
     if watches and lasts_s > every_s:
         shorter = f"Nothing would watch then. Set a `timeout` below {_format_hours(lasts_s - every_s)}"

@@ -54,7 +54,8 @@ class Remedy(Enum):
     )
     REFRESH = (
         "The operator table needs a refresh, which a running aggregator sends by itself. Anyone can send it with "
-        "`hourglass avs join invitation.yaml --as payer --key FILE`. Schedules and renewals then resume."
+        "`hourglass avs join invitation.yaml --as payer --key FILE --rpc-url URL`. Schedules and renewals then "
+        "resume."
     )
     ADD_STAKE = (
         "Operators must allocate more stake, which counts from the next table. The minimum of a feed or a deliveries "

@@ -1,10 +1,9 @@
 """Finds and sends the refreshes of an AVS's own tables that its aggregators should have sent."""
 
-from collections.abc import Mapping
 from dataclasses import dataclass
 
 from hourglass.avs.membership.joining import OperatorCall
-from hourglass.certificate.table_rule import table_lifetime
+from hourglass.certificate.table_rule import TRANSPORT_GRACE_S, table_lifetime
 from hourglass.chain.client import EvmChain
 from hourglass.chain.tables.acceptance import LATEST, TableChecker, TableId
 from hourglass.chain.tables.operator_sets import max_table_age
@@ -12,7 +11,7 @@ from hourglass.chain.tables.refreshing import OwnVerifier, RefreshCause, open_ow
 from hourglass.common.timestamps import format_timestamp
 from hourglass.errors import RevertedError
 from hourglass.operations.payer import Payer
-from hourglass.workflow.identifiers import Address, OperatorSetId
+from hourglass.workflow.identifiers import OperatorSetId
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,7 +21,7 @@ class LateTable:
     verifier: OwnVerifier
     operator_set: OperatorSetId
     latest: int
-    """The timestamp of the set's latest table, or 0 if it has none."""
+    """The timestamp of the set's latest table."""
     state: str
     """A sentence about that table."""
 
@@ -40,28 +39,23 @@ class LateTable:
         try:
             await payer.send(self.step.call)
         except RevertedError as error:
-            if await has_lost_race(error, self.verifier, self.operator_set, self.latest):
+            # The cause of a mined transaction's revert is not always known.
+            is_replaced = await self.verifier.latest_timestamp(self.operator_set) > self.latest
+            if is_replaced or error.error_name == "RefreshNotDue":
                 return False
             raise
         payer.progress.mark_rerun_safe()
         return True
 
 
-async def has_lost_race(error: RevertedError, verifier: OwnVerifier, key: OperatorSetId, latest: int) -> bool:
-    """Return True if a refresh reverted because the table `latest` has been replaced. Raises ChainError."""
-    # The cause of a mined transaction's revert is not always known.
-    return error.error_name == "RefreshNotDue" or await verifier.latest_timestamp(key) > latest
-
-
-async def find_late_tables(chain: EvmChain, joined: Mapping[OperatorSetId, Address]) -> list[LateTable]:
+async def find_late_tables(chain: EvmChain) -> list[LateTable]:
     """Return the sets whose latest table is overdue or has expired. With EigenLayer's tables, there are none.
 
-    `joined` has the verifiers of further sets, which count as late if they have no table at all. Raises ChainError.
+    Raises ChainError.
     """
     late = []
     for verifier in await open_own_verifiers(chain):
-        wanted = [key for key, address in joined.items() if address == verifier.address]
-        for key in dict.fromkeys([*await verifier.operator_sets(), *wanted]):
+        for key in await verifier.operator_sets():
             table = await _find_late_table(chain, verifier, key)
             # A set that stays empty gets no tables.
             if table and await verifier.refresh_cause(key) is not RefreshCause.NONE:
@@ -72,9 +66,10 @@ async def find_late_tables(chain: EvmChain, joined: Mapping[OperatorSetId, Addre
 async def _find_late_table(chain: EvmChain, verifier: OwnVerifier, key: OperatorSetId) -> LateTable | None:
     facts = await TableChecker().read(chain, TableId(key, LATEST), verifier.address)
     if facts is None:
-        return LateTable(verifier, key, 0, f"Operator set {key.number} has no table yet.")
+        return None
     expiry = facts.latest + table_lifetime(facts.staleness_s, await max_table_age(chain) or 0)
-    if facts.as_of <= min(expiry, facts.overdue_at or expiry):
+    # An empty table has no `overdue_at`, but is late too if its set has gained stake.
+    if facts.as_of <= min(expiry, facts.latest + facts.interval_s + TRANSPORT_GRACE_S):
         return None
     verb = "expired" if facts.as_of > expiry else "expires"
     state = f"The refresh of operator set {key.number} is overdue: its table {verb} at {format_timestamp(expiry)}."

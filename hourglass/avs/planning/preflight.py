@@ -1,14 +1,15 @@
 """Refuses an AVS file that cannot be applied, before any gas is spent."""
 
+from dataclasses import replace
+
 from hourglass.avs.config import CORE_NAMES, DestinationChain
 from hourglass.avs.deployment import MACHINE, OWN_VERIFIERS, TABLE_REGISTRY, TIMELOCK, AvsDeployment, AvsSite
-from hourglass.avs.steps.own_tables import count_members
+from hourglass.avs.planning.set_sizes import read_set_size
 from hourglass.avs.steps.ownership import proposers
 from hourglass.chain.contracts.create2 import FACTORY
 from hourglass.chain.contracts.own_verifiers import is_genuine_verifier
 from hourglass.chain.contracts.timelock import Timelock
 from hourglass.chain.encoding.codec import load_contract
-from hourglass.chain.tables.refresh_gas import max_members
 from hourglass.settings.usage_errors import invalid_config_error
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 
@@ -136,18 +137,23 @@ async def _check_own_verifiers(deployment: AvsDeployment) -> None:
 
 
 async def _check_set_sizes(deployment: AvsDeployment) -> None:
-    """Refuse a set that one refresh cannot hold. Members that the file ejects do not count, so it can shrink a set."""
-    admits_by_file = "registrar" in deployment.stake.addresses
-    for entry in deployment.config.operator_sets:
-        members = (
-            len(deployment.config.operators) if admits_by_file else await count_members(deployment, entry)
-        )
-        strategies = len(entry.strategies)
-        if members > (limit := max_members(strategies)):
+    """Refuse a set that one refresh cannot hold.
+
+    Once the state machine exists, only the listed operators count, so that a file which ejects members can be applied.
+    """
+    config, site = deployment.config, deployment.stake
+    is_launched = await site.chain.has_code(site.addresses["state_machine"])
+    for entry in config.operator_sets:
+        size = await read_set_size(deployment, deployment.operator_set_id(entry))
+        if is_launched and "registrar" in site.addresses:
+            size = replace(size, members=frozenset())
+        if not (size := size.after(config, entry)).fits:
+            remedy = "List fewer `operators` or fewer `strategies`"
+            if len(size.members) > len(config.operators):
+                remedy += ", or first eject the members that `operators` does not list"
             raise invalid_config_error(
-                f"Operator set {entry.id} can have {members} members, but one refresh of its table can hold only "
-                f"{limit} with {strategies} strategies, because it must fit one transaction. List fewer `operators` "
-                "or fewer `strategies`."
+                f"Operator set {entry.id} can have {len(size.members)} members, but one refresh of its table can hold "
+                f"only {size.limit} with {size.strategies} strategies, because it must fit one transaction. {remedy}."
             )
 
 

@@ -19,10 +19,12 @@ STEPS: tuple[AvsStep, ...] = (
     eigenlayer.connect_slasher,
     eigenlayer.admit_operators,
     eigenlayer.request_tables,
+    own_tables.create_first_tables,
     ownership.configure_timelocks,
     mistakes.flag_minimum_stakes,
     mistakes.flag_missing_accounts,
     own_tables.flag_overfull_sets,
+    own_tables.flag_foreign_owners,
     eigenlayer.await_tables,
 )
 

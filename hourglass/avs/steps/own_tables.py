@@ -1,16 +1,17 @@
-"""Plans the upkeep of an AVS's own tables: due refreshes, and the balance from which refreshes are reimbursed.
+"""Steps for an AVS's own tables, and their upkeep: due refreshes, and the balance that reimburses refreshes.
 
 Upkeep recurs and anyone may send it, so it is no difference between the file and the chains, and blocks no change.
 """
 
 from hourglass.avs.config import OperatorSetConfig
-from hourglass.avs.deployment import KEYS, MANAGER, AvsDeployment
-from hourglass.avs.planning.changes import Change, Findings, Note
+from hourglass.avs.deployment import KEYS, OWN_VERIFIERS, AvsDeployment
+from hourglass.avs.planning.changes import Change, Findings, Note, Target
+from hourglass.avs.planning.set_sizes import read_set_size
 from hourglass.avs.values import CURVE_TYPES, Curve
 from hourglass.chain.calls import CallContract
 from hourglass.chain.fees.tokens import ETHER
-from hourglass.chain.tables.refresh_gas import estimate_refresh_gas, max_members
 from hourglass.chain.tables.refreshing import OwnVerifier, RefreshCause
+from hourglass.workflow.identifiers import Address
 
 FUNDED_REFRESHES, FUNDED_GAS_PRICE_WEI = 30, 2 * 10**9
 """A top-up covers 100 days of regular refreshes at this price. The price is fixed, so that a plan made in a gas spike
@@ -21,39 +22,48 @@ TOP_UP_DIVISOR = 3
 ROUNDING_WEI = 10**16
 
 
+async def create_first_tables(deployment: AvsDeployment) -> Findings:
+    """Store an empty table for each new set, because aggregators find only the sets that have had a table.
+
+    The call is in the operation that sets the curve. Nobody can refresh the set before that, so it cannot revert.
+    """
+    site = deployment.source
+    for entry in deployment.config.operator_sets if deployment.config.has_own_tables else ():
+        if not await _read_curve(deployment, entry):
+            verifier = Target(site, OWN_VERIFIERS[entry.curve], site.verifier(entry.curve))
+            description = f"create the first table of operator set {entry.id}"
+            yield verifier.change(description, "refresh", deployment.operator_set_id(entry))
+
+
 async def plan_upkeep(deployment: AvsDeployment) -> list[Change]:
     """Return the refreshes that are due, and then the top-ups. Raises ChainError."""
     if not deployment.config.has_own_tables:
         return []
-    sets = deployment.config.operator_sets
-    refreshes = [await _plan_refresh(deployment, entry) for entry in sets]
-    top_ups = [
-        await _plan_top_up(deployment, curve) for curve in dict.fromkeys(entry.curve for entry in sets)
-    ]
+    refreshes = [await _plan_refresh(deployment, entry) for entry in deployment.config.operator_sets]
+    top_ups = [await _plan_top_up(deployment, curve) for curve in OWN_VERIFIERS]
     return [change for change in (*refreshes, *top_ups) if change is not None]
 
 
 async def _plan_refresh(deployment: AvsDeployment, entry: OperatorSetConfig) -> Change | None:
     site, key = deployment.source, deployment.operator_set_id(entry)
     verifier = OwnVerifier.at(site.chain, site.verifier(entry.curve))
-    curve = await site.read(KEYS, site.eigenlayer("key_registrar"), "getOperatorSetCurveType", key)
-    if curve != CURVE_TYPES[entry.curve] or not await site.chain.has_code(verifier.address):
+    if await _read_curve(deployment, entry) != CURVE_TYPES[entry.curve]:
         return None
-    if await _is_overfull(deployment, entry) or await verifier.refresh_cause(key) is RefreshCause.NONE:
+    if not await site.chain.has_code(verifier.address) or not (await read_set_size(deployment, key)).fits:
+        return None
+    if await verifier.refresh_cause(key) is RefreshCause.NONE:
         return None
     description = f"refresh the table of operator set {entry.id}"
     return Change(site.chain_id, description, verifier.build_refresh_call(key), None)
 
 
 async def _plan_top_up(deployment: AvsDeployment, curve: Curve) -> Change | None:
-    site, gas = deployment.source, 0
-    for entry in deployment.config.operator_sets:
-        if entry.curve == curve:
-            members = max(len(deployment.config.operators), await count_members(deployment, entry))
-            gas += estimate_refresh_gas(members, len(entry.strategies))
+    site, verifier = deployment.source, deployment.source.verifier(curve)
+    gas = await _estimate_gas(deployment, curve)
     target_wei = -(-gas * FUNDED_REFRESHES * FUNDED_GAS_PRICE_WEI // ROUNDING_WEI) * ROUNDING_WEI
-    verifier = site.verifier(curve)
     if (balance_wei := await site.chain.balance(verifier)) >= target_wei // TOP_UP_DIVISOR:
+        return None
+    if await _read_owner(deployment, curve) != site.timelock:
         return None
     wei = target_wei - balance_wei
     description = (
@@ -62,34 +72,62 @@ async def _plan_top_up(deployment: AvsDeployment, curve: Curve) -> Change | None
     return Change(site.chain_id, description, CallContract(verifier, b"", wei), None)
 
 
-async def count_members(deployment: AvsDeployment, entry: OperatorSetConfig) -> int:
-    """Return the number of operators that are in a set now. Raises ChainError."""
-    site = deployment.stake
-    manager = site.eigenlayer("allocation_manager")
-    return len(await site.read(MANAGER, manager, "getMembers", deployment.operator_set_id(entry)))
+async def _estimate_gas(deployment: AvsDeployment, curve: Curve) -> int:
+    """Return the gas of refreshing each of a curve's sets once. A set that the file drops counts while it has rows."""
+    site, gas = deployment.source, 0
+    entries = {deployment.operator_set_id(entry): entry for entry in deployment.config.operator_sets}
+    for key, entry in entries.items():
+        if entry.curve == curve:
+            size = await read_set_size(deployment, key)
+            gas += size.after(deployment.config, entry).refresh_gas
+    verifier = OwnVerifier.at(site.chain, site.verifier(curve))
+    for key in await verifier.operator_sets() if await site.chain.has_code(verifier.address) else ():
+        if key not in entries and await verifier.count_rows(key):
+            gas += (await read_set_size(deployment, key)).refresh_gas
+    return gas
 
 
-async def _is_overfull(deployment: AvsDeployment, entry: OperatorSetConfig) -> bool:
-    return await count_members(deployment, entry) > max_members(len(entry.strategies))
+async def _read_curve(deployment: AvsDeployment, entry: OperatorSetConfig) -> int:
+    site, key = deployment.stake, deployment.operator_set_id(entry)
+    return int(await site.read(KEYS, site.eigenlayer("key_registrar"), "getOperatorSetCurveType", key))
+
+
+async def _read_owner(deployment: AvsDeployment, curve: Curve) -> Address:
+    site = deployment.source
+    owner: Address = await site.read(
+        OWN_VERIFIERS[curve], site.verifier(curve), "owner", default=site.timelock
+    )
+    return owner
+
+
+async def flag_foreign_owners(deployment: AvsDeployment) -> Findings:
+    """Flag each verifier whose balance another account than the timelock can withdraw."""
+    site = deployment.source
+    for curve in OWN_VERIFIERS if deployment.config.has_own_tables else ():
+        if (owner := await _read_owner(deployment, curve)) != site.timelock:
+            yield Note(
+                site.chain_id,
+                f"{owner} can withdraw the balance of the {curve} verifier {site.verifier(curve)}, so `apply` sends it "
+                "no ether. If you trust that account, send the ether yourself.",
+            )
 
 
 async def flag_overfull_sets(deployment: AvsDeployment) -> Findings:
-    """Flag each set that has, or can get, more members than the file admits and one refresh can hold."""
-    if not deployment.config.has_own_tables:
-        return
-    site = deployment.stake
-    for entry in deployment.config.operator_sets:
-        limit = max_members(len(entry.strategies))
-        if await _is_overfull(deployment, entry):
-            members = await count_members(deployment, entry)
+    """Flag each set that has, or can get, more members than one refresh can hold."""
+    config, site = deployment.config, deployment.stake
+    for entry in config.operator_sets if config.has_own_tables else ():
+        current = await read_set_size(deployment, deployment.operator_set_id(entry))
+        planned = current.after(config, entry)
+        if overfull := next((size for size in (current, planned) if not size.fits), None):
             yield Note(
                 site.chain_id,
-                f"Operator set {entry.id} has {members} members, but one refresh can hold only {limit}. Eject "
-                "operators before its table expires.",
+                f"Operator set {entry.id} {'has' if overfull is current else 'can get'} {len(overfull.members)} "
+                f"members, but one refresh can hold only {overfull.limit} with {overfull.strategies} strategies. "
+                "Eject operators before its table expires.",
             )
         elif "registrar" not in site.addresses:
             yield Note(
                 site.chain_id,
-                f"The AVS's own registrar must admit at most {limit} operators to set {entry.id}, because one "
-                "refresh can hold no more. Work would stop when the table expires.",
+                f"The AVS's own registrar must admit at most {planned.limit} operators to set {entry.id}, because "
+                "one refresh can hold no more. Work would stop when the table expires.",
             )

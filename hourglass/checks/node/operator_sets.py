@@ -53,7 +53,7 @@ async def check_operator_sets(resources: NodeResources) -> AsyncIterator[CheckRe
     is_refresher = not resources.operator_sets and await chain.has_own_tables()
     if is_refresher:
         # No phase starts under an expired table, so the recent phases do not reveal its set.
-        late = [table.operator_set for table in await find_late_tables(chain, {})]
+        late = [table.operator_set for table in await find_late_tables(chain)]
         sets = tuple(dict.fromkeys([*sets, *late]))
     head = await chain.head()
     findings = []

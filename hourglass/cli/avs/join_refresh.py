@@ -1,6 +1,6 @@
 """Lets any party's `hourglass avs join` restore the work of an AVS whose aggregators do not refresh its tables."""
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 
 from hourglass.avs.membership.joining import Wait
@@ -17,9 +17,11 @@ from hourglass.operations.network_config import NetworkConfig
 from hourglass.operations.progress import Progress
 from hourglass.operations.safe_mode import is_for_safe
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import Address, OperatorSetId
 
-REMEDY = "Any account with ether can send the refresh: `hourglass avs join INVITATION --as payer --key FILE`."
+REMEDY = (
+    "Any account with ether can send the refresh: "
+    "`hourglass avs join INVITATION --as payer --key FILE --rpc-url URL`."
+)
 SAFE_NOTE = (
     "A Safe's batch omits the refresh, because the whole batch would revert if someone else sent it first."
 )
@@ -37,15 +39,13 @@ class RefreshRun:
     progress: Progress
     sent: list[str] = field(default_factory=list)
 
-    async def send_overdue(self, joined: Mapping[OperatorSetId, Address]) -> list[Wait]:
+    async def send_overdue(self) -> list[Wait]:
         """Send what `find_late_tables` finds, and return a wait for each refresh that remains.
 
         Raises ChainError or ConfigError.
         """
         try:
-            late = await await_with_progress(
-                "Checking the tables' age", find_late_tables(self.source, joined)
-            )
+            late = await await_with_progress("Checking the tables' age", find_late_tables(self.source))
         except ChainError as error:
             return [
                 Wait("refresh", f"Whether a refresh of the operator tables is overdue is unknown: {error}")

@@ -210,16 +210,8 @@ class JoinRun:
         async def open_own_account() -> SigningAccount | None:
             return account or self._load_saved_account(config, joining.operator)
 
-        contracts, joined = self.home.invitation.chain.contracts, {}
-        for entry in self.sets:
-            key, verifier = (
-                OperatorSetId(joining.core.avs, entry.id),
-                getattr(contracts, f"{entry.curve}_verifier"),
-            )
-            if verifier and await joining.core.read("isMemberOfOperatorSet", joining.operator, key):
-                joined[key] = Address.parse(verifier)
         run = RefreshRun(source, config.chain, open_own_account, self.yes, self.progress, self.sent)
-        return await run.send_overdue(joined)
+        return await run.send_overdue()
 
     async def _waits(
         self, joining: Joining, source: EvmChain, config: AgentConfig, has_departed: bool
@@ -314,7 +306,7 @@ async def join_as_party(
         async with EvmChain.connect(chain, monotonic=True) as source:
             run = RefreshRun(source, chain, open_own_account, yes, progress, result["sent"])
             result["waiting"] += [
-                {"for": wait.subject, "detail": wait.text} for wait in await run.send_overdue({})
+                {"for": wait.subject, "detail": wait.text} for wait in await run.send_overdue()
             ]
     return result | {"ready": not result["waiting"]}
 

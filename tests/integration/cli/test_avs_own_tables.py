@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 import yaml
 from support.chain.real_safe import RealSafe
+from support.chain.transactions import transact
 from support.guides.avs_launch import Launch, join
 from support.guides.avs_operators import make_keystores_cheap
 from support.guides.avs_own_tables import (
@@ -26,6 +27,9 @@ from support.guides.saved_launches import SavedLaunches
 from hourglass.avs import applying
 from hourglass.avs.deployment import TABLE_REGISTRY
 from hourglass.avs.networks import TRANSPORTER_WARNING
+from hourglass.avs.planning import set_sizes
+from hourglass.chain.contracts.create2 import FACTORY, SALT, compute_create2_address
+from hourglass.chain.encoding.codec import load_contract
 from hourglass.chain.quorum_limits import DAY_S, REFRESH_INTERVAL_S
 from hourglass.chain.tables.own import BN254_VERIFIER
 from hourglass.chain.tables.refresh_gas import max_members
@@ -35,7 +39,7 @@ from hourglass.checks.node.tables import check_table_supply
 from hourglass.errors import ConfigError
 from hourglass.localnet.deployment import DeploymentScript
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import Address
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 
 pytestmark = pytest.mark.processes
 
@@ -109,6 +113,7 @@ async def test_apply_succeeds_if_an_aggregator_refreshes_first(
     plan_upkeep, key = applying.plan_upkeep, (read_invitation(launch)["avs"], 1)
 
     async def plan_and_lose(deployment: Any) -> Any:
+        monkeypatch.setattr(applying, "plan_upkeep", plan_upkeep)
         changes = await plan_upkeep(deployment)
         assert [change.description for change in changes] == [REFRESH]
         await launch.send(launch.account("aggregator"), BN254_VERIFIER, verifier_of(launch), "refresh", key)
@@ -119,7 +124,7 @@ async def test_apply_succeeds_if_an_aggregator_refreshes_first(
     assert (sent(output), upkeep_waits(output)) == ([], [])
 
 
-async def test_after_a_safes_launch_the_first_operator_to_join_creates_the_table(
+async def test_a_safes_launch_creates_the_table_by_which_aggregators_find_the_set(
     unlaunched: Launch, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     make_keystores_cheap(monkeypatch)
@@ -133,16 +138,77 @@ async def test_after_a_safes_launch_the_first_operator_to_join_creates_the_table
     )
     (batch,) = output["batches"]
     await safe.execute_file(batch["file"])
-    assert [row["change"] for row in (await launch.plan())["upkeep"]] == [REFRESH]
-    (missing,) = await check_avs(launch, "tables")
-    assert (missing["verdict"], "avs apply" in str(missing)) == ("fails", True)
+    assert await launch.view(BN254_VERIFIER, verifier_of(launch), "operatorSetIds") == (1,)
+    (empty, *_) = await check_avs(launch, "tables")
+    assert empty["verdict"] == "fails"
 
-    assert (await join_as(launch, "payer"))["sent"] == []
-    await join_as(launch, "operator", key="operator-1")
-    assert await latest_table(launch) == 0, "an operator that has not joined sends no refresh"
-    joined = await join_as(launch, "operator", *OPERATOR_OPTIONS)
-    assert joined["sent"][-1].startswith(REFRESH)
-    assert [wait["for"] for wait in joined["waiting"]] == ["bus credentials"]
+    joined = await join_as(launch, "operator", *OPERATOR_OPTIONS, key="operator-1")
+    assert [wait["for"] for wait in joined["waiting"]] == ["table", "bus credentials"]
+    await advance(launch, REFRESH_INTERVAL_S + DAY_S)
+    (refresh,) = (await join_as(launch, "payer", key="payer"))["sent"]
+    assert refresh.startswith(REFRESH)
+
+
+async def test_the_move_of_a_set_with_too_many_unlisted_members_is_rejected(
+    unlaunched: Launch, monkeypatch
+) -> None:
+    launch = unlaunched
+    launch.edit(fees=None, slashing=None, bus=None, open_registration=True, operators=[])
+    avs = Address.parse((await launch.apply("owner"))["avs"])
+    for name in ("operator-1", "operator-2"):
+        await join(launch, name, avs)
+    choose_own_tables(launch, open_registration=False, operators=[launch.address("operator-3")])
+    with editing(launch.file.with_suffix(".lock")) as lock:
+        del lock["chains"][launch.source.chain_id]["contracts"]["state_machine"]
+    monkeypatch.setattr(set_sizes, "max_members", lambda _: 2)
+    with pytest.raises(ConfigError, match=r"can have 3 members.*first eject"):
+        await launch.plan()
+
+
+async def test_a_set_gets_no_refresh_until_it_has_shrunk_on_the_chain(launch: Launch, monkeypatch) -> None:
+    first, second = launch.settings()["operator_sets"]
+    launch.edit(
+        operator_sets=[first | {"strategies": [*first["strategies"], launch.address("payer")]}, second]
+    )
+    await launch.settle()
+    await advance(launch, REFRESH_INTERVAL_S)
+    monkeypatch.setattr(set_sizes, "max_members", lambda strategies: 5 if strategies == 1 else 1)
+    launch.edit(operator_sets=[first, second])
+    plan = await launch.plan()
+    assert REFRESH not in str(plan["upkeep"])
+    assert "has 2 members, but one refresh can hold only 1 with 2 strategies" in str(plan["notes"])
+
+
+async def test_a_set_that_the_file_drops_stays_funded_while_it_has_stake(launch: Launch) -> None:
+    launch.edit(operator_sets=launch.settings()["operator_sets"][1:])
+    await launch.source.request("anvil_setBalance", verifier_of(launch), "0x0")
+    (top_up,) = (await launch.plan())["upkeep"]
+    assert verifier_of(launch) in top_up["change"]
+
+
+async def test_a_verifier_whose_balance_another_account_can_withdraw_gets_no_ether(
+    unlaunched: Launch,
+) -> None:
+    launch, core = unlaunched, unlaunched.rehearsal.addresses
+    choose_own_tables(launch, fees=None, slashing=None, bus=None)
+    origin = (await launch.plan())["avs"], launch.address("payer"), launch.source.chain_id
+    origin += core.allocation_manager, core.key_registrar, ZERO_ADDRESS
+    code = load_contract(BN254_VERIFIER).encode_creation_code(origin)
+    deployment = {"from": launch.address("deployer"), "to": str(FACTORY), "data": "0x" + (SALT + code).hex()}
+    await transact(launch.source, deployment)
+    contracts = {"bn254_verifier": str(compute_create2_address(code))}
+    launch.edit(chain=launch.settings()["chain"] | {"contracts": contracts})
+    plan = await launch.plan()
+    assert (plan["upkeep"], f"{launch.address('payer')} can withdraw" in str(plan["notes"])) == ([], True)
+
+
+async def test_a_key_that_cannot_send_the_owners_change_pays_no_upkeep(launch: Launch) -> None:
+    await launch.source.request("anvil_setBalance", verifier_of(launch), "0x0")
+    launch.edit(pausers=[launch.address("payer")])
+    before = await launch.nonces("guardian")
+    with pytest.raises(ConfigError, match="Nothing was sent"):
+        await launch.apply("guardian")
+    assert await launch.nonces("guardian") == before
 
 
 async def test_plan_rejects_a_set_that_one_refresh_cannot_hold(unlaunched: Launch) -> None:
@@ -274,7 +340,7 @@ async def test_a_node_rejects_a_mailbox_that_has_eigenlayers_verifiers(launch: L
 
 
 async def test_the_plan_warns_that_a_dropped_strategy_is_counted_but_not_slashable(launch: Launch) -> None:
-    (entry,) = launch.settings()["operator_sets"]
+    entry, _ = launch.settings()["operator_sets"]
     assert "cannot be slashed" not in str((await launch.plan())["notes"])
     launch.edit(operator_sets=[entry | {"strategies": [launch.address("payer")]}])
     assert f"Stake in {entry['strategies'][0]} cannot be slashed" in str((await launch.plan())["notes"])

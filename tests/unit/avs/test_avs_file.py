@@ -175,6 +175,7 @@ def test_mistakes_are_explained(tmp_path: Path, settings: dict[str, Any], messag
             {"tables": "eigenlayer", "chain": ETHEREUM | {"contracts": {"ecdsa_verifier": A}}},
             "needs `tables: own`",
         ),
+        ({"chain": ETHEREUM | {"max_table_age_s": "4d"}}, "work would stop before each refresh"),
         ({"tables": "mine"}, "tables"),
     ],
 )

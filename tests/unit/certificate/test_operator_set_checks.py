@@ -311,13 +311,22 @@ def test_a_phase_needs_tables_that_outlast_it_also_before_the_next_one(
     assert found.get("table_too_short") == severity
 
 
+@pytest.mark.parametrize(("hours", "is_too_long"), [(157, False), (158, True)])
+def test_a_phase_must_fit_an_own_table_whose_refresh_waits_for_cheaper_gas(
+    hours: int, is_too_long: bool
+) -> None:
+    own = replace(state(staleness_s=OWN_TABLE_LIFETIME_S), renewed_every_s=REFRESH_INTERVAL_S, is_own=True)
+    rules = {rule for _, _, rule in said(phase("vote", timeout_s=hours * 3_600), of=own)}
+    assert ("table_too_short" in rules) == is_too_long
+
+
 @pytest.mark.parametrize("template", templates())
 def test_a_template_can_start_for_two_days_after_the_alert_about_a_missed_refresh(template: str) -> None:
     late = replace(
         state(),
         max_staleness_s=OWN_TABLE_LIFETIME_S,
         max_table_age_s=MAX_TABLE_AGE_S,
-        renewed_every_s=REFRESH_INTERVAL_S + TRANSPORT_GRACE_S + 2 * DAY_S,
+        renewed_every_s=REFRESH_INTERVAL_S + 2 * DAY_S,
         is_own=True,
     )
     phases = load_workflow(str(TEMPLATES / template / "workflow.py")).compile().phases
