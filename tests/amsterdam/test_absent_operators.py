@@ -151,6 +151,24 @@ async def test_a_keeper_acts_while_operators_are_absent_and_all_are_paid(
 
 
 @pytest.mark.soak
+async def test_an_absence_costs_the_same_each_time_on_the_avss_own_verifier(
+    on_fork: Fork, tmp_path: Path
+) -> None:
+    on_fork("amsterdam")
+    with operator_set_of(100):
+        async with open_funded(tmp_path / "service", "keeper", gwei=0.1, has_own_tables=True) as service:
+            execution = await service.start()
+            for absent in (0, 0, 10, 10, 33):
+                execution.absent = service.operators[:absent]
+                assert await act(execution)
+                assert await count_proofs(service) == absent
+    _, none, first, again, third = gas = [sent.gas for sent in service.sent[Step.FORWARDED_CALL]]
+    sys.stdout.write(f"\nOwn verifier, with 0, 0, 10, 10 and 33 absent: {gas}\n")
+    assert again == pytest.approx(first, abs=50_000)
+    assert none < first < third < 2_000_000
+
+
+@pytest.mark.soak
 async def test_the_default_limits_admit_a_first_action_at_20_gwei(on_fork: Fork, tmp_path: Path) -> None:
     on_fork("amsterdam")
     with operator_set_of(100):
@@ -239,4 +257,5 @@ async def test_a_months_balances_add_up(on_fork: Fork, fork: str, gwei: float) -
     parties = "author", "operators", "aggregators", "AVS", "gas", "unpaid"
     assert abs(sum(balances[party] for party in parties)) < 0.00005
     assert len(set(month.balances.operators)) == 1
-    assert min(month.balances.operators) > 0
+    # At the higher price, one keeper's earnings under one table are worth too little for 100 payments, and so wait.
+    assert min(month.balances.operators) > 0 or (gwei == 0.5 and balances["unpaid"] > 0.02)

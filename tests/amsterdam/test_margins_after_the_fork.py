@@ -4,6 +4,7 @@ from collections.abc import Callable
 
 import pytest
 from support.projects.bench_keepers import UNTIL_KEEPER, earlier_form
+from support.projects.gas_goals import ACTION_GOAL
 from support.projects.margins import CHEAPEST, MOST_EXPENSIVE, assert_everybody_gains_but_not_by_sending
 
 from hourglass.devtools.bench.monthly_gas import SCENARIOS, measure_month
@@ -20,6 +21,8 @@ async def test_feed_and_keeper_are_profitable_for_every_party(on_fork: Callable[
             month = await measure_month(scenario, MOST_EXPENSIVE)
             assert_everybody_gains_but_not_by_sending(month)
             assert month.total().gas <= scenario.goal_after_fork * 1.02
+            if scenario.template == "keeper":
+                assert month.gas_per_action <= ACTION_GOAL * 1.02  # hashing to the curve varies
 
 
 @pytest.mark.soak

@@ -21,7 +21,7 @@ from hourglass.cli.local.plan import SHUTDOWN_GRACE_S
 from hourglass.workflow.streams.observation_limits import keys_that_fit
 
 app = typer.Typer()
-ACTION_COLUMNS = "gas per action", "gas with real nodes", "blocks from tick to effect"
+ACTION_COLUMNS = "gas per action", "with one absent", "gas with real nodes", "blocks from tick to effect"
 
 Operators = Annotated[int, typer.Option(min=1, max=5, help="Number of operators.")]
 SetSizes = Annotated[str, typer.Option(help="Comma-separated operator set sizes.")]
@@ -367,30 +367,38 @@ def gas(
     Every submitted result starts another phase. All operators sign each result unless the row says otherwise.
 
     Unless --contracts is given, also sends 30 days of transactions for each template that watches off-chain: starts,
-    results, deliveries, actions and weekly payouts. One day's feed updates count 30 times. The gas after the Amsterdam
-    fork is calculated from the number of new storage slots. The keeper also runs on real nodes, which shows the blocks
-    from a tick to its effect.
+    results, deliveries, actions and each operator table's payout. One day's feed updates count 30 times. These months
+    run on an AVS's own verifier, whose refreshes are listed separately. A refresh is also measured for 5, 25 and 100
+    operators on both curves. The gas after the Amsterdam fork is calculated from the new storage. The keeper also runs
+    on real nodes, which shows the blocks from a tick to its effect.
 
     The last two tables show what each party has gained or paid after the month, under the fees of `hourglass avs init
-    --networks mainnet`: at --gas-price, and at base fees from 0.05 to 100 gwei.
+    --networks mainnet`: at --gas-price, and at base fees from 0.05 to 100 gwei. Earnings that are still too
+    small for a payout a week after the month are listed as `waited`. A base fee above 1 gwei then falls to 0.5 gwei.
     """
     rows = _run_benchmark(
         "Sending transactions on a local chain", _import_benchmark("gas").measure(contracts)
     )
-    months, by_base_fee = [], []
+    refreshes, months, by_base_fee = [], [], []
     if contracts is None:
-        monthly = _import_benchmark("monthly_gas")
-        months = _run_benchmark("Playing a month of each template", monthly.measure(round(gas_price * 10**9)))
+        monthly, price_wei = _import_benchmark("monthly_gas"), round(gas_price * 10**9)
+        refreshes = _run_benchmark(
+            "Refreshing operator tables", _import_benchmark("own_tables").measure(price_wei)
+        )
+        months = _run_benchmark("Playing a month of each template", monthly.measure(price_wei))
         for gwei in monthly.BASE_FEES_GWEI:
             by_base_fee += _run_benchmark(
                 f"Playing them at a base fee of {gwei} gwei", monthly.measure_range(gwei)
             )
         (keeper,) = (month for month in months if month["template"] == "keeper")
+        keeper |= _run_benchmark(
+            "Playing the keeper without an operator", monthly.measure_absence(price_wei)
+        )[0]
         keeper |= _run_benchmark("Running the keeper on real nodes", monthly.measure_action_blocks())[0]
     if output is Format.json:
         for month in months:
             month["by base fee"] = [row for row in by_base_fee if row["template"] == month["template"]]
-        print_rows(output, "Gas", rows + months)
+        print_rows(output, "Gas", rows + months + refreshes)
     else:
         print_rows(output, "Gas", rows)
         if months:
@@ -399,6 +407,7 @@ def gas(
                 {"template": balance["template"], **{name: month.pop(name, "") for name in ACTION_COLUMNS}}
                 for balance, month in zip(balances, months, strict=True)
             ]
+            print_rows(output, "Refreshing an AVS's own table", refreshes)
             print_rows(output, "Gas per month", months)
             print_rows(output, "One action", [row for row in actions if row["gas per action"]])
             print_rows(output, f"Ether after a month at {gas_price:g} gwei", balances)

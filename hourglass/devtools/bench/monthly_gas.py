@@ -1,4 +1,4 @@
-"""Measures a month of each template that watches off-chain, with a fee vault and five operators.
+"""Measures a month of each template that watches off-chain, with a fee vault, five operators and the AVS's own tables.
 
 It also counts the blocks from a tick of the keeper template to its effect, with real nodes and a gas deposit.
 """
@@ -6,7 +6,7 @@ It also counts the blocks from a tick of the keeper template to its effect, with
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import aclosing, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from statistics import fmean, median_low
 from tempfile import TemporaryDirectory
@@ -25,6 +25,7 @@ from hourglass.cli.common.sending import open_silent_payer
 from hourglass.cli.local.project_network import start_project_network
 from hourglass.client import Client
 from hourglass.devtools.bench.gas import ETHER, FIRST_PHASE
+from hourglass.devtools.bench.own_tables import MONTH_REFRESHES
 from hourglass.devtools.bench.template_service import (
     GWEI,
     PROTOCOL_RECIPIENT,
@@ -74,8 +75,8 @@ class Scenario:
     feed_updates_per_day: int = 0
     call_gap_s: int = 0
     """The time between the calls of a `watch`, or 0 for any other stream."""
-    has_small_pools: bool = False
-    """True if a week's earnings are worth less than their payout at 100 gwei. Gas then falls after the month."""
+    absent_operators: int = 0
+    """The number of operators, from the smallest up, that sign no action or feed update."""
 
 
 async def open_auction(chain: LocalChain, contracts: Mapping[str, Address], _: int = 0) -> None:
@@ -91,15 +92,14 @@ async def _swap_rates(chain: LocalChain, contracts: Mapping[str, Address], numbe
 
 
 SCENARIOS = (
-    Scenario("security-monitor", "no alarm", 7 * MILLION, 11 * MILLION),
+    Scenario("security-monitor", "no alarm", 8 * MILLION, 13 * MILLION),
     Scenario(
         "keeper",
         "one upkeep a day",
-        17 * MILLION,
-        22 * MILLION,
+        18 * MILLION,
+        23 * MILLION,
         provoke=open_auction,
         call_gap_s=DAY_S,
-        has_small_pools=True,
     ),
     Scenario(
         "price-oracle",
@@ -111,8 +111,8 @@ SCENARIOS = (
     Scenario(
         "yield",
         "four moves, four checkpoints",
-        18 * MILLION,
-        32 * MILLION,
+        20 * MILLION,
+        33 * MILLION,
         (84 * HOUR_S, 96 * HOUR_S),
         _swap_rates,
     ),
@@ -128,6 +128,8 @@ class Balances:
     aggregators: tuple[int, ...]
     protocol: int
     unpaid: int
+    verifier: int
+    """The balance from which the AVS reimburses refreshes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,6 +143,10 @@ class Month:
     slot_gas: int
     balances: Balances
     """Each party's gain in the month, after its own gas."""
+    refreshes: Sequence[Sent]
+    """The regular refreshes that were sent. They are the AVS's transactions, and not the service's."""
+    waiting_wei: int
+    """The earnings that were still unpaid a week after the month, at the month's gas price."""
 
     def total(self, *steps: Step) -> GasCost:
         """Return the month's cost of these steps, or by default of all."""
@@ -159,12 +165,20 @@ class Month:
         actions = sum(self.weights[step] * len(self.sent[step]) for step in effects)
         return round(self.total(*steps).gas / actions) if actions else None
 
+    @property
+    def refresh_gas(self) -> int:
+        """The gas of the month's regular refreshes."""
+        return round(_refresh_weight(self.refreshes) * sum(sent.gas for sent in self.refreshes))
+
     def as_balances(self) -> dict[str, Any]:
         """Return the change in each party's funds, and the gas that the chain took, in ether.
 
-        The first six amounts add up to zero. The last two are those of the operator and aggregator that gained least.
+        The first six amounts are the service's, and add up to zero. The next two are those of the operator and
+        aggregator that gained least. Then follow the earnings that waited for cheaper gas, and what the month's
+        refreshes cost the AVS and their sender.
         """
         gains = self.balances
+        senders_wei = _refresh_weight(self.refreshes) * sum(sent.net_wei for sent in self.refreshes)
         changes = {
             "author": gains.author,
             "operators": sum(gains.operators),
@@ -174,6 +188,9 @@ class Month:
             "unpaid": gains.unpaid,
             "least operator": min(gains.operators),
             "least aggregator": min(gains.aggregators),
+            "waited": self.waiting_wei,
+            "AVS's refreshes": gains.verifier,
+            "sender of refreshes": senders_wei,
         }
         return {party: round(wei / ETHER, 5) for party, wei in changes.items()}
 
@@ -189,6 +206,7 @@ class Month:
             "after the fork": total.gas + total.new_slots * (AMSTERDAM.slot - self.slot_gas),
             "settlements and refunds": 0,  # a healthy stream needs neither
             "claims": self.total(Step.PAYOUT).gas,
+            "refreshes": self.refresh_gas,
             "gas per action": self.gas_per_action,
             "template": self.scenario.template,
             "balances": self.as_balances(),
@@ -199,6 +217,13 @@ async def measure(gas_price_wei: int) -> list[dict[str, Any]]:
     """Return one table row per scenario."""
     market = GasMarket.at_price(gas_price_wei)
     return [(await measure_month(scenario, market)).as_row() for scenario in SCENARIOS]
+
+
+async def measure_absence(gas_price_wei: int) -> list[dict[str, int | None]]:
+    """Return one row with the average gas of the keeper's action, if one of the five operators signs none."""
+    (keeper,) = (scenario for scenario in SCENARIOS if scenario.template == "keeper")
+    month = await measure_month(replace(keeper, absent_operators=1), GasMarket.at_price(gas_price_wei))
+    return [{"with one absent": month.gas_per_action}]
 
 
 async def measure_range(base_fee_gwei: float) -> list[dict[str, Any]]:
@@ -217,23 +242,43 @@ async def measure_month(scenario: Scenario, market: GasMarket, max_executions: i
     With `max_executions`, only that part of the month is played, and the result is scaled.
     """
     with TemporaryDirectory(prefix="hourglass-") as folder:
-        async with open_template_service(Path(folder) / "service", scenario.template, market) as service:
+        project = Path(folder) / "service"
+        async with open_template_service(project, scenario.template, market, has_own_tables=True) as service:
             before = await _read_balances(service)
             executions = MONTH_S / fmean(scenario.alarm_gaps_s or [_period_s(service)])
             played = round(min(executions, max_executions or executions))
             for number in range(played):
                 await _play_execution(service, scenario, number)
-            if scenario.has_small_pools and not service.sent[Step.PAYOUT] and market.base_fee_wei > GWEI:
-                service.market = GasMarket.at_price(GWEI // 2)
-            for _ in range(PUBLIC_DAYS // PAYOUT_DAYS):  # small pools wait for four weeks
-                await service.advance_to((await service.chain.head()).timestamp + WEEK_S)
-                await service.pay_out()
+            service.refresh_at = None  # Later tables would earn nothing, and belong to the next month.
+            waiting_wei = await _pay_last_pools(service)
             prices = await read_storage_prices(service.chain.rpc)
             after = await _read_balances(service)
     scale = executions / played
-    gains = _scale_gains(before, after, scale, service.sent[Step.FEED_UPDATE])
+    gains = _scale_gains(before, after, scale, service.sent[Step.FEED_UPDATE], service.refreshes)
     weights = dict.fromkeys(Step, scale) | {Step.FEED_UPDATE: MONTH_DAYS}
-    return Month(scenario, service.sent, weights, prices.slot, gains)
+    return Month(
+        scenario, service.sent, weights, prices.slot, gains, service.refreshes, round(waiting_wei * scale)
+    )
+
+
+async def _pay_last_pools(service: TemplateService) -> int:
+    """Send the payouts that follow the month. Return the wei that were still unpaid when the last pool fell due.
+
+    One service's pools are too small for a payout at a high price, so a base fee above 1 gwei then falls to 0.5 gwei.
+    """
+
+    async def pay_after(seconds: int) -> None:
+        await service.advance_to((await service.chain.head()).timestamp + seconds)
+        await service.pay_out()
+
+    await pay_after(WEEK_S)
+    waiting_wei = await service.unpaid_wei()
+    if service.market.base_fee_wei > GWEI:
+        service.market = GasMarket.at_price(GWEI // 2)
+        await pay_after(SLOT_S)
+    for _ in range(PUBLIC_DAYS // PAYOUT_DAYS - 1):  # small pools wait for four weeks
+        await pay_after(WEEK_S)
+    return waiting_wei
 
 
 def _period_s(service: TemplateService) -> int:
@@ -248,28 +293,43 @@ async def _read_balances(service: TemplateService) -> Balances:
         tuple([await service.funds_of(account.address) for account in service.aggregators]),
         await service.funds_of(PROTOCOL_RECIPIENT),
         await service.unpaid_wei(),
+        await service.chain.balance(service.deployment.operator_table),
     )
 
 
-def _scale_gains(before: Balances, after: Balances, scale: float, updates: Sequence[Sent]) -> Balances:
-    """Return a whole month's gains. The author pays for the day's `updates`, which the first aggregator sent."""
+def _refresh_weight(refreshes: Sequence[Sent]) -> float:
+    """Return the number of the month's refreshes that each sent refresh stands for."""
+    return MONTH_REFRESHES / len(refreshes) if refreshes else 0
+
+
+def _scale_gains(
+    before: Balances, after: Balances, scale: float, updates: Sequence[Sent], refreshes: Sequence[Sent]
+) -> Balances:
+    """Return a whole month's gains.
+
+    The author pays for the day's `updates`, which the first aggregator sent. That aggregator's gain leaves out the
+    `refreshes`, which do not depend on the service.
+    """
 
     def gain(old: int, new: int, from_updates: int = 0) -> int:
         return round((new - old - from_updates) * scale) + from_updates * MONTH_DAYS
 
     senders_wei = sum(update.net_wei for update in updates)
+    first, *others = after.aggregators
+    without_refreshes = first - sum(sent.net_wei for sent in refreshes), *others
     return Balances(
         gain(before.author, after.author, -senders_wei - sum(update.cost_wei for update in updates)),
         tuple(map(gain, before.operators, after.operators)),
-        tuple(map(gain, before.aggregators, after.aggregators, (senders_wei, 0))),
+        tuple(map(gain, before.aggregators, without_refreshes, (senders_wei, 0))),
         gain(before.protocol, after.protocol),
         gain(before.unpaid, after.unpaid),
+        round((after.verifier - before.verifier) * _refresh_weight(refreshes)),
     )
 
 
 async def _play_execution(service: TemplateService, scenario: Scenario, number: int) -> None:
-    await service.renew_weekly_table()
     execution = await service.start()
+    execution.absent = service.operators[: scenario.absent_operators]
     if scenario.provoke is not None and scenario.call_gap_s:
         calls = _period_s(service) // scenario.call_gap_s
         for call in range(calls):

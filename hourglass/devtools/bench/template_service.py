@@ -35,10 +35,13 @@ from hourglass.chain.fees import gas_deposits
 from hourglass.chain.fees.at_cost import AtCostVault
 from hourglass.chain.fees.pools import PAGE_SIZE, Pools, PoolTable
 from hourglass.chain.port import PhaseView
+from hourglass.chain.quorum_limits import REFRESH_INTERVAL_S
+from hourglass.chain.tables.refreshing import OwnVerifier
 from hourglass.chain.transactions.account import Account
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import SpendingLimits as SenderLimits
 from hourglass.devtools.bench.gas import ETHER, FIRST_PHASE, ROUND_0, read_new_slots
+from hourglass.devtools.bench.own_tables import Member, OwnTableContracts, deploy_with_own_tables
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.forwarder import OVERHEAD_GAS
@@ -153,6 +156,10 @@ class TemplateService:
     sent: dict[Step, list[Sent]] = field(default_factory=lambda: {step: [] for step in Step})
     tables: dict[PoolTable, OperatorTable] = field(default_factory=dict)
     """The tables that have earned something."""
+    refresh_at: int | None = None
+    """The time of the next regular refresh of the AVS's own table, or None if nobody refreshes it."""
+    refreshes: list[Sent] = field(default_factory=list)
+    """The AVS pays for these transactions, and needs them once for all of its services."""
 
     @property
     def local(self) -> LocalChain:
@@ -162,15 +169,16 @@ class TemplateService:
     async def send(self, step: Step, call: Call) -> Receipt:
         """Send a transaction as an aggregator, and record its cost."""
         account = self.aggregators[step is Step.STREAM_RESULT and not self.sent[step]]
+        return await self._send_and_record(account, call, self.sent[step])
+
+    async def _send_and_record(self, account: Account, call: Call, records: list[Sent]) -> Receipt:
         await self.anvil.request("anvil_setNextBlockBaseFeePerGas", hex(self.market.base_fee_wei))
         before = await self.funds_of(account.address)
         limits = SenderLimits(max_fee_gwei=self.market.max_price_wei / GWEI)
         receipt = await TransactionSender(self.chain, account, spending=limits).send(call)
         net_wei = await self.funds_of(account.address) - before
         cost_wei = receipt.gas_used * receipt.effective_gas_price_wei
-        self.sent[step].append(
-            Sent(receipt.gas_used, await read_new_slots(self.chain, receipt), cost_wei, net_wei)
-        )
+        records.append(Sent(receipt.gas_used, await read_new_slots(self.chain, receipt), cost_wei, net_wei))
         # Senders derive their fees from the latest block.
         await self.anvil.request("anvil_setNextBlockBaseFeePerGas", hex(self.market.base_fee_wei))
         return receipt
@@ -186,7 +194,22 @@ class TemplateService:
         return await self.funds_of(creator) + await self.funds_of(self.schedule) + deposit.balance
 
     async def advance_to(self, time: int) -> None:
-        """Mine a block at this time, unless the chain has passed it."""
+        """Mine a block at this time, unless the chain has passed it. Send each refresh that is due until then."""
+        while self.refresh_at is not None and self.refresh_at <= time:
+            await self._mine_at(self.refresh_at)
+            verifier = OwnVerifier.at(self.chain, self.deployment.operator_table)
+            call = verifier.build_refresh_call(self.deployment.operator_set_id(SET))
+            await self._send_and_record(self.aggregators[0], call, self.refreshes)
+            await self.schedule_refresh()
+        await self._mine_at(time)
+
+    async def schedule_refresh(self) -> None:
+        """Make the next refresh due when the AVS's own latest table reaches the regular age."""
+        verifier = OwnVerifier.at(self.chain, self.deployment.operator_table)
+        latest = await verifier.latest_timestamp(self.deployment.operator_set_id(SET))
+        self.refresh_at = latest + REFRESH_INTERVAL_S
+
+    async def _mine_at(self, time: int) -> None:
         if time > (await self.chain.head()).timestamp:
             await self.anvil.request("anvil_setNextBlockBaseFeePerGas", hex(self.market.base_fee_wei))
             await self.anvil.mine_at(time)
@@ -201,17 +224,19 @@ class TemplateService:
         (execution,) = (await self.send(Step.START, ready)).started_executions
         view = await self.chain.phase(execution, FIRST_PHASE)
         assert view is not None
-        table = await self.chain.operator_table(view.operator_set, view.reference_timestamp)
-        assert isinstance(table, OperatorTable)
-        operator_set = view.operator_set
-        self.tables[
-            PoolTable(operator_set.avs, operator_set.number, view.reference_timestamp, CurveType.BN254)
-        ] = table
         ticks = tick_schedule_of(self.stream.metadata, view.started_at, view.deadline)
-        return Execution(self, execution, view, table, ticks)
+        return Execution(self, execution, view, await self.read_table(view), ticks)
+
+    async def read_table(self, view: PhaseView) -> OperatorTable:
+        """Return the table of a running phase, and remember it for the payouts."""
+        operator_set, timestamp = view.operator_set, view.reference_timestamp
+        table = await self.chain.operator_table(operator_set, timestamp)
+        assert isinstance(table, OperatorTable)
+        self.tables[PoolTable(operator_set.avs, operator_set.number, timestamp, CurveType.BN254)] = table
+        return table
 
     async def renew_weekly_table(self) -> None:
-        """Publish a new operator table if the latest is a week old, as EigenLayer does."""
+        """Publish a new table in the local verifier if the latest is a week old, as EigenLayer's transporter does."""
         latest = max((table.reference_timestamp for table in self.tables), default=None)
         if latest is None or (await self.chain.head()).timestamp < latest + WEEK_S:
             return
@@ -354,7 +379,8 @@ class Execution:
     async def _submit(self, step: Step, phase: PhaseIndex, result: bytes) -> None:
         view = await self.service.chain.phase(self.id, phase)
         assert view is not None
-        certificate = self._certify(phase, view, result)
+        # A phase that starts after a refresh has a later table than the stream.
+        certificate = replace(self, table=await self.service.read_table(view))._certify(phase, view, result)
         await self.service.send(
             step, SubmitPhaseResult(self.id, phase, ROUND_0, result, certificate, is_paid_at_cost=True)
         )
@@ -390,18 +416,17 @@ class Execution:
 
 @asynccontextmanager
 async def open_template_service(
-    folder: Path, template: str, market: GasMarket = DEFAULT_MARKET
+    folder: Path, template: str, market: GasMarket = DEFAULT_MARKET, *, has_own_tables: bool = False
 ) -> AsyncIterator[TemplateService]:
-    """Create a project in `folder`, and set up its contracts, schedule and funds on a new chain."""
+    """Create a project in `folder`, and set up its contracts, schedule and funds on a new chain.
+
+    With `has_own_tables`, the chain has an AVS's own verifier, as after `hourglass avs init`. Otherwise it has the
+    verifier of `hourglass dev`, which stores non-signers as EigenLayer's does.
+    """
     write_project(folder, template)
     async with Anvil.start() as anvil:
         senders, operators = (anvil.accounts[1], anvil.accounts[3]), anvil.accounts[-len(KEYS) :]
-        aggregators = [account.address for account in senders]
-        registrations = [
-            OperatorRegistration(account.address, key, {SET: (weight,)})
-            for account, key, weight in zip(operators, KEYS, WEIGHTS, strict=True)
-        ]
-        deployed = await deploy_local(anvil, registrations, aggregators, with_fees=FEES)
+        deployed = await _deploy_network(anvil, operators, senders, has_own_tables=has_own_tables)
         config = ChainConfig(**deployed.settings(anvil.rpc_url, anvil.chain_id), poll_interval_s=0.05)
         async with EvmChain.connect(config) as chain:
             creator = ReportingSender.from_config(chain, deployed.admin, config)
@@ -432,10 +457,27 @@ async def open_template_service(
                 senders,
                 [account.address for account in operators],
             )
+            if has_own_tables:
+                await service.schedule_refresh()
             await _reimburse_aggregators(payer, service)
             await anvil.fund(PROTOCOL_RECIPIENT, 1)  # the AVS's account exists already
             await service.advance_to((await chain.head()).timestamp + 1)
             yield service
+
+
+async def _deploy_network(
+    anvil: Anvil, operators: Sequence[Account], senders: Sequence[Account], *, has_own_tables: bool
+) -> Deployment:
+    aggregators = [account.address for account in senders]
+    members = [Member(*row) for row in zip(operators, KEYS, WEIGHTS, strict=True)]
+    if has_own_tables:
+        contracts = await OwnTableContracts.deploy(anvil)
+        await contracts.admit(members)
+        return await deploy_with_own_tables(contracts, aggregators, FEES)
+    registrations = [
+        OperatorRegistration(account.address, key, {SET: (weight,)}) for account, key, weight in members
+    ]
+    return await deploy_local(anvil, registrations, aggregators, with_fees=FEES)
 
 
 async def create_schedule(payer: Payer, workflow: Workflow) -> Address:

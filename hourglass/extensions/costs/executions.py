@@ -1,7 +1,7 @@
 """Estimates a month of a workflow's schedules from measured gas and a network's prices.
 
-The estimate assumes results of one word, BLS keys and no absent operator. It excludes the consumers' own gas and the
-operators' claims and payouts. Does no I/O.
+The estimate assumes results of one word, BLS keys and no absent operator. It excludes the consumers' own gas, the
+operators' claims and payouts, and the refreshes of operator tables, for which the AVS pays. Does no I/O.
 """
 
 from collections.abc import Sequence

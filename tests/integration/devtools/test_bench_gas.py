@@ -10,10 +10,12 @@ from support.projects.bench_keepers import KEEPER, UNTIL_KEEPER, earlier_form
 from support.projects.margins import CHEAPEST, MOST_EXPENSIVE, assert_everybody_gains_but_not_by_sending
 
 from hourglass.chain.fees.measured_gas import SPONSORED_START
+from hourglass.chain.tables.refresh_gas import estimate_refresh_gas
 from hourglass.chain.transactions.measured_gas import STORE_HASHES
 from hourglass.chain.transactions.storage_costs import STANDARD_SLOT_GAS
+from hourglass.devtools.bench import own_tables
 from hourglass.devtools.bench.gas import count_new_slots, measure
-from hourglass.devtools.bench.monthly_gas import SCENARIOS, Scenario, measure_month
+from hourglass.devtools.bench.monthly_gas import SCENARIOS, Scenario, measure_absence, measure_month
 from hourglass.devtools.bench.template_service import GWEI, GasMarket, Step
 from hourglass.errors import ConfigError
 from hourglass.extensions.costs.executions import (
@@ -79,6 +81,11 @@ async def test_a_templates_month_meets_its_goal_and_the_estimate_of_validate(sce
     assert month.total().gas <= scenario.goal * 1.02
     assert -month.as_balances()["author"] <= MONTH_GOALS_ETHER[scenario.template]
 
+    # The month ran on the AVS's own verifier, which has reimbursed almost all of nine refreshes.
+    assert len(month.refreshes) >= own_tables.MONTH_REFRESHES - 1
+    assert 0.95 < -month.balances.verifier / (month.refresh_gas * GWEI // 2) < 1
+    assert len(month.sent[Step.PAYOUT]) > MONTH_DAYS / 7 + 1, "each table has a payout of its own"
+
     # The second half of the month creates no storage that later executions would reuse.
     sent = {step: costs[len(costs) // 2 :] for step, costs in month.sent.items()}
     pairs = [(SPONSORED_START, sent[Step.START][-1])]
@@ -106,6 +113,25 @@ async def test_a_templates_month_meets_its_goal_and_the_estimate_of_validate(sce
         beyond_heartbeats = max(0, scenario.feed_updates_per_day - 24) * MONTH_DAYS
         expected = estimate.idle.gas + beyond_heartbeats * estimate.action.gas
     assert expected == pytest.approx(measured_gas, rel=0.1)
+
+
+@pytest.mark.processes
+@pytest.mark.soak
+async def test_a_keepers_action_without_one_operator_stores_nothing_and_stays_near_its_goal() -> None:
+    (row,) = await measure_absence(GWEI // 2)
+    assert ACTION.gas < row["with one absent"] <= ACTION_GOAL
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize("sizes", [(2,), pytest.param(own_tables.SET_SIZES, marks=pytest.mark.soak)], ids=str)
+async def test_a_refresh_on_each_curve_stays_within_the_estimate_of_plan(sizes: tuple[int, ...]) -> None:
+    rows = {row["transaction"]: row for row in await own_tables.measure(GWEI, sizes)}
+    for size in sizes:
+        bn254, ecdsa = (rows[f"refresh, {size} operators, {curve}"] for curve in ("bn254", "ecdsa"))
+        assert (
+            ecdsa["gas"] < bn254["gas"] < bn254["after the fork"] <= estimate_refresh_gas(size, strategies=1)
+        )
+        assert bn254["ether a month"] == pytest.approx(9 * bn254["gas"] / 10**9, abs=0.00001)
 
 
 @pytest.mark.processes

@@ -48,7 +48,6 @@ UNTIL_KEEPER = replace(
     goal_after_fork=65 * MILLION,
     alarm_gaps_s=(DAY_S,),
     call_gap_s=0,
-    has_small_pools=False,
 )
 """The month of the earlier form, which `earlier_form` must put in the template's place."""
 
@@ -63,7 +62,9 @@ def earlier_form() -> Iterator[None]:
 
 
 @asynccontextmanager
-async def open_funded(folder: Path, template: str, gwei: float = 0.5) -> AsyncIterator[TemplateService]:
+async def open_funded(
+    folder: Path, template: str, gwei: float = 0.5, *, has_own_tables: bool = False
+) -> AsyncIterator[TemplateService]:
     """Set a template up with the `funding` that it suggests, and advance to the start of a day."""
 
     async def create_schedule(payer: Payer, workflow: Workflow) -> Address:
@@ -77,7 +78,9 @@ async def open_funded(folder: Path, template: str, gwei: float = 0.5) -> AsyncIt
     mocks = {"create_schedule": create_schedule, "read_new_slots": AsyncMock(return_value=0)}
     with patch.multiple(template_service, **mocks, cover_consumer=AsyncMock()), chains_at_fixed_hour():
         market = GasMarket(int(gwei * GWEI))
-        async with template_service.open_template_service(folder, template, market) as service:
+        async with template_service.open_template_service(
+            folder, template, market, has_own_tables=has_own_tables
+        ) as service:
             await next_day(service)
             yield service
 
