@@ -107,6 +107,7 @@ class Service:
             key=str(self.reader.folder / "deployer.key"),
             bus=f"tls://127.0.0.1:{await free_port()}",
             bus_folder=str(self.reader.folder / "bus"),
+            has_destination=True,  # for EigenLayer's tables, whose reference block the node prunes
         )
         write_text(self.reader.folder / "avs.yaml", draft.text())
         self.reader.edit("avs.yaml", {"chains": []})

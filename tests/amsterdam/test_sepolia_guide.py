@@ -86,8 +86,8 @@ async def test_documented_funding_reaches_an_upkeep_with_one_operator_down(
     sys.stdout.write(f"Gas by account: {dict(gas)}\n")
     for account in reader.accounts:
         # The next execution may or may not start, and be recounted, before the test ends.
-        tolerance = 0.5 if account == "AGGREGATOR" else 0.1
-        assert gas[account] == pytest.approx(read_funding(account).gas, rel=tolerance), account
+        tolerance = {"abs": 450_000} if account == "AGGREGATOR" else {"rel": 0.1}
+        assert gas[account] == pytest.approx(read_funding(account).gas, **tolerance), account
 
 
 @pytest.mark.soak
@@ -99,12 +99,12 @@ async def test_the_guide_works_on_a_chain_that_serves_each_blocks_own_state(tmp_
 
 @pytest.mark.soak
 @pytest.mark.parametrize("profile", [ALCHEMY_FREE, INFURA_FREE, QUICKNODE_TRIAL], ids=lambda each: each.name)
-async def test_the_guide_works_on_a_free_plan_after_a_days_wait_for_the_table(
+async def test_the_guide_works_on_a_free_plan_after_a_days_pause(
     tmp_path: Path, on_fork: Callable[[str], None], profile: Profile
 ) -> None:
     on_fork("amsterdam")
     async with AsyncExitStack() as stack:
         provider = Provider(profile)
         await follow_guide(
-            SepoliaReader(tmp_path / "team", stack, provider=provider, blocks_until_table=BLOCKS_PER_DAY)
+            SepoliaReader(tmp_path / "team", stack, provider=provider, idle_blocks=BLOCKS_PER_DAY)
         )

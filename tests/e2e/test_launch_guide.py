@@ -36,24 +36,48 @@ def assert_parties_share_no_files(reader: Reader) -> None:
 def assert_counts(reader: Reader) -> None:
     counts = reader.counts
     infrastructure = counts.commands[: counts.commands.index("hourglass new ticker --template blank")]
-    assert len(infrastructure) == 7, infrastructure
+    refreshes = 0 if reader.has_destination else 1
+    assert len(infrastructure) == 7 + refreshes, infrastructure
     assert len([line for line in counts.rounds if line in infrastructure]) == reader.has_safe
-    assert len(counts.commands) == 10, counts.commands
+    assert len(counts.commands) == 10 + refreshes, counts.commands
     assert len(counts.rounds) == 3 * reader.has_safe, counts.rounds
     # The announcement needs only the source chain.
-    assert counts.safe_transactions == 5 * reader.has_safe
+    assert counts.safe_transactions == (1 + 2 * len(reader.chains)) * reader.has_safe
     assert all(counts.gas[chain] > 0 for chain in reader.chains)
 
 
-@pytest.mark.timeout(600)
 # Safes need every step that keys need. The Sepolia guide's test launches and publishes with keys.
-@pytest.mark.parametrize("owner", [pytest.param("key", marks=pytest.mark.soak), "safe"])
+OWNERS = pytest.mark.parametrize("owner", [pytest.param("key", marks=pytest.mark.soak), "safe"])
+
+
+@pytest.mark.timeout(600)
+@OWNERS
+async def test_launch_guide_yields_a_feed_that_pays_every_operator_without_a_transporter_or_an_archive(
+    tmp_path: Path, owner: str
+) -> None:
+    reader = await follow_guide(tmp_path, owner, has_destination=False)
+    assert len(reader.chains) == 1
+    archive = reader.settings("avs.yaml")["chain"]["rpc_url"]
+    for role, file in (("operator", "agent.yaml"), ("aggregator", "aggregator.yaml")):
+        for terminal in reader.terminals[role]:
+            assert archive not in (reader.folder / terminal.name / role / file).read_text()
+
+
+@pytest.mark.timeout(600)
+@OWNERS
 async def test_launch_guide_yields_a_feed_on_both_chains_that_pays_every_operator(
     tmp_path: Path, owner: str
 ) -> None:
+    reader = await follow_guide(tmp_path, owner, has_destination=True)
+    assert len(reader.chains) == 2
+
+
+async def follow_guide(folder: Path, owner: str, *, has_destination: bool) -> Reader:
+    """Follow the guide, and assert what both of its forms must achieve."""
     async with AsyncExitStack() as stack:
         has_safe = owner == "safe"
-        reader = (QuickstartReader if has_safe else Reader)(tmp_path / "launch", stack, has_safe)
+        kind = QuickstartReader if has_safe else Reader
+        reader = kind(folder / "launch", stack, has_safe, has_destination=has_destination)
         await reader.follow()
 
     for chain in reader.chains:
@@ -83,3 +107,4 @@ async def test_launch_guide_yields_a_feed_on_both_chains_that_pays_every_operato
     for operator in operators:
         assert reader.settings(f"{operator}/operator/agent.yaml")["committed_to_judge"]
     assert (reader.folder / "owner.key").exists() == (owner == "key")
+    return reader

@@ -5,6 +5,7 @@ import os
 import re
 import shlex
 import sys
+from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
@@ -35,6 +36,10 @@ HEADINGS = {
     "# Each aggregator": "aggregator",
 }
 """The first line of each shell block, and the role that runs it. Other blocks edit the previous role's files."""
+VARIANT = "## Deliver to a second chain"
+APPLY = "hourglass avs apply"
+DESTINATION_OPTION = "--destination-rpc-url $DESTINATION"
+OPERATORS_JOIN = "hourglass avs join ../invitation.yaml --key"
 COUNTED = ("owner", "author")
 FIRST_READING = "hourglass consumer"
 """The command that shows the first paid feed value, and so ends the count."""
@@ -54,9 +59,6 @@ READY = {
     "nats-server": "Server is ready",
 }
 REPEATED: dict[str, Callable[[str], object]] = {
-    "hourglass avs join ../invitation.yaml --key": lambda output: (
-        re.findall(r"Waiting for ([\w ]+):", output) == ["bus credentials"]
-    ),
     "hourglass release publish --yes $SIGN": lambda output: "ticker version 1" in output,
     "hourglass consumer": lambda output: re.search(r"5,?001\.00|500,?100", output),
     "hourglass fees ticks": lambda output: output.count("0x") >= 5,
@@ -75,6 +77,20 @@ BATCH_FILE = re.compile(r"(\S*safe-(\d+)-\S+\.json|\S*avs\.(\d+)(?:\.part\d+)?\.
 
 def _lookup(table: dict[str, Any], line: str, default: Any = None) -> Any:
     return next((value for start, value in table.items() if line.startswith(start)), default)
+
+
+def _add_second_chain(page: str) -> str:
+    """Return the guide's steps with the changes that its variant lists."""
+    steps, _, changes = page.partition(VARIANT)
+    assert "`--chains 2` in place of `--chains 1`" in changes
+    assert "The owner does not run `apply` again" in changes
+    assert f"adds `{DESTINATION_OPTION}` to `avs join`" in changes
+    steps, applies = re.subn(rf"(?m)^{APPLY} [^#\n]*\n", "", steps.replace("--chains 1", "--chains 2"))
+    steps, joins = re.subn(
+        r"(?m)^(hourglass avs join .* --as .*\$RPC_URL)", rf"\1 {DESTINATION_OPTION}", steps
+    )
+    assert (applies, joins) == (1, 4)
+    return steps
 
 
 def _merged(settings: Any, part: Any) -> Any:
@@ -113,6 +129,8 @@ class Counts:
     safe_transactions: int = 0
     gas: dict[str, int] = field(default_factory=dict)
     """All parties' gas by chain ID, without the deployment of the Safes and the transport of operator tables."""
+    gas_by_sender: Counter[tuple[str, str]] = field(default_factory=Counter)
+    """The same gas by chain ID and lowercase address."""
 
 
 @dataclass
@@ -124,6 +142,8 @@ class Reader:
     has_safe: bool = False
     start_chains: Callable[["Reader"], Awaitable[None]] | None = None
     """Replaces `avs rehearse`: starts other development chains, and fills `folder` as that command does."""
+    has_destination: bool = False
+    """Follow the variant with a second chain and EigenLayer's tables."""
     transcript: list[tuple[str, str, str]] = field(default_factory=list)
     """Every command so far: the party, the line and the output."""
     values: dict[str, dict[str, str]] = field(default_factory=lambda: {"": {}})
@@ -135,16 +155,16 @@ class Reader:
     _first_blocks: dict[str, int] = field(default_factory=dict)
     _is_counting: bool = True
 
-    async def follow(self) -> None:
+    async def follow(self, *, until_first_value: bool = False) -> None:
         self.terminals["owner"] = [Terminal("owner", self.folder.parent)]
         for step in self.steps():
             await step()
+            if until_first_value and not self._is_counting:
+                return
 
     def steps(self) -> Iterator[Callable[[], Awaitable[None]]]:
-        role = "owner"
-        for language, file, text in BLOCK.findall(
-            PAGE.read_text("utf-8").replace("/tmp/launch", str(self.folder))
-        ):
+        role, page = "owner", PAGE.read_text("utf-8").replace("/tmp/launch", str(self.folder))
+        for language, file, text in BLOCK.findall(_add_second_chain(page) if self.has_destination else page):
             if language == "sh":
                 heading, *lines = text.splitlines()
                 role = HEADINGS[heading]
@@ -206,11 +226,15 @@ class Reader:
         else:
             if terminal.safes and words[-2:] == ["--key", "owner.key"]:
                 words = words[:-2]
-            output = await self.repeat(
-                line, partial(self.run, terminal, words), _lookup(REPEATED, line, lambda _: True)
-            )
+            is_expected = _lookup(REPEATED | {OPERATORS_JOIN: self.has_joined}, line, lambda _: True)
+            output = await self.repeat(line, partial(self.run, terminal, words), is_expected)
             for name in re.findall(r"\$(\w+)", line.partition("# prints")[2]):
                 self._note_printed(name, line, output)
+
+    def has_joined(self, output: str) -> bool:
+        """Return True if an operator's `avs join` waits only for what the owner does next."""
+        waits = set(re.findall(r"Waiting for ([\w ]+):", output))
+        return (waits if self.has_destination else waits - {"table"}) == {"bus credentials"}
 
     async def repeat(
         self, line: str, run: Callable[[], Awaitable[str]], is_expected: Callable[[str], object]
@@ -255,7 +279,8 @@ class Reader:
 
     def record(self, terminal: Terminal, line: str, output: str) -> None:
         self.transcript.append((terminal.name, line, output))
-        if terminal.name in COUNTED and self._is_counting and self.counts.commands[-1:] != [line]:
+        is_repeated = self.counts.commands[-1:] == [line] and not line.startswith(APPLY)
+        if terminal.name in COUNTED and self._is_counting and not is_repeated:
             self.counts.commands.append(line)
         sys.stdout.write(f"{terminal.name}$ {line}\n{output}\n")
         sys.stdout.flush()
@@ -305,8 +330,9 @@ class Reader:
             # With Ethereum's block time, the guide's transactions would take a quarter of an hour.
             await self.start(owner, [*words, "--block-time=0"], READY["hourglass avs rehearse"])
         file = self.settings("avs.yaml")
-        source, destination = file["chain"], file["chains"][0]
-        for chain in (source, destination):
+        source, destinations = file["chain"], file.get("chains", [])
+        assert file["tables"] == ("eigenlayer" if self.has_destination else "own")
+        for chain in (source, *destinations):
             name, connecting = str(chain["chain_id"]), DevelopmentChain.connect(chain["rpc_url"])
             self.chains[name], self.values[name] = (
                 await self.stack.enter_async_context(connecting),
@@ -314,17 +340,17 @@ class Reader:
             )
         full_node = re.search(r"full node +(\S+)", self.transcript[-1][2])
         assert full_node or self.start_chains
-        self.values[""] |= {
-            "RPC_URL": source["rpc_url"],
-            "FULL_NODE": full_node[1] if full_node else source["rpc_url"],
-            "DESTINATION": f"{destination['chain_id']}={destination['rpc_url']}",
-        }
+        self.values[""]["RPC_URL"] = full_node[1] if full_node else source["rpc_url"]
+        for destination in destinations:
+            self.values[""]["DESTINATION"] = f"{destination['chain_id']}={destination['rpc_url']}"
         for role in set(HEADINGS.values()) - {"owner"}:
             folders = sorted(path for path in self.folder.glob(f"{role}*") if path.is_dir())
             self.terminals[role] = [Terminal(path.name, self.folder.parent) for path in folders]
         for role in ("operator", "aggregator"):
             for terminal in self.terminals[role]:
                 terminal.variables[role.upper()] = terminal.name
+                if self.has_destination:
+                    terminal.variables["RPC_URL"] = source["rpc_url"]
         if self.has_safe:
             owner_safe = await self._use_safe(owner, "owner.key")
             author_safe = await self._use_safe(self.terminals["author"][0], "author/account.key")
@@ -344,14 +370,15 @@ class Reader:
     async def _stop_counting(self) -> None:
         self._is_counting = False
         for name, chain in self.chains.items():
-            transporter = (await chain.request("eth_accounts"))[0].lower()
+            transporter = str(chain.accounts[0].address).lower()
             blocks = range(self._first_blocks[name], int(await chain.request("eth_blockNumber"), 16) + 1)
-            receipts = [await chain.request("eth_getBlockReceipts", hex(block)) for block in blocks]
+            for number in blocks:
+                for sent in (await chain.request("eth_getBlockByNumber", hex(number), False))["transactions"]:
+                    receipt = await chain.request("eth_getTransactionReceipt", sent)
+                    if (sender := receipt["from"].lower()) != transporter:
+                        self.counts.gas_by_sender[name, sender] += int(receipt["gasUsed"], 16)
             self.counts.gas[name] = sum(
-                int(receipt["gasUsed"], 16)
-                for of_block in receipts
-                for receipt in of_block or ()
-                if receipt["from"].lower() != transporter
+                gas for key, gas in self.counts.gas_by_sender.items() if key[0] == name
             )
         sys.stdout.write(
             f"To the first paid feed value: {len(self.counts.commands)} commands, {len(self.counts.rounds)} signing "

@@ -91,11 +91,10 @@ class QuickstartReader(Reader):
         # The launch guide's test expects operators with equal stakes.
         join = shown.replace("--allocate 10%", "--allocate 50%")
 
-        def needs_only_credentials(output: str) -> bool:
-            waits = re.findall(r"Waiting for ([\w ]+):", output)
-            return waits == ["bus credentials"] and not BATCH_FILE.search(output)
+        def needs_only_the_owner(output: str) -> bool:
+            return self.has_joined(output) and not BATCH_FILE.search(output)
 
-        output = await self.repeat(join, partial(self._run_at_home, join), needs_only_credentials)
+        output = await self.repeat(join, partial(self._run_at_home, join), needs_only_the_owner)
         self._note_printed("BUS_KEYS", join, output)
 
     async def _configure(self) -> None:

@@ -1,7 +1,7 @@
 """Follows the Sepolia guide line by line, on a local chain with mocks of EigenLayer's contracts.
 
 Each machine has its own folder and cache, and each account holds only the ether that the guide's table names. All
-machines share one key of a provider.
+machines share one key of a provider, which serves no old state.
 """
 
 import asyncio
@@ -31,15 +31,16 @@ from support.waiting import TIMEOUT_S, eventually
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.chain.transactions.account import load_account
 from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.common.keccak import keccak
 from hourglass.localnet.anvil import Anvil
+from hourglass.localnet.full_node import serve_full_node
 from hourglass.localnet.nats_server import free_port
-from hourglass.localnet.rehearsal import BN254_TABLES, Rehearsal, start_rehearsal
-from hourglass.workflow.identifiers import Address
+from hourglass.localnet.rehearsal import Rehearsal, start_rehearsal
+from hourglass.workflow.identifiers import Address, OperatorSetId
 
 PAGE = ROOT / "docs/developers/sepolia.md"
 BLOCK = re.compile(r'^```(\w+)(?: title="(.+?)")?\n(.*?)^```$', re.MULTILINE | re.DOTALL)
@@ -96,8 +97,8 @@ class SepoliaReader(Reader):
     before: dict[str, Callable[[], Awaitable[object]]] = field(default_factory=dict)
     """The test's own steps, each by the start of the line that it precedes."""
     provider: Provider = field(default_factory=lambda: Provider(ALCHEMY_FREE))
-    blocks_until_table: int = 0
-    """The empty blocks between the deployment and the nodes' start, as while the team waits for EigenLayer."""
+    idle_blocks: int = 0
+    """The empty blocks between the deployment and the nodes' start, as if the team paused there."""
     rehearsal: Rehearsal = field(init=False)
 
     @property
@@ -111,7 +112,7 @@ class SepoliaReader(Reader):
     async def follow(self) -> None:
         await self._set_up_machines()
         self.before |= {
-            "hourglass bus init": self._await_table,
+            "hourglass bus init": self._check_table,
             "hourglass release publish --yes": partial(
                 self.chain.request, "evm_increaseTime", POLICY_DELAY_S
             ),
@@ -137,7 +138,9 @@ class SepoliaReader(Reader):
         self.rehearsal = await self.stack.enter_async_context(start_rehearsal(CHAIN_ID))
         tasks = await self.stack.enter_async_context(asyncio.TaskGroup())
         self.stack.callback(tasks.create_task(self.rehearsal.keep_running(_show, block_s=0)).cancel)
-        serving = serve_provider(self.provider, self.chain.rpc_url, lambda: PROVIDER_SPEED * monotonic())
+        registry = str(self.rehearsal.addresses.cross_chain_registry)
+        full_node = await self.stack.enter_async_context(serve_full_node(self.chain.rpc, registry))
+        serving = serve_provider(self.provider, full_node, lambda: PROVIDER_SPEED * monotonic())
         self.values[""] = {"RPC_URL": await self.stack.enter_async_context(serving), "HOST": "127.0.0.1"}
 
         def open_terminal(number: int) -> Terminal:
@@ -202,20 +205,17 @@ class SepoliaReader(Reader):
         assert set(re.findall(r"Waiting for ([\w ]+):", output)) - {"table"} == {"bus credentials"}, output
         return output
 
-    async def _await_table(self) -> None:
-        """Wait for the table with all operators, without the cost of running `avs join` again."""
-        avs = self.settings(self.team.cwd / "invitation.yaml")["avs"]
-        key, verifier = (Address.parse(avs), 1), Address.parse(str(self.rehearsal.addresses.bn254_verifier))
+    async def _check_table(self) -> None:
+        """Require that the guide's own commands have put all operators into the table, with no transporter."""
+        avs = Address.parse(self.settings(self.team.cwd / "invitation.yaml")["avs"])
         async with self._connect() as chain:
-            read = partial(chain.view, load_contract(BN254_TABLES), verifier)
-
-            async def has_all_operators() -> bool:
-                (timestamp,) = await read("latestReferenceTimestamp", key)
-                return bool((await read("getOperatorSetInfo", key, timestamp))[0][1] == MACHINES)
-
-            await eventually(has_all_operators, "the table")
-        if self.blocks_until_table:
-            await self.chain.mine(self.blocks_until_table)
+            assert await chain.has_own_tables()
+            table = (await operator_set_state(chain, OperatorSetId(avs, 1))).table
+        assert table is not None
+        assert len(table.operators) == MACHINES
+        assert await self.rehearsal.transport_tables() == []
+        if self.idle_blocks:
+            await self.chain.mine(self.idle_blocks)
 
     def _connect(self) -> AbstractAsyncContextManager[EvmChain]:
         machine = self.settings("machine-1/invitation.yaml")["chain"]["contracts"]["state_machine"]
