@@ -192,7 +192,9 @@ async def operators_leave(world, random, counts=(1, 2, 2)):
     for operator in leaving:
         operator.is_retired = False
         operator.start()
-    await world.sleep(10 * MINUTE)
+    # An agent that has observed no tick since its restart would count a skip's ticks as missed.
+    await world.watch(3 * MINUTE)
+    await world.sleep(7 * MINUTE)
     await world.tables.change()
 
 

@@ -65,9 +65,12 @@ class Status:
         return not self.readings or now() >= self.readings[-1][0] + INTERVAL_S
 
     async def read(self):
-        health = await self.reader.read_health(
-            ACCOUNT.address, declare_service(self.world.author.workflow.compile(), 1)
-        )
+        ledger, head = self.world.chain.ledger, None
+        while head != ledger.head:  # A reading is compared with one block, and a block can come during it.
+            head = ledger.head
+            health = await self.reader.read_health(
+                ACCOUNT.address, declare_service(self.world.author.workflow.compile(), 1)
+            )
         if not self.readings or codes_of(health) != codes_of(self.readings[-1][1]):
             self.world.log(
                 f"status: {health.state.value} {' '.join(each.detail for each in health.problems)}"
