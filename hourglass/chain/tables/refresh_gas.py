@@ -11,7 +11,7 @@ FIXED_GAS = 1_100_000
 STRATEGY_GAS = 4_000
 """The gas of listing one strategy. 3,200 measured."""
 OPERATOR_GAS = 105_000
-"""The gas for one member, apart from its stake. Storing its row takes half of it. 101,000 measured."""
+"""The gas for one member, apart from its stake. Storing its row takes half of it. 102,000 measured."""
 STAKE_GAS = 18_000
 """The gas of reading one member's stake in one strategy. 16,200 measured."""
 MAX_REFRESH_GAS = GAS_CAP * 9 // 10
