@@ -205,8 +205,8 @@ class Reason(Enum):
         (
             "If a newer table exists, start a new execution. If tables are punctual, shorten the phase's timeout. "
             "Anyone can refresh an AVS's own overdue table with "
-            "`hourglass avs join invitation.yaml --as payer --key FILE`. Report a late table of EigenLayer's to "
-            "EigenLayer."
+            "`hourglass avs join invitation.yaml --as payer --key FILE --rpc-url URL`. Report a late table of "
+            "EigenLayer's to EigenLayer."
         ),
     )
     TABLE_OVERDUE = (
@@ -217,7 +217,8 @@ class Reason(Enum):
             "interval."
         ),
         (
-            "Anyone can refresh an AVS's own table with `hourglass avs join invitation.yaml --as payer --key FILE`. "
+            "Anyone can refresh an AVS's own table with "
+            "`hourglass avs join invitation.yaml --as payer --key FILE --rpc-url URL`. "
             "Report a late table of EigenLayer's to EigenLayer. Work continues until the table expires, and resumes "
             "with the next one."
         ),

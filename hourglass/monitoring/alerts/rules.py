@@ -55,8 +55,8 @@ CONFIRMATIONS = MetricSeries("hourglass_aggregator_setting", {"name": "chain.con
 LIST_SLASHES = "Run `hourglass evidence slashes {{ $labels.operator_set }} --network agent.yaml`"
 LATE_TABLE_ADVICE = (
     "If the AVS keeps its own tables, anyone can refresh a late one with "
-    "`hourglass avs join invitation.yaml --as payer --key FILE` or `hourglass avs apply --key FILE`. Otherwise, "
-    "report the delay to EigenLayer."
+    "`hourglass avs join invitation.yaml --as payer --key FILE --rpc-url URL` or `hourglass avs apply --key FILE`. "
+    "Otherwise, report the delay to EigenLayer."
 )
 SUSPECT_VALUE = (
     "Transaction {{ $labels.transaction }} gave feed {{ $labels.feed }} on chain {{ $labels.chain }} the value "
