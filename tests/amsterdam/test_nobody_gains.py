@@ -90,6 +90,7 @@ def most_lost(bound: Bound, form: Form, loss: Loss) -> int:
 
 def test_every_reimbursing_function_is_measured() -> None:
     measured = {bound.function for bound in BOUNDS.values()}
+    measured |= {"AvsVerifier.refresh", "AvsVerifier.handOver"}  # in test_own_table_gas.py
     assert find_reimbursing_functions() == {*measured, *PART_OF_A_MEASURED_CALL, *OF_EARLIER_VAULTS}
 
 

@@ -24,8 +24,10 @@ SOURCES = [
     ("ParticipationLedger", "ParticipationLedger"),
     ("ParticipationRewards", "ParticipationRewards"),
     ("EquivocationJudge", "EquivocationJudge"),
+    ("Bn254AvsVerifier", "Bn254AvsVerifier"),
+    ("EcdsaAvsVerifier", "EcdsaAvsVerifier"),
 ]
-OTHERS = ("AccessControl", "SafeERC20")
+OTHERS = ("AccessControl", "SafeCast", "SafeERC20")
 """How errors begin that OpenZeppelin's contracts declare, and explain."""
 pytestmark = pytest.mark.timeout(400)  # The first build on a fresh machine, with the other tests beside it.
 

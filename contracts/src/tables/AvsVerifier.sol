@@ -30,7 +30,8 @@ abstract contract AvsVerifier is ICertificateVerifierErrors, TableFund {
 
     // ── Errors and events ────────────────────────────────────────────────────────────────────────────
 
-    /// @notice Tables are refreshed only on the stake chain, and handed over or reset only on other chains.
+    /// @notice Tables are refreshed only on the stake chain, and handed over or reset only on other chains. Send
+    /// the call to the verifier on the right chain.
     error WrongChain(uint256 stakeChain);
     /// @notice The operator set does not exist, or has keys of another curve. Call the verifier of the set's curve.
     error WrongCurve(uint8 expected, uint8 actual);
