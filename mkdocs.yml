@@ -176,6 +176,7 @@ nav:
           - reference/errors.md
       - AVSs:
           - reference/avs-file.md
+          - reference/operator-tables.md
           - reference/safe-batches.md
           - reference/slashing.md
           - reference/participation.md

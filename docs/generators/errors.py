@@ -152,8 +152,8 @@ SECTIONS = (
     Section("Releases", "Errors of the `Releases` contract.", ("Releases.sol",)),
     Section(
         "Certificate verifiers",
-        "Errors of EigenLayer's certificate verifiers, the BN254 library and the operator table Merkle tree. "
-        "`submitPhaseResult` can revert with these errors.",
+        "Errors of an AVS's own certificate verifiers and of EigenLayer's, the BN254 library and the operator table "
+        "Merkle tree. `submitPhaseResult` can revert with these errors.",
         (
             "interfaces/ICertificateVerifier.sol",
             "interfaces/IBN254CertificateVerifier.sol",
@@ -162,6 +162,12 @@ SECTIONS = (
             "libraries/OperatorInfoTree.sol",
         ),
         notices.VERIFIER,
+    ),
+    Section(
+        "An AVS's own tables",
+        "`Bn254AvsVerifier` and `EcdsaAvsVerifier` revert with these errors when they store an "
+        "[operator table](operator-tables.md), or pay from their balance.",
+        ("tables/AvsVerifier.sol", "tables/Snapshots.sol", "tables/TableFund.sol"),
     ),
     Section(
         "The registrar",

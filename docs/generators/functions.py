@@ -48,6 +48,7 @@ class Section:
 
 
 RESULTS = ("CertifiedResults.sol", "ConsumerCalls.sol")
+OWN_TABLES = ("tables/AvsVerifier.sol", "tables/TableFund.sol")
 CONSUMER = ("consumers/ResultConsumer.sol", "interfaces/IResultConsumer.sol")
 CHAINLINK = ("interfaces/IAggregatorV3.sol", "interfaces/IAggregator.sol")
 GUARDED_STREAM = ("consumers/GuardedStream.sol", "interfaces/IPythPrices.sol")
@@ -55,6 +56,8 @@ SECTIONS = (
     Section("WorkflowStateMachine", ("interfaces/IWorkflowStateMachine.sol",), "WorkflowRegistry"),
     Section("WorkflowRegistry", ("interfaces/IWorkflowStateMachine.sol",)),
     Section("TriggerConditions", ("interfaces/ITriggerConditions.sol",)),
+    Section("Bn254AvsVerifier", (*OWN_TABLES, "tables/Bn254AvsVerifier.sol")),
+    Section("EcdsaAvsVerifier", (*OWN_TABLES, "tables/EcdsaAvsVerifier.sol")),
     Section(
         "AtCostVault",
         (

@@ -64,7 +64,7 @@ def test_every_entry_names_code_that_exists(scope):
 
 
 def test_a_contract_in_the_scope_imports_only_the_scope_and_interfaces(scope):
-    allowed = {"core", "money", "delivery", "slashing", "interfaces"}
+    allowed = {"core", "tables", "money", "delivery", "slashing", "interfaces"}
     files = [file for file in scope.CONTRACTS.rglob("*.sol") if scope.parts_of_contract(file)[0] in allowed]
     outside = [
         f"{file.name} imports {path}"

@@ -1,11 +1,13 @@
 """The page about a month's costs states the default fees, and balances that add up."""
 
+import re
 from pathlib import Path
 
 import pytest
 
 from hourglass.avs.config import DEFAULT_FEES
 from hourglass.devtools.bench.monthly_gas import SCENARIOS
+from hourglass.devtools.bench.own_tables import MONTH_REFRESHES, SET_SIZES
 from hourglass.operations.declared.split import Needs, split_funding
 from hourglass.operations.project.settings import load_project
 
@@ -22,7 +24,7 @@ def test_the_fees_are_those_of_a_new_avs_file() -> None:
 def test_the_author_pays_what_the_others_get(template: str) -> None:
     months = [[float(cell) for cell in row[1:]] for row in ROWS if row[0] == f"`{template}`"]
     assert len(months) == 2
-    for author, operators, aggregators, avs, gas, unpaid in months:
+    for author, operators, aggregators, avs, gas, unpaid, *_ in months:
         assert author + operators + aggregators + avs + gas + unpaid == pytest.approx(0, abs=0.001)
         assert min(operators, aggregators, avs) > 0
 
@@ -33,7 +35,19 @@ def test_the_readme_rounds_the_figures_of_this_page(template: str) -> None:
     rows = [line.strip("| ").split(" | ") for line in readme.splitlines()]
     quoted = [row[2:] for row in rows if row[0] == f"`{template}`"]
     months = [row for row in ROWS if row[0] == f"`{template}`"]
-    assert quoted == [[f"{float(gas):.2f}", f"{-float(author):.2f}"] for _, author, *_, gas, _ in months]
+    assert quoted == [
+        [f"{float(gas):.2f}", f"{-float(author):.2f}"] for _, author, _, _, _, gas, *_ in months
+    ]
+
+
+def test_the_cost_of_the_tables_follows_from_the_benchmarks_gas() -> None:
+    benchmarks = (Path(__file__).parents[3] / "docs" / "benchmarks.md").read_text("utf-8")
+    for size in SET_SIZES:
+        (millions,) = re.findall(rf"(?m)^\| {size} \| ([\d.]+) / ([\d.]+) \|", benchmarks)
+        before, after = (MONTH_REFRESHES * float(figure) / 1_000 for figure in millions)
+        (stated,) = re.findall(rf"(?m)^\| {size} \| (.*) \|$", PAGE)
+        ether = [float(cell) for cell in stated.split(" | ")]
+        assert ether == pytest.approx([before * 0.5, after * 0.5, after * 100], rel=0.02)
 
 
 def test_the_keepers_readme_states_how_many_actions_use_up_a_day() -> None:
