@@ -381,7 +381,8 @@ def gas(
     )
     refreshes, months, by_base_fee = [], [], []
     if contracts is None:
-        monthly, price_wei = _import_benchmark("monthly_gas"), round(gas_price * 10**9)
+        monthly = _import_benchmark("monthly_gas")
+        price_wei = round(gas_price * 10**9)
         refreshes = _run_benchmark(
             "Refreshing operator tables", _import_benchmark("own_tables").measure(price_wei)
         )
