@@ -35,15 +35,15 @@ async def find_verifier_flaw(
         )
     machine = Address.parse(str(contracts.state_machine))
     for curve, getter in GETTERS.items():
-        (found,) = await chain.view(load_contract(MACHINE), machine, getter)
+        (actual,) = await chain.view(load_contract(MACHINE), machine, getter)
         if own[curve]:
             verifier = Address.parse(own[curve])
             # The owner's first operation sets the ECDSA verifier, and parties may join before it.
-            if found != verifier and (curve, found) != ("ecdsa", ZERO_ADDRESS):
-                return f"The state machine has {found} as its {getter}, not {verifier}."
+            if actual != verifier and (curve, actual) != ("ecdsa", ZERO_ADDRESS):
+                return f"The state machine has {actual} as its {getter}, not {verifier}."
             flaw = await _find_own_flaw(chain, avs, curve, verifier, known, stake_chain_id)
         else:
-            flaw = await _find_eigenlayer_flaw(chain, curve, found, known)
+            flaw = await _find_eigenlayer_flaw(chain, curve, actual, known)
         if flaw:
             return flaw
     return None
@@ -75,17 +75,17 @@ async def _find_own_flaw(
 
 
 async def _find_eigenlayer_flaw(
-    chain: EvmChain, curve: Curve, found: Address, known: EigenLayerAddresses
+    chain: EvmChain, curve: Curve, actual: Address, known: EigenLayerAddresses
 ) -> str | None:
-    if found == ZERO_ADDRESS:
+    if actual == ZERO_ADDRESS:
         return None
     expected = getattr(known, f"{curve}_verifier")
-    if not expected or found != Address.parse(expected):
+    if not expected or actual != Address.parse(expected):
         return (
-            f"The state machine has {found} as its {GETTERS[curve]}, not EigenLayer's verifier, "
+            f"The state machine has {actual} as its {GETTERS[curve]}, not EigenLayer's verifier, "
             f"{expected or 'whose address is not given'}."
         )
     # On a private chain, the AVS states EigenLayer's addresses. Nodes choose by the interface how they read tables.
-    if await chain.is_own_verifier(found):
-        return f"{found} is named as EigenLayer's {curve} verifier, but has the interface of an AVS's own."
+    if await chain.is_own_verifier(actual):
+        return f"{actual} is named as EigenLayer's {curve} verifier, but has the interface of an AVS's own."
     return None
