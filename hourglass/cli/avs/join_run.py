@@ -332,7 +332,7 @@ async def _write_settings(
                 await remote.read_config()
         await warn_about_endpoints(EndpointNeeds(role, source, config.chain), config.chains)
     # The first run creates the key for the bus, so only a later run can connect.
-    had_bus = home.uses_bus and "url" in (home.read().get("bus") or {})
+    had_bus = home.uses_bus and "url" in (home.read_settings().get("bus") or {})
     home.save(({"judge": str(judges[0])} if judges else {}) | values)
     if had_bus and config.bus and (problem := await try_bus(config.bus)):
         print_note(sanitize_for_terminal(f"The bus's version was not checked. {problem}"))
@@ -373,7 +373,7 @@ async def _open_account(home: PartyFolder, given: Given, safe: Address | None) -
         raise invalid_config_error("An aggregator signs by itself, so it cannot be a Safe: pass --key.")
     if safe:
         return None
-    key, saved = given.key_config, home.read().get("key")
+    key, saved = given.key_config, home.read_settings().get("key")
     if key is None and saved:
         key = check_settings(RawSettings(saved, None), KeyConfig)
     if key is not None:

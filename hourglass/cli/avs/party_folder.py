@@ -255,7 +255,7 @@ class PartyFolder:
         """True if the party needs a key for the bus."""
         return self.role is Role.aggregator or (self.role is Role.author and self.invitation.bus is not None)
 
-    def read(self) -> dict[str, Any]:
+    def read_settings(self) -> dict[str, Any]:
         """Return the existing settings, if any. Raises ConfigError if they belong to another AVS."""
         if not self.settings_file.exists():
             return {}
@@ -276,7 +276,7 @@ class PartyFolder:
         self, given: Given, destination_urls: Mapping[int, str], account: Address | None
     ) -> dict[str, Any]:
         """Return the existing settings, completed from the invitation and the options. Raises ConfigError."""
-        before, invitation = self.read(), self.invitation
+        before, invitation = self.read_settings(), self.invitation
         values = before | {
             "chain": self._source(before.get("chain", {}), given),
             "chains": self._destinations(before.get("chains") or [], destination_urls),
@@ -296,7 +296,7 @@ class PartyFolder:
         """Write the settings, and the files that they name. Never replaces a key. Raises ConfigError."""
         with file_errors(self.path):
             self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
-        before = self.read()
+        before = self.read_settings()
         if self.uses_bus and values["bus"] != before.get("bus"):
             save_bus_files(self.path, self.invitation)
         if not before or values != read_raw_settings(self.settings_file).values:
