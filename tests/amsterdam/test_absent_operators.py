@@ -22,7 +22,15 @@ from amsterdam.test_default_limits import (
     report_of,
     table_of,
 )
-from support.projects.bench_keepers import KEEPER, MAX_LOSS_GAS, act, now, open_funded, operator_set_of
+from support.projects.bench_keepers import (
+    KEEPER,
+    MAX_LOSS_GAS,
+    ON_WEEKLY_TABLES,
+    act,
+    now,
+    open_funded,
+    operator_set_of,
+)
 
 from aggregator.config import AggregatorConfig
 from aggregator.extensions.delivery.jobs.reports import CrossChainDeliveries
@@ -37,7 +45,7 @@ from hourglass.chain.transactions.pricing import TransactionCause
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import RollingBudget
 from hourglass.devtools.bench import template_service
-from hourglass.devtools.bench.monthly_gas import measure_month
+from hourglass.devtools.bench.monthly_gas import Scenario, measure_month
 from hourglass.devtools.bench.template_service import (
     GWEI,
     WEEK_S,
@@ -248,14 +256,18 @@ async def test_a_report_is_reimbursed_and_omits_the_destinations_stored_proofs(
 @pytest.mark.soak
 @pytest.mark.parametrize("fork", ["osaka", "amsterdam"])
 @pytest.mark.parametrize("gwei", [0.1, 0.5])
-async def test_a_months_balances_add_up(on_fork: Fork, fork: str, gwei: float) -> None:
+@pytest.mark.parametrize("keeper", [KEEPER, ON_WEEKLY_TABLES["keeper"]], ids=["own tables", "weekly tables"])
+async def test_a_months_balances_add_up(on_fork: Fork, keeper: Scenario, fork: str, gwei: float) -> None:
     on_fork(fork)
     with operator_set_of(100):
-        month = await measure_month(KEEPER, GasMarket.at_price(int(gwei * GWEI)))
+        month = await measure_month(keeper, GasMarket.at_price(int(gwei * GWEI)))
     balances = month.as_balances()
     sys.stdout.write(f"\n{fork}, {gwei} gwei: {balances}, payouts: {month.total(Step.PAYOUT).gas:,} gas\n")
     parties = "author", "operators", "aggregators", "AVS", "gas", "unpaid"
     assert abs(sum(balances[party] for party in parties)) < 0.00005
     assert len(set(month.balances.operators)) == 1
-    # At the higher price, one keeper's earnings under one table are worth too little for 100 payments, and so wait.
-    assert min(month.balances.operators) > 0 or (gwei == 0.5 and balances["unpaid"] > 0.02)
+    if keeper.has_own_tables and gwei == 0.5 and min(month.balances.operators) == 0:
+        # One keeper's earnings in 80 hours can be worth too little for 100 payments. They then stay in the vault.
+        assert balances["unpaid"] > 0.02
+    else:
+        assert min(month.balances.operators) > 0

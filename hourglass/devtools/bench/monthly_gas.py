@@ -77,6 +77,10 @@ class Scenario:
     """The time between the calls of a `watch`, or 0 for any other stream."""
     absent_operators: int = 0
     """The number of operators, from the smallest up, that sign no action or feed update."""
+    has_own_tables: bool = True
+    """False for a table a week, as EigenLayer's transporter publishes them."""
+    has_small_pools: bool = True
+    """True if one table's earnings are worth less than their payout at 100 gwei. Gas then falls after the month."""
 
 
 async def open_auction(chain: LocalChain, contracts: Mapping[str, Address], _: int = 0) -> None:
@@ -243,14 +247,16 @@ async def measure_month(scenario: Scenario, market: GasMarket, max_executions: i
     """
     with TemporaryDirectory(prefix="hourglass-") as folder:
         project = Path(folder) / "service"
-        async with open_template_service(project, scenario.template, market, has_own_tables=True) as service:
+        async with open_template_service(
+            project, scenario.template, market, has_own_tables=scenario.has_own_tables
+        ) as service:
             before = await _read_balances(service)
             executions = MONTH_S / fmean(scenario.alarm_gaps_s or [_period_s(service)])
             played = round(min(executions, max_executions or executions))
             for number in range(played):
                 await _play_execution(service, scenario, number)
             service.refresh_at = None  # Later tables would earn nothing, and belong to the next month.
-            waiting_wei = await _pay_last_pools(service)
+            waiting_wei = await _pay_last_pools(service, scenario)
             prices = await read_storage_prices(service.chain.rpc)
             after = await _read_balances(service)
     scale = executions / played
@@ -261,10 +267,10 @@ async def measure_month(scenario: Scenario, market: GasMarket, max_executions: i
     )
 
 
-async def _pay_last_pools(service: TemplateService) -> int:
+async def _pay_last_pools(service: TemplateService, scenario: Scenario) -> int:
     """Send the payouts that follow the month. Return the wei that were still unpaid when the last pool fell due.
 
-    One service's pools are too small for a payout at a high price, so a base fee above 1 gwei then falls to 0.5 gwei.
+    If the pools are too small for a payout at a high price, a base fee above 1 gwei then falls to 0.5 gwei.
     """
 
     async def pay_after(seconds: int) -> None:
@@ -273,7 +279,7 @@ async def _pay_last_pools(service: TemplateService) -> int:
 
     await pay_after(WEEK_S)
     waiting_wei = await service.unpaid_wei()
-    if service.market.base_fee_wei > GWEI:
+    if scenario.has_small_pools and service.market.base_fee_wei > GWEI:
         service.market = GasMarket.at_price(GWEI // 2)
         await pay_after(SLOT_S)
     for _ in range(PUBLIC_DAYS // PAYOUT_DAYS - 1):  # small pools wait for four weeks
@@ -328,6 +334,8 @@ def _scale_gains(
 
 
 async def _play_execution(service: TemplateService, scenario: Scenario, number: int) -> None:
+    if not scenario.has_own_tables:
+        await service.renew_weekly_table()
     execution = await service.start()
     execution.absent = service.operators[: scenario.absent_operators]
     if scenario.provoke is not None and scenario.call_gap_s:

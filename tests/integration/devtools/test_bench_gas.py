@@ -6,7 +6,7 @@ from statistics import fmean
 
 import pytest
 from support.chain.cached_reads import cache_yaml
-from support.projects.bench_keepers import KEEPER, UNTIL_KEEPER, earlier_form
+from support.projects.bench_keepers import KEEPER, ON_WEEKLY_TABLES, UNTIL_KEEPER, earlier_form
 from support.projects.margins import CHEAPEST, MOST_EXPENSIVE, assert_everybody_gains_but_not_by_sending
 
 from hourglass.chain.fees.measured_gas import SPONSORED_START
@@ -65,7 +65,8 @@ async def test_each_transaction_is_measured_on_the_given_contracts() -> None:
 @pytest.mark.processes
 async def test_keeper_is_profitable_for_every_party_at_lowest_and_highest_gas_price() -> None:
     for market in (CHEAPEST, MOST_EXPENSIVE):
-        assert_everybody_gains_but_not_by_sending(await measure_month(KEEPER, market, max_executions=3))
+        for keeper in (KEEPER, ON_WEEKLY_TABLES["keeper"]):
+            assert_everybody_gains_but_not_by_sending(await measure_month(keeper, market, max_executions=3))
         with earlier_form():
             assert_everybody_gains_but_not_by_sending(
                 await measure_month(UNTIL_KEEPER, market, max_executions=7)
@@ -73,7 +74,11 @@ async def test_keeper_is_profitable_for_every_party_at_lowest_and_highest_gas_pr
 
 
 @pytest.mark.processes
-@pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.template)
+@pytest.mark.parametrize(
+    "scenario",
+    [*SCENARIOS, *ON_WEEKLY_TABLES.values()],
+    ids=lambda scenario: scenario.template + ("" if scenario.has_own_tables else " on weekly tables"),
+)
 async def test_a_templates_month_meets_its_goal_and_the_estimate_of_validate(scenario: Scenario) -> None:
     month = await measure_month(scenario, GasMarket.at_price(GWEI // 2))
     assert_everybody_gains_but_not_by_sending(month)
@@ -81,10 +86,11 @@ async def test_a_templates_month_meets_its_goal_and_the_estimate_of_validate(sce
     assert month.total().gas <= scenario.goal * 1.02
     assert -month.as_balances()["author"] <= MONTH_GOALS_ETHER[scenario.template]
 
-    # The month ran on the AVS's own verifier, which has reimbursed almost all of nine refreshes.
-    assert len(month.refreshes) >= own_tables.MONTH_REFRESHES - 1
-    assert 0.95 < -month.balances.verifier / (month.refresh_gas * GWEI // 2) < 1
-    assert len(month.sent[Step.PAYOUT]) > MONTH_DAYS / 7 + 1, "each table has a payout of its own"
+    if scenario.has_own_tables:
+        # The verifier has reimbursed almost all of nine refreshes.
+        assert len(month.refreshes) >= own_tables.MONTH_REFRESHES - 1
+        assert 0.95 < -month.balances.verifier / (month.refresh_gas * GWEI // 2) < 1
+        assert len(month.sent[Step.PAYOUT]) > MONTH_DAYS / 7 + 1, "each table has a payout of its own"
 
     # The second half of the month creates no storage that later executions would reuse.
     sent = {step: costs[len(costs) // 2 :] for step, costs in month.sent.items()}

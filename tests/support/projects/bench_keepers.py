@@ -42,12 +42,31 @@ from hourglass.workflow.schedules.terms import DAY_S
 MAX_LOSS_GAS = 1_200
 """The gas deposit pays slightly less than a call costs."""
 (KEEPER,) = (scenario for scenario in SCENARIOS if scenario.template == "keeper")
+WEEKLY_GOALS = {
+    "security-monitor": (7, 11),
+    "keeper": (17, 22),
+    "price-oracle": (490, 565),
+    "yield": (18, 32),
+}
+"""The millions of gas that a month may take on weekly tables, before and after the fork."""
+ON_WEEKLY_TABLES = {
+    scenario.template: replace(
+        scenario,
+        goal=WEEKLY_GOALS[scenario.template][0] * MILLION,
+        goal_after_fork=WEEKLY_GOALS[scenario.template][1] * MILLION,
+        has_own_tables=False,
+        has_small_pools=scenario is KEEPER,
+    )
+    for scenario in SCENARIOS
+}
+"""Each template's month on an AVS that uses EigenLayer's tables, which has half as many pools to pay out."""
 UNTIL_KEEPER = replace(
-    KEEPER,
+    ON_WEEKLY_TABLES["keeper"],
     goal=42 * MILLION,
     goal_after_fork=65 * MILLION,
     alarm_gaps_s=(DAY_S,),
     call_gap_s=0,
+    has_small_pools=False,
 )
 """The month of the earlier form, which `earlier_form` must put in the template's place."""
 
