@@ -7,7 +7,7 @@ chain:
   deliveries: "0x0000000000000000000000000000000000000000" # DELIVERIES
   schedules: "0x0000000000000000000000000000000000000000" # SCHEDULES
   releases: "0x0000000000000000000000000000000000000000" # RELEASES
-  # Required on Base, or if rpc_url is not an archive node:
+  # If the AVS uses EigenLayer's operator tables, required on Base or if rpc_url is not an archive node:
   # eigenlayer: {rpc_url: https://ethereum-archive.example.org}
 # `hourglass status` asks an aggregator whether a stream is ticking. Without one, it reports "unknown":
 # aggregators: [https://aggregator.example.org]
