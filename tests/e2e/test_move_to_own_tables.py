@@ -26,7 +26,7 @@ from hourglass.project.contract_addresses import read_addresses
 from hourglass.testing.story import LocalChain
 from hourglass.workflow.identifiers import WORD_BYTES
 
-pytestmark = [pytest.mark.network, pytest.mark.soak, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.network, pytest.mark.timeout(900)]
 
 OPERATORS = "operator-1", "operator-2"
 SETTINGS = dict.fromkeys(OPERATORS, "agent.yaml") | {

@@ -165,6 +165,6 @@ def test_a_fix_meets_the_same_share_and_the_next_issue_the_next_share(tmp_path, 
 
     monkeypatch.setattr(rotation, "MAX_COMMITS", 3)
     (tmp_path / ".ci").mkdir()
-    (tmp_path / rotation.FILE).write_text("3\n")
-    assert [commit() for _ in range(4)] == [3, 3, 3, 4], "a forgotten share advances in the end"
+    (tmp_path / rotation.FILE).write_text("4\n")
+    assert [commit() for _ in range(4)] == [4, 4, 4, 5], "a forgotten share advances in the end"
     assert rotation.advance(tmp_path) == rotation.due_share(tmp_path) == commit() == 1
