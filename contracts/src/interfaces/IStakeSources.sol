@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: MIT
-pragma solidity ^0.8.30;
+pragma solidity ^0.8.27;
 
 import {BN254} from "../libraries/BN254.sol";
 import {OperatorSet} from "./ICertificateVerifier.sol";

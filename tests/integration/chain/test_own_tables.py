@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 import pytest_asyncio
+from support.chain.transactions import enqueue
 from support.guides.avs_launch import Launch, join, start_launch
 
 from hourglass.avs.deployment import KEYS, MANAGER
@@ -70,7 +71,7 @@ class Avs:
         """Send a call, without waiting for its block."""
         data = "0x" + load_contract(contract).encode_call(*call).hex()
         transaction = {"from": self.launch.address(name), "to": to, "data": data, "gas": hex(3_000_000)}
-        await self.launch.source.request("eth_sendTransaction", transaction)
+        await enqueue(self.launch.source, transaction)
 
     async def refresh(self, curve: str) -> None:
         await self.enqueue(
