@@ -16,6 +16,13 @@ import {AvsVerifier} from "../../src/tables/AvsVerifier.sol";
 import {EcdsaOperators} from "./EcdsaOperators.sol";
 import {MultiplesOfG2} from "./MultiplesOfG2.sol";
 
+interface TableVm {
+    function mockCall(address callee, bytes calldata data, bytes calldata returnData) external;
+    function deal(address account, uint256 balance) external;
+    function txGasPrice(uint256 price) external;
+    function fee(uint256 baseFee) external;
+}
+
 /// @title An AVS's own verifiers over the mocks of EigenLayer, with the same five operators in a set of each curve
 /// @notice `table` and `ecdsaTable` are these verifiers, so the other fixtures' certificates are valid for them.
 /// Operator i has the weight `SHARES * weightOf(i)`. The test contract is the AVS's registrar.
