@@ -112,18 +112,19 @@ class Applier:
 
         A call that this account cannot pay for is left waiting, because the AVS's changes do not depend on it.
         """
-        site, sent_before = self.deployment.source, len(self.sent)
+        site = self.deployment.source
+        sent_before = len(self.sent)
         for change in await plan_upkeep(self.deployment):
-            obstacle = (
-                "Run this command with any --key." if self.account is None else await self._try(site, change)
-            )
-            if obstacle:
-                detail = f"Someone must {change.description}. {obstacle}"
+            problem = await self._send_upkeep(site, change)
+            if problem is not None:
+                detail = f"Someone must {change.description}. {problem}"
                 self.waiting.append({"chain": site.chain_id, "for": "upkeep", "detail": detail})
         return len(self.sent) > sent_before
 
-    async def _try(self, site: AvsSite, change: Change) -> str:
-        """Send one call of the upkeep. Return what keeps the account from sending it, or an empty string."""
+    async def _send_upkeep(self, site: AvsSite, change: Change) -> str | None:
+        """Send one call of the upkeep. Return the reason why the account cannot send it, or None."""
+        if self.account is None:
+            return "Run this command with any --key."
         try:
             await self._send(site, change)
         except ChainError as error:
@@ -133,7 +134,7 @@ class Applier:
             # first, it is no longer due.
             if not isinstance(error, RevertedError) or change in await plan_upkeep(self.deployment):
                 raise
-        return ""
+        return None
 
     def require_useful_key(self) -> None:
         """Raise ConfigError if the account sent nothing, and another account's key is needed."""

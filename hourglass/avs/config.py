@@ -368,7 +368,7 @@ class AvsConfig(StrictModel):
     chains: tuple[DestinationChain, ...] = Field(default=(), max_length=16)
     """Destination chains."""
     tables: Literal["own", "eigenlayer"] = "eigenlayer"
-    """Who keeps the operator tables. With `own`, which `avs init` writes, the AVS has verifiers that anyone can
+    """The source of the operator tables. With `own`, which `avs init` writes, the AVS has verifiers that anyone can
     refresh. With `eigenlayer`, every result depends on EigenLayer's off-chain transporter. Destination chains and
     TaskMailbox tasks need `eigenlayer`. A state machine cannot change its verifiers.
     """

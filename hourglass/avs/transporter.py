@@ -65,7 +65,8 @@ async def find_late_root(chain: EvmChain, verifier: Address) -> LateRoot | None:
 
 async def list_late_roots(deployment: AvsDeployment) -> list[LateRoot]:
     """Return the late root of each chain on which the AVS needs EigenLayer's tables. Raises ChainError."""
-    config, roots = deployment.config, []
+    config = deployment.config
+    roots = []
     if config.has_own_tables:
         return []
     needs = [(deployment.source, config.operator_sets, config.chain.max_table_age_s)]

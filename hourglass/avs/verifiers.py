@@ -62,15 +62,16 @@ async def _find_own_flaw(
             f"The {curve} verifier {verifier} cannot read the operators' stake, because EigenLayer's core contracts "
             f"are not on chain {chain.chain_id}."
         )
-    manager, keys = Address.parse(known.allocation_manager), Address.parse(known.key_registrar)
+    manager = Address.parse(known.allocation_manager)
+    keys = Address.parse(known.key_registrar)
     contract = OWN_VERIFIERS[curve]
     if await is_genuine_verifier(
         chain, contract, verifier, avs=avs, allocation_manager=manager, key_registrar=keys
     ):
         return None
     return (
-        f"The {curve} verifier {verifier} is no known build of {contract} for the AVS {avs}, the allocation manager "
-        f"{manager} and the key registrar {keys}. It is either false, or from a newer release than this one."
+        f"The {curve} verifier {verifier} is not a known build of {contract} for the AVS {avs}, the allocation "
+        f"manager {manager} and the key registrar {keys}. It is either false, or from a newer release than this one."
     )
 
 

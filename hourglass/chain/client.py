@@ -70,7 +70,8 @@ class EvmChain(ContractCalls):
         self.simulate_phases_after_results = state.simulate_phases_after_results
         self.operator_table, self.stored_non_signers = state.operator_table, state.stored_non_signers
         self.cached_table = state.cached_table
-        self.has_own_tables, self.is_own_verifier = state.has_own_tables, state.is_own_verifier
+        self.has_own_tables = state.has_own_tables
+        self.is_own_verifier = state.is_own_verifier
 
         self.head, self.block, self.start_block = events.head, events.block, events.start_block
         self.block_by_hash = events.block_by_hash

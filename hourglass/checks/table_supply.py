@@ -30,7 +30,8 @@ async def check_verifier_balances(source: EvmChain) -> AsyncIterator[CheckResult
     for verifier in await open_own_verifiers(source):
         if not (gas := await _estimate_gas(verifier)):
             continue
-        balance_wei, about = await verifier.balance(), f"verifier {verifier.address}"
+        balance_wei = await verifier.balance()
+        about = f"verifier {verifier.address}"
         refreshes = balance_wei // (gas * FUNDED_GAS_PRICE_WEI)
         seen = (
             f"The verifier has {ETHER.format_amount(balance_wei)}, which reimburses {refreshes:,} refreshes of its "
@@ -45,7 +46,9 @@ async def check_verifier_balances(source: EvmChain) -> AsyncIterator[CheckResult
 
 async def _estimate_gas(verifier: OwnVerifier) -> int:
     """Return the gas of refreshing each of the verifier's operator sets that has members."""
-    gas, abi, manager = 0, load_contract(MANAGER), await verifier.read_one("allocationManager")
+    gas = 0
+    abi = load_contract(MANAGER)
+    manager = await verifier.read_one("allocationManager")
     for key in await verifier.operator_sets():
         (members,) = await verifier.chain.view(abi, manager, "getMembers", key)
         (strategies,) = await verifier.chain.view(abi, manager, "getStrategiesInOperatorSet", key)

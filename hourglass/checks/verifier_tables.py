@@ -61,10 +61,8 @@ def grade_table(latest: TableFacts | None, limits: TableLimits) -> CheckResult |
     verdict = judge_table(latest, limits)
     if not verdict.is_accepted:
         return fails(verdict.detail, verdict.reason, verdict.advice)
-    seen, advice = (
-        f"The latest table is of {format_timestamp(latest.timestamp)}.",
-        latest.remedy_for_age.value,
-    )
+    seen = f"The latest table is of {format_timestamp(latest.timestamp)}."
+    advice = latest.remedy_for_age.value
     if (until := verdict.valid_until) is not None:
         seen += f" A newer one is needed in {(until - latest.as_of) / 3_600:.1f} h."
         if until - latest.as_of < min(STALE_WARNING_S, (until - latest.timestamp) / 4):

@@ -14,12 +14,14 @@ from hourglass.chain.tables.refreshing import RefreshCause
 from hourglass.chain.transactions.pricing import BASE_FEE_GROWTH, reimbursable_price
 
 POLL_BLOCKS = 15
-MIN_POLL_S, MAX_POLL_S = 2.0, 180.0
+MIN_POLL_S = 2.0
+MAX_POLL_S = 180.0
 USUAL_GAS_PRICE_WEI = 2 * 10**9
 """The price at which `avs apply` funds a verifier. A regular refresh waits while the base fee is higher."""
 MAX_GAS_WAIT_S = TRANSPORT_GRACE_S - 3_600
 """The longest wait for cheaper gas. The last hour before the table is overdue is left for failover."""
-FIRST_PAUSE_S, MAX_PAUSE_S = 1_800.0, DAY_S
+FIRST_PAUSE_S = 1_800.0
+MAX_PAUSE_S = DAY_S
 
 
 class Hold(Enum):

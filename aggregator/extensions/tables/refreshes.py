@@ -134,7 +134,8 @@ class RefreshWork(Work[DueRefresh]):
 
     async def _read_funds(self, verifier: TableRefresher) -> None:
         sets = [key for key, tracked in self.sets.items() if tracked.verifier.address == verifier.address]
-        rows, balance_wei = [await verifier.count_rows(key) for key in sets], await verifier.balance()
+        rows = [await verifier.count_rows(key) for key in sets]
+        balance_wei = await verifier.balance()
         self.funds[verifier.address] = Funds(
             balance_wei, refresh_rule.count_funded_refreshes(balance_wei, rows)
         )
@@ -159,8 +160,10 @@ class RefreshWork(Work[DueRefresh]):
         due = tracked.due
         if due is None or due.latest != latest:
             due = DueRefresh(tracked, latest, RetryState(self.now, RETRY_POLICY))
-            tracked.due, tracked.failure = due, None
-        due.cause, due.age_s = cause, (await self.chain.head()).timestamp - latest
+            tracked.due = due
+            tracked.failure = None
+        due.cause = cause
+        due.age_s = (await self.chain.head()).timestamp - latest
         if cause is RefreshCause.ROSTER:
             await self._follow_roster(tracked)
         hold = await self._find_hold(due)
@@ -170,7 +173,8 @@ class RefreshWork(Work[DueRefresh]):
             due.progress.since = self.now  # All aggregators see a hold end at about the same time.
         if hold is not None and cause is RefreshCause.STAKE:
             tracked.failure = None
-        due.hold, due.is_ready = hold, hold is None
+        due.hold = hold
+        due.is_ready = hold is None
 
     async def _follow_roster(self, tracked: TrackedSet) -> None:
         """Keep a pause that a staker has caused from delaying a later join, exit or slash."""
@@ -180,7 +184,8 @@ class RefreshWork(Work[DueRefresh]):
             tracked.losses.resume_for_new_roster()
 
     async def _find_hold(self, due: DueRefresh) -> Hold | None:
-        verifier, operator_set = due.tracked.verifier, due.tracked.operator_set
+        verifier = due.tracked.verifier
+        operator_set = due.tracked.operator_set
         if due.tracked.losses.is_paused(due.cause, due.age_s, self.now):
             return Hold.RECENT_LOSS
         if due.cause is RefreshCause.ROSTER:
@@ -225,7 +230,8 @@ class RefreshWork(Work[DueRefresh]):
         await self._survey()
 
     async def _record_failure(self, item: DueRefresh, error: ChainError) -> None:
-        tracked, is_optional = item.tracked, item.cause is RefreshCause.STAKE
+        tracked = item.tracked
+        is_optional = item.cause is RefreshCause.STAKE
         was_mined = isinstance(error, RevertedError) and error.was_mined
         if not is_optional and not (isinstance(error, RevertedError) and error.error_name == NOT_DUE):
             tracked.failure = error.reason

@@ -18,7 +18,8 @@ import {TableFund} from "./TableFund.sol";
 /// @title An AVS's own operator tables, which need no off-chain service
 /// @notice On the stake chain, anyone refreshes a table, which holds what EigenLayer records for the operator set: its
 /// members' keys, and their slashable shares of its strategies. The AVS decides in EigenLayer whom it admits and which
-/// strategies count, and has no other say. A strategy that it removes is no longer slashable, even under earlier tables.
+/// strategies count, and controls nothing else in a table. A strategy that it removes is no longer slashable, even under
+/// earlier tables.
 /// On any other chain, the owner installs a first table, and a quorum of each table hands over to the next.
 /// The two subclasses verify certificates as EigenLayer's verifiers do, and have those of their views that this
 /// project's contracts call. They cannot be upgraded.
@@ -45,7 +46,7 @@ abstract contract AvsVerifier is ICertificateVerifierErrors, TableFund {
     /// @notice The threshold for handovers is out of range. Use `lowest` to 10,000 basis points.
     error HandoverThresholdOutOfRange(uint16 lowest, uint16 actual);
 
-    /// @dev A refresh's timestamp is no topic, so that its simulation at another time has the same topics.
+    /// @dev A refresh's timestamp is not indexed, so that its simulation at another time has the same topics.
     event TableRefreshed(bytes32 indexed setKey, uint32 referenceTimestamp, RefreshRules.Cause cause);
     /// @dev The snapshot and the certificate are the evidence against the signers of a false table.
     event TableHandedOver(bytes32 indexed setKey, uint32 indexed referenceTimestamp, bytes snapshot, bytes certificate);
@@ -339,7 +340,7 @@ abstract contract AvsVerifier is ICertificateVerifierErrors, TableFund {
 
     /// @dev Returns the members that have a key, with the shares that stay slashable for the whole deallocation delay.
     /// A deallocation that begins in this block ends at the horizon, so every pending one is left out. An operator that
-    /// has left is no member, and a queued withdrawal is no longer among its operator's shares.
+    /// has left is not a member, and a queued withdrawal is no longer among its operator's shares.
     function _readMembers(OperatorSet calldata set, address[] memory strategies)
         private
         view

@@ -23,7 +23,7 @@ library RefreshRules {
         STAKE // more than a twentieth of the stake has moved
     }
 
-    /// @notice What the rules remember about an operator set.
+    /// @notice The state that the rules keep for an operator set.
     /// @param latest The latest table's reference timestamp, or zero.
     /// @param limitedUntil The time at which the rate limit allows a whole burst again.
     /// @param roster A hash of the members with their keys, the strategies and the number of slashes, at the latest

@@ -10,8 +10,8 @@ import {Member, Snapshots} from "../../src/tables/Snapshots.sol";
 import {Test} from "../support/Test.sol";
 
 /// @title EigenLayer's views of an ECDSA set with two members and one strategy, which return any numbers
-/// @notice As in EigenLayer, a deallocation counts if it ends by the block that the caller names, and it ends one block
-/// more than the delay after it began.
+/// @notice Follows EigenLayer's rule: a deallocation counts if it ends by the block that the caller names, and it ends
+/// one block more than the delay after it began.
 contract ScriptedStake {
     uint32 public DEALLOCATION_DELAY;
     uint256 private first;

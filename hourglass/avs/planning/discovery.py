@@ -163,7 +163,8 @@ def _place_verifiers(deployment: AvsDeployment) -> None:
 
 async def _place_state_machine(site: AvsSite, avs: Address) -> None:
     """Place the state machine of this release, unless the owner has set up that of an earlier one."""
-    timelock, verifier = str(site.timelock), str(site.verifier("bn254"))
+    timelock = str(site.timelock)
+    verifier = str(site.verifier("bn254"))
     # The aggregators are set later, so that editing them does not change the address.
     initialize = load_contract(MACHINE).encode_call("initialize", timelock, verifier, str(avs), [timelock])
 

@@ -89,7 +89,8 @@ async def _check_state_machine(deployment: AvsDeployment) -> None:
     site = deployment.source
     machine = site.addresses["state_machine"]
     if await site.chain.has_code(machine):
-        verifier, expected = await site.read(MACHINE, machine, "verifier"), site.verifier("bn254")
+        verifier = await site.read(MACHINE, machine, "verifier")
+        expected = site.verifier("bn254")
         if verifier != expected:
             remedy = await _explain_other_verifier(deployment, verifier)
             raise invalid_config_error(
@@ -141,7 +142,8 @@ async def _check_set_sizes(deployment: AvsDeployment) -> None:
 
     Once the state machine exists, only the listed operators count, so that a file which ejects members can be applied.
     """
-    config, site = deployment.config, deployment.stake
+    config = deployment.config
+    site = deployment.stake
     is_launched = await site.chain.has_code(site.addresses["state_machine"])
     for entry in config.operator_sets:
         size = await read_set_size(deployment, deployment.operator_set_id(entry))

@@ -238,7 +238,8 @@ async def await_tables(deployment: AvsDeployment) -> Findings:
 
 
 async def _stake_in_table(site: AvsSite, avs: Address, entry: OperatorSetConfig) -> int | None:
-    verifier, key = site.verifier(entry.curve), (avs, entry.id)
+    verifier = site.verifier(entry.curve)
+    key = (avs, entry.id)
     if not (timestamp := await site.read("OperatorTable", verifier, "latestReferenceTimestamp", key)):
         return None
     # The ECDSA verifier reverts for a table without operators.

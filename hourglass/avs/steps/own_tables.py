@@ -1,6 +1,6 @@
 """Steps for an AVS's own tables, and their upkeep: due refreshes, and the balance that reimburses refreshes.
 
-Upkeep recurs and anyone may send it, so it is no difference between the file and the chains, and blocks no change.
+Upkeep recurs and anyone may send it, so a plan lists it apart from the changes, which never wait for it.
 """
 
 from hourglass.avs.config import OperatorSetConfig
@@ -13,7 +13,8 @@ from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.tables.refreshing import OwnVerifier, RefreshCause
 from hourglass.workflow.identifiers import Address
 
-FUNDED_REFRESHES, FUNDED_GAS_PRICE_WEI = 30, 2 * 10**9
+FUNDED_REFRESHES = 30
+FUNDED_GAS_PRICE_WEI = 2 * 10**9
 """A top-up covers 100 days of regular refreshes at this price. The price is fixed, so that a plan made in a gas spike
 does not move fifty times as much.
 """
@@ -45,7 +46,8 @@ async def plan_upkeep(deployment: AvsDeployment) -> list[Change]:
 
 
 async def _plan_refresh(deployment: AvsDeployment, entry: OperatorSetConfig) -> Change | None:
-    site, key = deployment.source, deployment.operator_set_id(entry)
+    site = deployment.source
+    key = deployment.operator_set_id(entry)
     verifier = OwnVerifier.at(site.chain, site.verifier(entry.curve))
     if await _read_curve(deployment, entry) != CURVE_TYPES[entry.curve]:
         return None
@@ -58,7 +60,8 @@ async def _plan_refresh(deployment: AvsDeployment, entry: OperatorSetConfig) -> 
 
 
 async def _plan_top_up(deployment: AvsDeployment, curve: Curve) -> Change | None:
-    site, verifier = deployment.source, deployment.source.verifier(curve)
+    site = deployment.source
+    verifier = deployment.source.verifier(curve)
     gas = await _estimate_gas(deployment, curve)
     target_wei = -(-gas * FUNDED_REFRESHES * FUNDED_GAS_PRICE_WEI // ROUNDING_WEI) * ROUNDING_WEI
     if (balance_wei := await site.chain.balance(verifier)) >= target_wei // TOP_UP_DIVISOR:
@@ -74,7 +77,8 @@ async def _plan_top_up(deployment: AvsDeployment, curve: Curve) -> Change | None
 
 async def _estimate_gas(deployment: AvsDeployment, curve: Curve) -> int:
     """Return the gas of refreshing each of a curve's sets once. A set that the file drops counts while it has rows."""
-    site, gas = deployment.source, 0
+    site = deployment.source
+    gas = 0
     entries = {deployment.operator_set_id(entry): entry for entry in deployment.config.operator_sets}
     for key, entry in entries.items():
         if entry.curve == curve:
@@ -88,7 +92,8 @@ async def _estimate_gas(deployment: AvsDeployment, curve: Curve) -> int:
 
 
 async def _read_curve(deployment: AvsDeployment, entry: OperatorSetConfig) -> int:
-    site, key = deployment.stake, deployment.operator_set_id(entry)
+    site = deployment.stake
+    key = deployment.operator_set_id(entry)
     return int(await site.read(KEYS, site.eigenlayer("key_registrar"), "getOperatorSetCurveType", key))
 
 
@@ -114,7 +119,8 @@ async def flag_foreign_owners(deployment: AvsDeployment) -> Findings:
 
 async def flag_overfull_sets(deployment: AvsDeployment) -> Findings:
     """Flag each set that has, or can get, more members than one refresh can hold."""
-    config, site = deployment.config, deployment.stake
+    config = deployment.config
+    site = deployment.stake
     for entry in config.operator_sets if config.has_own_tables else ():
         current = await read_set_size(deployment, deployment.operator_set_id(entry))
         planned = current.after(config, entry)

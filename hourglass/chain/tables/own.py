@@ -28,7 +28,8 @@ from hourglass.workflow.identifiers import (
     ReferenceTimestamp,
 )
 
-BN254_VERIFIER, ECDSA_VERIFIER = "Bn254AvsVerifier", "EcdsaAvsVerifier"
+BN254_VERIFIER = "Bn254AvsVerifier"
+ECDSA_VERIFIER = "EcdsaAvsVerifier"
 KEY_TYPES = ["(uint256,uint256)", "(uint256[2],uint256[2])"]
 """The ABI types of a BN254 key in the event `TableKeys`."""
 SETTLING_S = 60.0
@@ -142,7 +143,8 @@ class OwnTables:
         self, verifier: Address, key: TableKey, block: BlockNumber
     ) -> tuple[bytes, ...]:
         """Return each row's key from the log of the refresh, or none if the endpoint lacks that log."""
-        (operator_set, _), contract = key, load_contract(BN254_VERIFIER)
+        operator_set, _ = key
+        contract = load_contract(BN254_VERIFIER)
         topics = contract.event_topic("TableKeys"), operator_set.key
         try:
             logs = await self.read_logs(verifier, topics, block, block)

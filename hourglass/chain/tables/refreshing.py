@@ -101,7 +101,8 @@ class OwnVerifier(DeployedContract):
 
     async def roster(self, operator_set: OperatorSetId) -> Hashable:
         """Return the set's members, its strategies and the number of its slashes."""
-        abi, manager = load_contract("LocalAllocationManager"), await self.read_one("allocationManager")
+        abi = load_contract("LocalAllocationManager")
+        manager = await self.read_one("allocationManager")
         views = "getMembers", "getStrategiesInOperatorSet", "getSlashCount"
         return tuple([await self.chain.view(abi, manager, view, operator_set) for view in views])
 

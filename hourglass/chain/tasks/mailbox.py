@@ -164,10 +164,8 @@ async def open_mailbox(chain: EvmChain, config: ChainConfig) -> EvmTaskMailbox |
 
 async def _require_same_verifier(mailbox: EvmTaskMailbox) -> None:
     """Raise ConfigError unless tasks pin the tables of the state machine's verifier, the only ones that nodes read."""
-    (own,), theirs = (
-        await mailbox.chain.read("verifier"),
-        await mailbox.read_one("BN254_CERTIFICATE_VERIFIER"),
-    )
+    (own,) = await mailbox.chain.read("verifier")
+    theirs = await mailbox.read_one("BN254_CERTIFICATE_VERIFIER")
     if theirs != own:
         raise invalid_config_error(
             f"`chain.task_mailbox`: the mailbox {mailbox.address} verifies results with the operator tables of "

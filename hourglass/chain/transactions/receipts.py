@@ -69,7 +69,8 @@ async def refresh_paid_wei(
     logs = [log for log in receipt["logs"] if log["topics"][:1] == [GAS_REIMBURSED_TOPIC]]
     if not logs:
         return 0
-    verifiers, contract = await find_verifiers(), load_contract("Bn254AvsVerifier")
+    verifiers = await find_verifiers()
+    contract = load_contract("Bn254AvsVerifier")
     events = (decode_log(contract, log) for log in logs if Address.parse(log["address"]) in verifiers)
     sender = Address.parse(receipt["from"])
     return sum(fields["paid"] for _, fields in filter(None, events) if fields["caller"] == sender)

@@ -164,7 +164,8 @@ class StakeChecks:
         """Check on each chain that the latest table exists, expires, is still valid and has enough stake."""
         source, next_staleness_s = self.deployment.source, await self._staleness_s()
         for site in (source, *self.destinations):
-            verifier, where = site.verifier(self.entry.curve), f"on chain {site.chain_id}"
+            verifier = site.verifier(self.entry.curve)
+            where = f"on chain {site.chain_id}"
             if (latest := await TableChecker().read(site.chain, TableId(self.key, LATEST), verifier)) is None:
                 advice = FIRST_REFRESH_ADVICE if self._has_own_tables else MORE_STAKE_ADVICE
                 yield fails(f"There is no table {where}.", Reason.TABLE_UNAVAILABLE, advice)

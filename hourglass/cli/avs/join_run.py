@@ -240,7 +240,9 @@ class JoinRun:
 
 async def verify_state_machine(source: EvmChain, invitation: Invitation) -> None:
     """Raise ConfigError unless the state machine has the invitation's AVS and genuine verifiers."""
-    avs, chain, stake = Address.parse(invitation.avs), invitation.chain, invitation.stake_chain
+    avs = Address.parse(invitation.avs)
+    chain = invitation.chain
+    stake = invitation.stake_chain
     (served,) = await source.view(source.machine, source.state_machine, "avs")
     if served not in (avs, ZERO_ADDRESS):
         raise invalid_config_error(
@@ -373,7 +375,8 @@ async def _open_account(home: PartyFolder, given: Given, safe: Address | None) -
         raise invalid_config_error("An aggregator signs by itself, so it cannot be a Safe: pass --key.")
     if safe:
         return None
-    key, saved = given.key_config, home.read_settings().get("key")
+    key = given.key_config
+    saved = home.read_settings().get("key")
     if key is None and saved:
         key = check_settings(RawSettings(saved, None), KeyConfig)
     if key is not None:

@@ -276,7 +276,8 @@ class PartyFolder:
         self, given: Given, destination_urls: Mapping[int, str], account: Address | None
     ) -> dict[str, Any]:
         """Return the existing settings, completed from the invitation and the options. Raises ConfigError."""
-        before, invitation = self.read_settings(), self.invitation
+        before = self.read_settings()
+        invitation = self.invitation
         values = before | {
             "chain": self._source(before.get("chain", {}), given),
             "chains": self._destinations(before.get("chains") or [], destination_urls),

@@ -66,7 +66,8 @@ async def review_plan(deployment: AvsDeployment, file: Path) -> tuple[AvsPlan, d
 
 async def _warn_of_transporter(deployment: AvsDeployment) -> str | None:
     """Return a warning for a launch with EigenLayer's tables, which cannot change afterwards, or None."""
-    config, site = deployment.config, deployment.source
+    config = deployment.config
+    site = deployment.source
     if (
         config.has_own_tables
         or not config.operator_sets

@@ -379,7 +379,9 @@ def gas(
     rows = _run_benchmark(
         "Sending transactions on a local chain", _import_benchmark("gas").measure(contracts)
     )
-    refreshes, months, by_base_fee = [], [], []
+    refreshes = []
+    months = []
+    by_base_fee = []
     if contracts is None:
         monthly = _import_benchmark("monthly_gas")
         price_wei = round(gas_price * 10**9)

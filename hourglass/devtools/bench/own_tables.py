@@ -145,8 +145,10 @@ async def deploy_with_own_tables(
     contracts: OwnTableContracts, aggregators: Sequence[Address], fees: FeesConfig
 ) -> Deployment:
     """Deploy a local network without a judge on these verifiers, and store the BN254 set's first table."""
-    anvil, admin = contracts.anvil, contracts.anvil.accounts[0]
-    bn254, ecdsa = contracts.verifiers["bn254"], contracts.verifiers["ecdsa"]
+    anvil = contracts.anvil
+    admin = contracts.anvil.accounts[0]
+    bn254 = contracts.verifiers["bn254"]
+    ecdsa = contracts.verifiers["ecdsa"]
     addresses = EigenLayerAddresses(
         bn254_verifier=str(bn254), ecdsa_verifier=str(ecdsa), key_registrar=str(contracts.registrar)
     )
@@ -185,7 +187,8 @@ async def measure(gas_price_wei: int, sizes: Sequence[int] = SET_SIZES) -> list[
 
     The set has one strategy, and the verifier reimburses the caller.
     """
-    rows, admitted = [], 0
+    rows = []
+    admitted = 0
     async with Anvil.start() as anvil:
         contracts = await OwnTableContracts.deploy(anvil)
         deployed = await deploy_with_own_tables(contracts, [anvil.accounts[1].address], LOCAL_FEES)
@@ -210,18 +213,18 @@ def _make_member(number: int) -> Member:
 async def _measure_refresh(
     chain: EvmChain, contracts: OwnTableContracts, curve: Curve, size: int, gas_price_wei: int
 ) -> dict[str, Any]:
-    anvil, operator_set = contracts.anvil, OPERATOR_SETS[curve]
-    verifier, sender = (
-        OwnVerifier.at(chain, contracts.verifiers[curve]),
-        TransactionSender(chain, anvil.accounts[1]),
-    )
+    anvil = contracts.anvil
+    operator_set = OPERATOR_SETS[curve]
+    verifier = OwnVerifier.at(chain, contracts.verifiers[curve])
+    sender = TransactionSender(chain, anvil.accounts[1])
     for wait_s in (1, REFRESH_INTERVAL_S):  # The first refresh adds the new members.
         await anvil.mine_at(await anvil.block_timestamp() + wait_s)
         receipt = await sender.send(verifier.build_refresh_call(operator_set))
     snapshot, _, _ = await verifier.read(
         "snapshotOf", operator_set, await verifier.latest_timestamp(operator_set)
     )
-    prices, slots = await read_storage_prices(anvil.rpc), await read_new_slots(chain, receipt)
+    prices = await read_storage_prices(anvil.rpc)
+    slots = await read_new_slots(chain, receipt)
     after_fork = receipt.gas_used
     if not prices.is_metered_separately:
         code_bytes = len(snapshot) + 1  # The verifier stores a STOP instruction before the snapshot.

@@ -229,7 +229,8 @@ class TemplateService:
 
     async def read_table(self, view: PhaseView) -> OperatorTable:
         """Return the table of a running phase, and remember it for the payouts."""
-        operator_set, timestamp = view.operator_set, view.reference_timestamp
+        operator_set = view.operator_set
+        timestamp = view.reference_timestamp
         table = await self.chain.operator_table(operator_set, timestamp)
         assert isinstance(table, OperatorTable)
         self.tables[PoolTable(operator_set.avs, operator_set.number, timestamp, CurveType.BN254)] = table

@@ -92,7 +92,7 @@ async def test_join_rejects_every_verifier_that_is_not_genuine(launch: Launch, t
     for first, second in false_pairs:
         machine = await deploy_machine(launch, good, first, second)
         write_invitation(launch, good, state_machine=machine, bn254_verifier=first, ecdsa_verifier=second)
-        with pytest.raises(ConfigError, match="is no known build"):
+        with pytest.raises(ConfigError, match="is not a known build"):
             await join_as(launch, "payer")
 
     unnamed = {"bn254_verifier": None, "ecdsa_verifier": None}
@@ -112,14 +112,14 @@ async def test_join_rejects_every_verifier_that_is_not_genuine(launch: Launch, t
             unnamed | {"state_machine": imitation},
             "has the interface of an AVS's own",
         ),
-        ({"key_registrar": str(OTHER)}, other_keys, "is no known build"),
+        ({"key_registrar": str(OTHER)}, other_keys, "is not a known build"),
     ]
     for claimed, contracts, message in cases:
         write_invitation(launch, good, claimed, **contracts)
         with pytest.raises(ConfigError, match=message):
             await join_as(launch, "payer")
     for role in Role:
-        with pytest.raises(ConfigError, match=r"is no known build.*Do not use this invitation"):
+        with pytest.raises(ConfigError, match=r"is not a known build.*Do not use this invitation"):
             await join_as(
                 launch, role.value, *["--operator-set", "1"] * (role is Role.operator), key="operator-1"
             )

@@ -17,7 +17,9 @@ from hourglass.testing.fakes.chain.transitions import CallState
 from hourglass.testing.fakes.chain.verifier_state import OWN_VERIFIER, StoredSet, VerifierState
 from hourglass.workflow.identifiers import WORD_BYTES, Address, OperatorSetId, ReferenceTimestamp, TxHash
 
-STAKE_BURST, STAKE_SPACING_S, STAKE_CHANGE_DIVISOR = 8, 12 * 3_600, 20
+STAKE_BURST = 8
+STAKE_SPACING_S = 12 * 3_600
+STAKE_CHANGE_DIVISOR = 20
 MAX_GAS_PRICE_WEI = 500 * 10**9
 
 
@@ -49,9 +51,12 @@ def refresh_set(stored: StoredSet, now: int) -> StoredSet:
 
 def perform_refresh(call: CallState, data: bytes) -> None:
     """Execute a `refresh` call, and reimburse its sender. Raises RevertedError."""
-    contract, state = load_contract(BN254_VERIFIER), call.state
+    contract = load_contract(BN254_VERIFIER)
+    state = call.state
     _, ((avs, number),) = contract.decode_call(data)
-    key, verifier, tables = OperatorSetId(Address(avs), number), state.own_verifier, state.tables
+    key = OperatorSetId(Address(avs), number)
+    verifier = state.own_verifier
+    tables = state.tables
     stored = refresh_set(verifier.sets.get(key, StoredSet()), call.now)
     if stored.rows:
         table = OperatorTable(
