@@ -110,11 +110,8 @@ class RefreshWork(Work[DueRefresh]):
             if is_survey and await self._survey():
                 surveyed_at = self.now
             for tracked in list(self.sets.values()):
-                due = tracked.due
-                if due is None or not (
-                    due.progress.is_in_flight or (due.hold is Hold.UNFUNDED and not is_survey)
-                ):
-                    await self._poll(tracked)
+                if tracked.due is None or not tracked.due.progress.is_in_flight:
+                    await self._poll(tracked, rechecks_funds=is_survey)
             self.wakeup.set()
             await asyncio.sleep(self.poll_s)
 
@@ -140,9 +137,9 @@ class RefreshWork(Work[DueRefresh]):
             balance_wei, refresh_rule.count_funded_refreshes(balance_wei, rows)
         )
 
-    async def _poll(self, tracked: TrackedSet) -> None:
+    async def _poll(self, tracked: TrackedSet, *, rechecks_funds: bool) -> None:
         try:
-            await self._assess(tracked)
+            await self._assess(tracked, rechecks_funds=rechecks_funds)
         except ChainError as error:
             if isinstance(error, RevertedError) and error.error_name != NOT_DUE:
                 tracked.failure = error.reason
@@ -150,11 +147,18 @@ class RefreshWork(Work[DueRefresh]):
                 "a table's refresh could not be assessed", set=str(tracked.operator_set), detail=error.detail
             )
 
-    async def _assess(self, tracked: TrackedSet) -> None:
-        """Update `tracked.due` from the chain. Raises ChainError."""
+    async def _assess(self, tracked: TrackedSet, *, rechecks_funds: bool = True) -> None:
+        """Update `tracked.due` from the chain. Raises ChainError.
+
+        Without `rechecks_funds`, a refresh that waits for the verifier's balance keeps waiting, which saves five
+        requests. The cause is always read, because a join, an exit or a slash does not wait for that balance.
+        """
         cause = await tracked.verifier.refresh_cause(tracked.operator_set)
         if cause is RefreshCause.NONE:
             tracked.due = tracked.failure = None
+            return
+        is_unfunded = tracked.due is not None and tracked.due.hold is Hold.UNFUNDED
+        if is_unfunded and cause is RefreshCause.STAKE and not rechecks_funds:
             return
         latest = await tracked.verifier.latest_timestamp(tracked.operator_set)
         due = tracked.due

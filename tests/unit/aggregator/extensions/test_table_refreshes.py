@@ -218,6 +218,41 @@ async def test_moved_stake_is_refreshed_only_once_the_balance_covers_it():
         assert (avs.stored.rows, avs.alerts()) == ((MOVED, SECOND), set())
 
 
+def hold_back_a_refresh(avs, hold):
+    """Start an aggregator, and make a refresh due that it does not get mined."""
+    avs.set_members(MOVED, SECOND)
+    limits = {}
+    if hold == "empty balance":
+        set_verifier_balance(avs.ledger, 0)
+    elif hold == "recent loss":
+        avs.front_run = partial(avs.set_members, FIRST, SECOND)
+    elif hold == "half of the budget":
+        limits["budget"] = RollingBudget(6 * 10**15)
+    elif hold == "expensive gas":
+        avs.ledger.base_fee_wei = 50 * GWEI
+        avs.age_to(REFRESH_INTERVAL_S)
+    avs.start(**limits)
+
+
+@pytest.mark.parametrize("change", ["join", "exit", "age"])
+@pytest.mark.parametrize("hold", ["empty balance", "recent loss", "half of the budget", "expensive gas"])
+@on_virtual_time
+async def test_a_refresh_that_is_held_back_delays_no_needed_refresh(hold, change):
+    members = {"join": (MOVED, SECOND, THIRD), "exit": (MOVED,), "age": (MOVED, SECOND)}[change]
+    async with launch(FIRST, SECOND) as avs:
+        hold_back_a_refresh(avs, hold)
+        await avs.run_for(POLLED_S)
+        avs.front_run = None
+        avs.set_members(MOVED, SECOND)
+        await avs.run_for(3 * POLLED_S)
+        assert avs.stored.rows == (FIRST, SECOND)
+        avs.set_members(*members)
+        if change == "age":
+            avs.age_to(REFRESH_INTERVAL_S + MAX_GAS_WAIT_S)
+        await avs.run_for(POLLED_S)
+        assert avs.stored.rows == members
+
+
 @on_virtual_time
 async def test_a_regular_refresh_waits_for_cheaper_gas_but_not_until_it_is_overdue():
     async with launch(FIRST) as avs:
