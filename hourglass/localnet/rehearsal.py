@@ -109,7 +109,7 @@ class Rehearsal:
             await self.chains[0].mine()
             await self.prune_states()
             try:
-                for avs, number in await self.transport_tables(only_due=True):
+                for avs, number in await self.transport_tables(only_due=True, confirmations=1):
                     announce(f"Transported the table of operator set {number} of {avs}.")
             except ChainError as error:
                 announce(f"A table was not transported, and will be tried again: {error}")
@@ -122,15 +122,18 @@ class Rehearsal:
     async def _set_automine(self, enabled: bool) -> None:
         await asyncio.gather(*(chain.set_automine(enabled) for chain in self.chains))
 
-    async def transport_tables(self, only_due: bool = False) -> list[SetKey]:
+    async def transport_tables(self, only_due: bool = False, confirmations: int = 0) -> list[SetKey]:
         """Send each changed or week-old table to both chains, and return its operator set. Raises ChainError.
 
-        With `only_due`, follow EigenLayer's schedule: only a join, an exit or a slash brings an update forward.
+        Args:
+            only_due: Follow EigenLayer's schedule, in which only a join, an exit or a slash brings an update forward.
+            confirmations: The depth of the block that is read. Pass at least 1 while others send transactions: anvil
+                can answer a call at the head from the next block's state, and nodes cannot rebuild such a table.
         """
         updated = []
-        for key in await self._read(TABLE_REGISTRY, "getActiveGenerationReservations", block="latest"):
-            head = await self.chains[0].request("eth_getBlockByNumber", "latest", False)
-            block = head["number"]
+        head = await self.chains[0].request("eth_getBlockByNumber", "latest", False)
+        block = hex(int(head["number"], 16) - confirmations)
+        for key in await self._read(TABLE_REGISTRY, "getActiveGenerationReservations", block=block):
             last, sent_at = self._transported.get(key, (None, 0))
             is_recent = int(head["timestamp"], 16) < sent_at + REFRESH_INTERVAL_S
             triggers = (

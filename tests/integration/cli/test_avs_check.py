@@ -19,6 +19,7 @@ from hourglass.avs.deployment import MACHINE, TIMELOCK
 from hourglass.certificate.digests import workflow_id
 from hourglass.certificate.table_rule import TableFacts
 from hourglass.chain.encoding.codec import load_contract
+from hourglass.chain.tables.operator_sets import operator_set_state, require_table
 from hourglass.checks.avs import stake as stake_checks
 from hourglass.checks.avs.roles import Strength, find_control
 from hourglass.checks.avs.stake import (
@@ -29,8 +30,10 @@ from hourglass.checks.avs.stake import (
 )
 from hourglass.cli.app import app
 from hourglass.cli.avs.files import load_avs
+from hourglass.cli.common.network import load_network
 from hourglass.localnet.deployment import SETUP_GAS, DeploymentScript
-from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainId
+from hourglass.localnet.rehearsal import Rehearsal
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainId, OperatorSetId
 from hourglass.workflow.review.timing_warnings import MIN_CONFIRMATIONS
 
 DAY_S = 86_400
@@ -213,6 +216,33 @@ async def test_a_rehearsal_retries_a_table_whose_receipt_is_late(
             assert "was not mined within 0 s" in await announced.get()
         assert (await announced.get()).startswith("Transported")
         running.cancel()
+
+
+@pytest.mark.processes
+async def test_a_rehearsal_transports_the_table_of_its_reference_block_while_an_operator_joins(
+    own_launch: Launch, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    launch = own_launch
+    launch.edit(fees=None, slashing=None, chains=[])
+    avs = Address.parse((await launch.apply("owner"))["avs"])
+    await join(launch, "operator-1", avs)
+    read_table = Rehearsal._bn254_table
+
+    async def read_during_a_join(rehearsal, key, block):
+        """Mimic anvil, whose call at the head can see the state of a block that is mined at the same time."""
+        was_head = int(block, 16) == await launch.source.head_number()
+        await join(launch, "operator-2", avs)
+        return await read_table(rehearsal, key, "latest" if was_head else block)
+
+    monkeypatch.setattr(Rehearsal, "_bn254_table", read_during_a_join)
+    announced = asyncio.Queue()
+    async with asyncio.TaskGroup() as tasks:
+        running = tasks.create_task(launch.rehearsal.keep_running(announced.put_nowait, block_s=0))
+        assert (await announced.get()).startswith("Transported")
+        running.cancel()
+    async with load_network(launch.file.with_name("network.yaml")).connect() as chain:
+        table = await require_table(chain, await operator_set_state(chain, OperatorSetId(avs, 1)))
+    assert table.members == {launch.account("operator-1").address}
 
 
 @pytest.mark.processes
