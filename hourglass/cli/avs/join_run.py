@@ -307,10 +307,10 @@ async def join_as_party(
 
         async with EvmChain.connect(chain, monotonic=True) as source:
             run = RefreshRun(source, chain, open_own_account, yes, progress, result["sent"])
-            result["waiting"] += [
-                {"for": wait.subject, "detail": wait.text} for wait in await run.send_overdue()
-            ]
-    return result | {"ready": not result["waiting"]}
+            for wait in await run.send_overdue():
+                result["waiting"].append({"for": wait.subject, "detail": wait.text})
+                result["ready"] = False
+    return result
 
 
 async def _write_settings(
