@@ -82,7 +82,7 @@ async def move_the_owner(parties: Parties) -> Any:
 
 
 async def test_a_keeper_acts_again_after_its_avs_has_moved_with_the_same_keys_stake_and_bus(
-    tmp_path: Path,
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     Terminal(tmp_path).run("hourglass new service --template keeper\n")
     project = LocalProject(tmp_path / "service", print)
@@ -124,6 +124,8 @@ async def test_a_keeper_acts_again_after_its_avs_has_moved_with_the_same_keys_st
             del addresses["31337"]["Forwarder"], addresses["31337"]["Policy"]
         await parties.run("author", "deploy contracts", project.folder)
         await _publish(parties, project)
+        printed = capsys.readouterr().out
+        assert ("Plan for" in printed, "This is a new project" in printed) == (True, False)
         await await_upkeep(story, project.folder, 1)
 
         network, contracts = load_network(parties.network_file), read_addresses(project.folder, 31_337)

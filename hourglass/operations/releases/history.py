@@ -81,6 +81,14 @@ class ReleaseHistory:
         )
         return next((projects[digest] for digest in digests if digest in projects), None)
 
+    def current_projects(self) -> list[str]:
+        """Return the projects whose releases are some workflow's latest version on this state machine, sorted.
+
+        An announcement alone does not count: it may never have been registered, or only on an earlier state machine.
+        """
+        latest = {version.definition.name: release_of(version.definition) for version in self.versions}
+        return sorted({entry.project for entry in self.announcements if entry.digest in latest.values()})
+
     def rollback_target(self, project: str | None) -> Announcement:
         """Return the release that a rollback selects by default. Raises ConfigError.
 

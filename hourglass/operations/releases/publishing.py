@@ -43,6 +43,7 @@ from hourglass.operations.releases.building import prepare_release
 from hourglass.operations.releases.checking import check_bundle
 from hourglass.operations.releases.handover import batch_cancellations
 from hourglass.operations.releases.history import (
+    ReleaseHistory,
     find_removed_workflows,
     read_history,
     require_releases,
@@ -172,10 +173,11 @@ async def publish_project(
         )
     elif limits is not None:
         declarations.requested = RequestedDeposits(limits[0], limits[1], renewal_wei)
-    find_removed = partial(_find_removed, payer, releases, workflows, switch.project, project)
-    declarations.removed = await find_removed()
+    find_removed = partial(_find_removed, workflows, switch.project, project)
+    history = await _read_history(payer, releases)
+    declarations.removed = find_removed(history)
     if label is None and known is None:
-        _note_other_projects(payer, announced)
+        _note_other_projects(payer, history)
 
     listings: list[Listing] = []
 
@@ -191,7 +193,7 @@ async def publish_project(
 
     async def apply_declarations() -> None:
         if declarations.removed:  # Another project may have taken a workflow over during the wait.
-            declarations.removed = await find_removed()
+            declarations.removed = find_removed(await _read_history(payer, releases))
         if listings:  # A listed successor lets this run end the schedule that it replaces.
             await admit_starters(payer, definitions, switch.declared.starters, listings)
         reviewed, switch.declared = switch.declared.steps, await declarations.apply()
@@ -254,19 +256,22 @@ async def _refresh_schedules(payer: Payer, switch: Switch) -> None:
         )
 
 
-async def _find_removed(
-    payer: Payer, releases: EvmReleases, workflows: Sequence[Workflow], label: str, given: str | None
-) -> list[str]:
-    history = await payer.progress.during(
+async def _read_history(payer: Payer, releases: EvmReleases) -> ReleaseHistory:
+    return await payer.progress.during(
         "Reading the releases", read_history(releases, payer.address, payer.progress)
     )
+
+
+def _find_removed(
+    workflows: Sequence[Workflow], label: str, given: str | None, history: ReleaseHistory
+) -> list[str]:
     names = [workflow.name for workflow in workflows]
     return find_removed_workflows(history, names, given or label, is_label_given=given is not None)
 
 
-def _note_other_projects(payer: Payer, announced: Sequence[Announcement]) -> None:
+def _note_other_projects(payer: Payer, history: ReleaseHistory) -> None:
     """Explain a first release, because the chain cannot tell a new project from one whose workflows were renamed."""
-    if labels := sorted({entry.project for entry in announced}):
+    if labels := history.current_projects():
         payer.progress.warn(
             f"This is a new project, so the workflows of {', '.join(labels)} keep running. If you have renamed "
             "the workflows of such a project, pass its label with --project, so that the old ones stop."

@@ -67,6 +67,21 @@ def test_rollback_skips_other_projects() -> None:
         history("AxB").rollback_target("feed")
 
 
+@pytest.mark.parametrize(
+    ("registered", "announced", "projects"),
+    [
+        pytest.param("AxB", "ABx", ["feed", "shop"], id="both run"),
+        pytest.param("", "ABx", [], id="new state machine"),
+        pytest.param("A", "Ax", ["shop"], id="never registered"),
+        pytest.param("AxB", "Ax", ["feed"], id="latest release withdrawn"),
+    ],
+)
+def test_a_project_is_current_only_if_a_latest_version_runs_an_announced_release(
+    registered, announced, projects
+):
+    assert history(registered, announced).current_projects() == projects
+
+
 def test_digest_prefix_must_be_long_enough_and_known() -> None:
     assert history("").find("0x42424242").digest == digest("B")
     for text, message in (("0x42", "too short"), ("\x1b[2J42424242", "no announced releases")):
